@@ -1,5 +1,5 @@
 # A first look in minutes: RAFT++, GRPO, Reinforce and Reinforce-Rej.
-# Two seeds show the effects. They are too few for conclusions.
+# Five seeds on one base model give intervals, but show only large differences.
 name: quickstart
 scale: tiny
 overrides: [trainer.steps=20]
@@ -8,4 +8,4 @@ variants:
   grpo: [algorithm=grpo]
   reinforce: [algorithm=reinforce]
   reinforce_rej: [algorithm=reinforce_rej]
-seeds: [0, 1]
+seeds: [0, 1, 2, 3, 4]

@@ -13,7 +13,7 @@ from sweeps.spec import SPECS_DIR, load_spec, shipped_specs
 from trainer.config.preset_files import presets
 
 TRIALS = {  # variants x axis values x seeds
-    "quickstart": 4 * 1 * 2,
+    "quickstart": 4 * 1 * 5,
     "paper_ablation": 7 * 1 * 10,
     "positive_only": 5 * 1 * 10,
     "normalization": 4 * 3 * 10,
