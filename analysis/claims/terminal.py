@@ -19,6 +19,7 @@ from analysis.claims.sentences import cautions, corrected_p, interval, needed, n
 from analysis.claims.verdicts import Finding, Verdict, all_of, heading
 from analysis.runs.replicates import seed_range
 from trainer.installation import program
+from trainer.values import plural
 
 WIDE = 120  # columns of a terminal that leave space for p-values
 INDENT = 4
@@ -116,7 +117,7 @@ def _counts(verdicts: Sequence[Verdict]) -> Text:
     order = [*Status]
     shown = sorted(counted, key=lambda each: order.index(each[0]))
     told = [Text(f"{counted[each]} {each[1]}", style=COLOURS[each[0]]) for each in shown]
-    return Text.assemble(f"{len(verdicts)} claims: ", Text(", ").join(told))
+    return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(told))
 
 
 def _of_claim(wide: bool) -> tuple[tuple[str, int], ...]:
