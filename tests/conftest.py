@@ -138,8 +138,15 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None if any(selects(lambda name, marks=marks: name in marks) for marks in possible) else True
 
 
-def pytest_collection_finish() -> None:
-    _freeze_modules()
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Imports create millions of objects that all stay, so garbage collection would only take time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        _freeze_modules()
+        gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)
