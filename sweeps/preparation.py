@@ -13,7 +13,7 @@ from sweeps.plan import Trial, all_seeds, bases_of, describe, entries, expand, r
 from sweeps.progress.ledger import FINISHED, Row, fold
 from sweeps.progress.needs import duration_here
 from sweeps.progress.table import duration
-from sweeps.recorded import settings_of, with_recorded
+from sweeps.recorded import settings_of, with_kept_bases, with_recorded
 from sweeps.repair.leftovers import SUPERSEDED, can_continue, set_aside
 from sweeps.running.bases import missing_bases
 from sweeps.running.job import Job
@@ -63,7 +63,8 @@ class Submission:
     def trials(self, missing: list[str] | None = None) -> list[Trial]:
         """All trials. Missing models and data sets are added to `missing`; without it, they raise an error."""
         trials = expand(self.spec, all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir)
-        return with_recorded(self.spec, trials, self.sweep_dir)
+        trials = with_recorded(self.spec, trials, self.sweep_dir)
+        return with_kept_bases(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
 
     def rows(self, trials: Sequence[Trial]) -> list[Row]:
         """The current state of the trials (`fold`)."""

@@ -15,12 +15,13 @@ from typing import Any
 from sweeps.plan import Trial, expand, read_plan
 from sweeps.spec import SweepSpec
 from trainer.config import TrialConfig
-from trainer.config.compose import from_dict, to_dict
+from trainer.config.compose import flatten, from_dict, key_of, to_dict
 from trainer.errors import ConfigError, DamagedError
-from trainer.record.continuing import begun_with, same_experiment, with_changes
+from trainer.record.base import kept_base
+from trainer.record.continuing import begun_with, changed, same_experiment, with_changes, with_values
 from trainer.record.directory import TrialRecord
 from trainer.record.identity import ids_of, trial_id
-from trainer.record.results import VERSIONS
+from trainer.record.results import VERSIONS, computed_otherwise
 
 
 @dataclass(frozen=True)
@@ -43,6 +44,8 @@ def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> 
     if plan is None or not began:
         return list(trials)
     earlier = _composed_today(plan, spec) if _edited(plan, spec) else None
+    if "settings" not in plan:
+        began |= _not_begun(plan, began, _composed_today(plan, spec))
     points: dict[str, Began | None] = {}  # the seeds of a point differ in nothing else
     continued = []
     for trial in trials:
@@ -53,6 +56,20 @@ def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> 
     return continued
 
 
+def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, rerun_changed: bool) -> list[Trial]:
+    """Gives the trials the base models that the sweep began with: new trials too, which are compared with old ones.
+
+    rerun_changed: whether trials of an earlier trainer are trained again, so that their base models do not count.
+    """
+    kept: dict[str, str] = {}
+    for trial in trials:
+        record = TrialRecord(sweep_dir / trial.directory)
+        base = None if trial.base in kept else kept_base(record, trial.config, bases_dir)
+        if base is not None and not (rerun_changed and computed_otherwise(record.environment())):
+            kept[trial.base] = base
+    return [replace(trial, base=kept.get(trial.base, trial.base)) for trial in trials]
+
+
 def _resumed(
     point: str, config: TrialConfig, began: Mapping[str, Began], earlier: Mapping[str, TrialConfig] | None
 ) -> Began | None:
@@ -60,8 +77,8 @@ def _resumed(
     if point not in began or (earlier is not None and point not in earlier):
         return None
     first = began[point]
-    changed = with_changes(first.config, config if earlier is None else earlier[point], config)
-    return Began(changed, first.ids if same_experiment(_at(first.config, changed), changed) else {})
+    now = with_changes(first.config, config if earlier is None else earlier[point], config)
+    return Began(now, first.ids if same_experiment(_at(first.config, now), now) else {})
 
 
 def _continued(trial: Trial, point: Began | None) -> Trial:
@@ -87,10 +104,33 @@ def _began(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Began]:
     for point, planned in entries.items():
         record = next(filter(_readable, (TrialRecord(sweep_dir / entry["directory"]) for entry in planned)), None)
         if record is not None:
-            ids = {entry["seed"]: entry["trial_id"] for entry in planned} if _same_contents(record) else {}
+            same = _same_contents(record) or _same_as_planned(plan.get("settings", {}), point)
+            ids = {entry["seed"]: entry["trial_id"] for entry in planned} if same else {}
             found[point] = Began(record.config(), ids)
         elif point in plan.get("settings", {}).get("points", {}):
             found[point] = Began(from_dict(_of_plan(plan["settings"], point)), {})
+    return found
+
+
+def _not_begun(
+    plan: Mapping[str, Any], began: Mapping[str, Began], today: Mapping[str, TrialConfig]
+) -> dict[str, Began]:
+    """The original configurations of variants without any record, for plans that hold no settings.
+
+    They take the defaults of their release from a variant that has begun.
+    """
+    other = next(iter(began))
+    found: dict[str, Began] = {}
+    for entry in plan["trials"]:
+        point = _point(entry["variant"], entry["axes"])
+        if point in began or point in found or not {point, other} <= today.keys():
+            continue
+        named = {"algorithm", *entry["axes"], *map(key_of, plan["variants"][entry["variant"]])}
+        own = {key: value for key, value in flatten(today[point]).items() if {key, key.partition(".")[0]} & named}
+        config = with_changes(began[other].config, today[other], today[point])
+        found[point] = Began(
+            with_values(config, {key: own[key] for key in changed(config, today[point]) if key in own}), {}
+        )
     return found
 
 
@@ -112,6 +152,18 @@ def _same_contents(record: TrialRecord) -> bool:
         return trial_id(begun_with(record)) == record.identity().trial_id
     except ConfigError:  # the data or model is not on this machine
         return True
+
+
+def _same_as_planned(settings: Mapping[str, Any], point: str) -> bool:
+    """Whether the data, the model and the task's code have not changed since the last submission.
+
+    A trial's own id does not show this if the trial has taken it over from an earlier attempt.
+    """
+    planned = settings.get("ids", {}).get(point)
+    try:
+        return planned is not None and trial_id(from_dict(_of_plan(settings, point))) == planned
+    except ConfigError:  # the data or model of that submission is gone
+        return False
 
 
 def _edited(plan: Mapping[str, Any], spec: SweepSpec) -> bool:
@@ -141,13 +193,14 @@ def _composed_today(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, Trial
 def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
     """The trials' settings for the plan: one complete configuration, and the differing sections of the others."""
     common = to_dict(trials[0].config)
-    points = {}
+    points, ids = {}, {}
     for trial in trials:
         point = _point(trial.identity.variant, trial.identity.axes)
         if point not in points:
             content = to_dict(trial.config)
             points[point] = {name: section for name, section in content.items() if section != common[name]}
-    return {"common": common, "points": points}
+            ids[point] = trial_id(trial.config)
+    return {"common": common, "points": points, "ids": ids}
 
 
 def _of_plan(settings: Mapping[str, Any], point: str) -> dict[str, Any]:

@@ -108,9 +108,10 @@ def _submit_locked(submission: Submission, trials: list[Trial], stop: StopReques
     tracking = announce(submission, trials, of)
     if submission.address is None:
         print_cautions(to_run, console)
-    for line in what_was_left([row for row in rows if submission.has_to_run(row)]):
+    left = [row for row in rows if submission.has_to_run(row)]
+    for line in what_was_left([row for row in left if not (row.other_code and submission.rerun_changed)]):
         console.print(line, highlight=False, markup=False, soft_wrap=True)
-    settle_changed([row for row in rows if submission.has_to_run(row)], submission, console)
+    settle_changed(left, submission, console)
     taken = take_over(to_run, submission.sweep_dir)
     for sweep, number in Counter(taken.values()).items():
         console.print(f"{number} of them are done in {sweep}, and are taken over from there", highlight=False)

@@ -36,8 +36,9 @@ from trainer.parts.assemble import build_parts
 from trainer.policy.model import load_tokenizer
 from trainer.policy.prompts import recorded_frame
 from trainer.ranks.launch import Launcher, LocalLauncher
+from trainer.record.base import describe_base
 from trainer.record.checkpoint import Progress, drop_checkpoints, load_checkpoint
-from trainer.record.continuing import GIVEN, base_weights, resume_with
+from trainer.record.continuing import GIVEN, resume_with
 from trainer.record.directory import DIED, MODEL_CONTENTS, State, Status, TrialIdentity, TrialRecord
 from trainer.record.environment import environment, with_commit
 from trainer.record.identity import base_hash, given_hash
@@ -217,7 +218,7 @@ class _Trial:
         # The record includes what the model's template adds by itself, because no sample shows it.
         self._tokenizer = load_tokenizer(self._base)
         frame = recorded_frame(self._tokenizer, parts.order.batch(1)[0])
-        found = with_commit(self._record.environment(), self._config) | base_weights(self._record, self._base)
+        found = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
         checkpoint = load_checkpoint(self._record.path / "checkpoints")
         if checkpoint is not None and not self._record.has_steps(checkpoint[0].step):
             log.warning("%s lacks steps before its checkpoint: it starts again", self._record.path / "metrics.jsonl")

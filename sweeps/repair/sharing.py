@@ -17,6 +17,7 @@ from sweeps.plan import Trial, read_plan
 from sweeps.progress.ledger import FINISHED, Row, fold, sweep_names
 from trainer.errors import DamagedError
 from trainer.files import write_sealed
+from trainer.record.base import kept_base
 from trainer.record.directory import MIRROR, TrialRecord
 from trainer.record.owner import ALIVE
 from trainer.tracking.parent import mirror_sweep
@@ -30,7 +31,7 @@ def finished(trials: Sequence[Trial], runs_dir: Path, but: str | None = None) ->
 
     but: the name of a sweep to skip.
     """
-    wanted = {trial.identity.trial_id for trial in trials}
+    wanted = {trial.identity.trial_id: trial for trial in trials}
     found: dict[str, Row] = {}
     for name in sweep_names(runs_dir):
         try:
@@ -40,8 +41,15 @@ def finished(trials: Sequence[Trial], runs_dir: Path, but: str | None = None) ->
         if plan is None:
             continue
         rows = fold(runs_dir / name, [entry for entry in plan["trials"] if entry["trial_id"] in wanted])
-        found |= {row.trial_id: row for row in rows if row.standing in FINISHED and not row.other_code}
+        found |= {row.trial_id: row for row in rows if _has_results_of(row, wanted[row.trial_id])}
     return found
+
+
+def _has_results_of(row: Row, trial: Trial) -> bool:
+    """Equal ids are not enough, because a sweep may have kept the base model of an earlier release."""
+    if row.standing not in FINISHED or row.other_code:
+        return False
+    return kept_base(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (None, trial.base)
 
 
 def take_over(trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:

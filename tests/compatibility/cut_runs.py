@@ -2,8 +2,8 @@
 
     python tests/compatibility/cut_runs.py FOLDER SAMPLE.tar.xz SWEEP/TRIAL...
 
-The named trials stay, and all sweeps with their plans; of MLflow's store their runs and artifacts. FOLDER stays as it
-is.
+The sample has the named trials with their newest checkpoints, their runs and artifacts in MLflow, the plans of all
+sweeps, and the base models. FOLDER stays as it is.
 """
 
 from __future__ import annotations
@@ -29,8 +29,9 @@ def cut(folder: Path, archive: Path, kept: set[str]) -> None:
             if str(trial.relative_to(runs)) not in kept:
                 shutil.rmtree(trial)
             else:
-                shutil.rmtree(trial / "checkpoints", ignore_errors=True)  # most of an interrupted trial's size
-        shutil.rmtree(runs / ".bases", ignore_errors=True)
+                checkpoints = sorted(trial.glob("checkpoints/step_*"), key=lambda path: int(path.name.split("_")[1]))
+                for older in checkpoints[:-1]:
+                    shutil.rmtree(older)
         there = _cut_store(runs / "mlflow.db", {(trial.split("/")[0], trial.rpartition("-")[2]) for trial in kept})
         for artifacts in (runs / "mlartifacts").iterdir():
             if artifacts.name not in there:

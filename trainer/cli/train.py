@@ -44,6 +44,7 @@ def train_command(
     from trainer.config.effect import UNREAD_BY_TRAIN, note_unread, unread_in
     from trainer.errors import ConfigError
     from trainer.preflight import checks_here
+    from trainer.record.base import kept_base
     from trainer.record.continuing import begun_before
     from trainer.record.directory import TrialIdentity, TrialRecord
     from trainer.record.identity import base_hash, ids_of
@@ -58,8 +59,8 @@ def train_command(
     ids = ids_of(config)
     identity = TrialIdentity(SWEEP, name or _algorithm_name(overrides or []), config.seed, ids.trial)
     identity, resumed = begun_before(runs_dir / SWEEP, identity, config, overrides or [])
-    base = ids.base if resumed is config else base_hash(resumed)
     record = TrialRecord(runs_dir / SWEEP / identity.folder)
+    base = kept_base(record, resumed, runs_dir / ".bases") or (ids.base if resumed is config else base_hash(resumed))
     with owned(record.path):
         _train_rest(resumed, identity, record, runs_dir, offline, tracking_uri, overrides or [], base)
 
@@ -84,7 +85,7 @@ def _train_rest(
     status = record.status()
     if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
         print("already ", end="")
-        _conclude(status, record)
+        _conclude(status, record, runs_dir)
         return
     for line in cautions(config):
         print(f"warning: {line}", file=sys.stderr)
@@ -145,15 +146,16 @@ def _train(
         finally:
             stop.restore()
     if status.state.final:
-        _conclude(status, record)
+        _conclude(status, record, runs_dir)
         return
     print(f"stopped after step {status.step} of {status.steps}; run the same command again to resume")
     raise typer.Exit(stop.exit_code or 0)
 
 
-def _conclude(status: Status, record: TrialRecord) -> None:
+def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
     """Prints how the trial ended, where it is, its results, and what to do next."""
     from trainer.cli.progress import reached
+    from trainer.installation import program
     from trainer.record.reevaluation import all_lines
 
     done = status.state in ("done", "stopped")  # both leave a model
@@ -162,7 +164,9 @@ def _conclude(status: Status, record: TrialRecord) -> None:
     for line in reached(all_lines(record)):
         print(line)
     if done:
-        print(f"next: minrl evaluate {shlex.quote(str(record.path))} --show 4")
+        # The runs folder knows which custom code may run without a question.
+        where = [] if runs_dir.resolve() == Path("runs").resolve() else ["--runs-dir", str(runs_dir)]
+        print(f"next: {program()} {shlex.join(['evaluate', str(record.path), '--show', '4', *where])}")
 
 
 def _what_was_left(record: TrialRecord) -> str | None:

@@ -3,26 +3,22 @@
 from __future__ import annotations
 
 import glob
-import logging
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from trainer.config import TrialConfig, is_trained_first
+from trainer.config import TrialConfig
 from trainer.config.choices import Schedule
 from trainer.config.compose import compose, flatten, from_dict, key_of, to_dict
 from trainer.config.schema import operational_settings
 from trainer.config.validate import validate
 from trainer.errors import ConfigError
-from trainer.record.directory import BASE_WEIGHTS, MIRROR, State, Status, TrialIdentity, TrialRecord
-from trainer.record.identity import weights_hash
+from trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
 from trainer.record.reevaluation import drop
 from trainer.record.results import VERSIONS, code_hash
 from trainer.record.sums import SUMS
-
-log = logging.getLogger(__name__)
 
 GIVEN = "given"  # in environment.json: the settings of `minrl train` as the user wrote them
 ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
@@ -54,7 +50,7 @@ def begun_with(record: TrialRecord) -> TrialConfig:
     before: dict[str, object] = {}
     for change in reversed(record.environment().get(CHANGES, ())):
         before |= {key: values[0] for key, values in change.get("settings", {}).items()}
-    return _with_values(record.config(), before)
+    return with_values(record.config(), before)
 
 
 def with_changes(recorded: TrialConfig, before: TrialConfig, now: TrialConfig) -> TrialConfig:
@@ -109,10 +105,10 @@ def _resumed(record: TrialRecord, config: TrialConfig, given: Sequence[str]) -> 
         by_release = key not in named and then in presets.get(key, ())
         if not by_release and key not in operational_settings():
             return None
-    return _with_values(recorded, {key: now[key] for key in operational_settings() & named})
+    return with_values(recorded, {key: now[key] for key in operational_settings() & named})
 
 
-def _with_values(config: TrialConfig, values: Mapping[str, object]) -> TrialConfig:
+def with_values(config: TrialConfig, values: Mapping[str, object]) -> TrialConfig:
     """`config` with other values of some settings, by dotted key."""
     content = to_dict(config)
     for key, value in values.items():
@@ -144,23 +140,6 @@ def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
     if status is not None and not status.state.final and _last_code(record) != code_hash():
         _note(record, status, {"code_hash": [_last_code(record), code_hash()]})
     return status
-
-
-def base_weights(record: TrialRecord, base: Path) -> dict[str, str]:
-    """The hash of the trial's trained base model. The same seed gives other weights on another processor.
-
-    Logs a warning if the trial started with other weights. Empty for a model that is used without training it first.
-    """
-    if not is_trained_first(record.config().model):
-        return {}
-    found, before = weights_hash(base), record.environment().get(BASE_WEIGHTS)
-    if before not in (None, found):
-        log.warning(
-            "%s continues with another base model than it began with, because that was trained again: "
-            "its KL is to the new one",
-            record.path.name,
-        )
-    return {BASE_WEIGHTS: found}
 
 
 def has_more_steps(status: Status, steps: int) -> bool:

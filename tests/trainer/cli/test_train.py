@@ -20,6 +20,7 @@ from trainer.addresses import default_uri
 from trainer.cli.progress import held_out_accuracy
 from trainer.forecast.estimate import estimate
 from trainer.forecast.memory import GIB
+from trainer.installation import program
 from trainer.preflight import longest_prompt
 from trainer.record.directory import MetricLine, State, TrialRecord
 
@@ -69,7 +70,7 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     held_out = [held_out_accuracy(line.metrics) for line in record.metric_lines()]
     assert reached[0].split()[2:] == [f"{accuracy:.3f}" for accuracy in (held_out[0], held_out[-1])]
     assert spent.endswith("evaluations included")
-    assert following == f"next: minrl evaluate {place} --show 4"
+    assert following == f"next: {program()} evaluate {place} --show 4"
 
     again = minrl("train", "algorithm=grpo", *quick)
     assert again.returncode == 0
