@@ -46,11 +46,15 @@ class Heading:
 
 @dataclass(frozen=True)
 class Drawing:
-    """A figure made by `sheet`, with the name of its files and a table of exactly the values that it shows."""
+    """A figure made by `sheet`, with the name of its files and a table of exactly the values that it shows.
+
+    `not_shown` are further rows for its CSV file.
+    """
 
     name: str
     figure: go.Figure
     data: pd.DataFrame
+    not_shown: tuple[pd.DataFrame, ...] = ()
 
     @property
     def heading(self) -> Heading:

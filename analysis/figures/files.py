@@ -14,6 +14,7 @@ from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pandas as pd
 import plotly.graph_objects as go
 
 from analysis.figures.canvas import Drawing
@@ -44,7 +45,8 @@ def export(
     written = []
     # Written before the images, so that a browser that fails to start does not affect these files.
     for drawing in followed(drawings, "writing figures"):
-        page, table = figure_page(drawing.figure, drawing.heading), to_csv(drawing.data)
+        page = figure_page(drawing.figure, drawing.heading)
+        table = to_csv(pd.concat([drawing.data, *drawing.not_shown]))
         for ending, content in ((".html", page), (".csv", table)):
             written.append(folder / f"{drawing.name}{suffix}{ending}")
             write_atomically(written[-1], content.encode())

@@ -22,6 +22,7 @@ from analysis.figures.panels import (
     drawn_looks,
     kl_panel,
     names_of_levels,
+    other_kl,
 )
 from analysis.figures.ranges import axis_range, ends_of, mark_beyond
 from analysis.figures.style import Look
@@ -46,7 +47,8 @@ def overlay(runs: Runs, x: XAxis) -> Drawing:
     data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
     finish_x(figure, data, 2, 2, x.label)
     add_legend(figure, drawn, dash="solid")
-    return Drawing("overlay", figure, data)
+    not_shown = tuple(curves(runs, key, x, SMOOTHING) for key in other_kl(runs, [kl_panel(runs)]))
+    return Drawing("overlay", figure, data, not_shown)
 
 
 def too_many(runs: Runs) -> str | None:

@@ -80,7 +80,7 @@ def curve_panels(
     data = pd.concat(tables, ignore_index=True).drop_duplicates(ignore_index=True)
     finish_x(figure, data, len(panels), columns, x.label)
     add_legend(figure, drawn)
-    return Drawing(name, figure, data)
+    return Drawing(name, figure, data, tuple(curves(runs, key, x, window) for key in other_kl(runs, panels)))
 
 
 def add_panel(figure: go.Figure, runs: Runs, table: pd.DataFrame, panel: Panel, row: int, column: int) -> None:
@@ -113,6 +113,11 @@ def held_out(runs: Runs) -> Panel | None:
 def kl_panel(runs: Runs) -> Panel:
     """KL as in comparisons and claims, or as it was logged."""
     return KL_K1 if KL_K1.key in runs.logged else KL
+
+
+def other_kl(runs: Runs, panels: Sequence[Panel]) -> list[str]:
+    """The key of k3 if the panels show KL by k1. CSV files hold both, because users' scripts read either."""
+    return [KL.key] if KL_K1 in panels and KL.key in runs.logged else []
 
 
 def names_of_levels(runs: Runs) -> dict[str, str]:

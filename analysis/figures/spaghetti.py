@@ -12,7 +12,7 @@ import plotly.graph_objects as go
 from analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
 from analysis.figures.caption import caption
 from analysis.figures.findings import when_ended, written
-from analysis.figures.panels import ACCURACY, ENTROPY, MEASURED_ON, Panel, add_curves, drawn_looks, kl_panel
+from analysis.figures.panels import ACCURACY, ENTROPY, MEASURED_ON, Panel, add_curves, drawn_looks, kl_panel, other_kl
 from analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from analysis.figures.style import DASHES, Look
 from analysis.measures.curves import curves, run_curves
@@ -46,13 +46,18 @@ def spaghetti(runs: Runs, x: XAxis) -> Drawing:
                 if shown:
                     mark_beyond(figure, mean_of[point], {point: look}, shown, row, column)
         figure.update_yaxes(range=shown, col=column)
-        tables.append(single.merge(mean, on=["point", "key", "x"], how="left", validate="many_to_one"))
+        tables.append(_with_mean(single, mean))
     name_rows(figure, dict.fromkeys((look.name for look in drawn.values()), ""), len(panels))
     data = pd.concat(tables, ignore_index=True)
     style_axes(figure, "y", nticks=5)
     style_axes(figure, "x", showticklabels=False)
     finish_x(figure, data, len(panels) * len(drawn), len(panels), x.label)
-    return Drawing("seed_curves", figure, data)
+    not_shown = tuple(_with_mean(run_curves(runs, key, x), curves(runs, key, x)) for key in other_kl(runs, panels))
+    return Drawing("seed_curves", figure, data, not_shown)
+
+
+def _with_mean(single: pd.DataFrame, mean: pd.DataFrame) -> pd.DataFrame:
+    return single.merge(mean, on=["point", "key", "x"], how="left", validate="many_to_one")
 
 
 @when_ended

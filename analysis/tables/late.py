@@ -48,10 +48,9 @@ def headline_metrics(runs: Runs) -> dict[str, str]:
         keys.REWARD_ACCURACY: "training accuracy",
         keys.ROLLOUT_ENTROPY: "entropy (nats)",
         keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
+        keys.ROLLOUT_KL_K3: "KL to the base model, k3 (nats)",
     }
     logged = sorted(set(runs.metrics["key"]))
-    if keys.ROLLOUT_KL_K1 not in logged:  # as in runs of other trainers
-        headings[keys.ROLLOUT_KL_K3] = "KL to the base model, k3 (nats)"
     held_out = {
         key: f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}" for key in logged if key.startswith(HELD_OUT)
     }

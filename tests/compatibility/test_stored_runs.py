@@ -65,6 +65,8 @@ def test_figures(stored: Stored, tmp_path: Path, sweep: str) -> None:
     if sweep == "fin":
         table = pd.read_csv(tmp_path / "late_means.csv").set_index(["metric", "point"])["mean"]
         assert {key: table[key] for key in LATE_MEANS[stored.release]} == LATE_MEANS[stored.release]
+        for name in ("late_means", "learning_curves", "ablation", "overlay", "seed_curves"):
+            assert "rollout/kl_k3," in (tmp_path / f"{name}.csv").read_text(), name
 
 
 def test_open_study(stored: Stored) -> None:
