@@ -18,7 +18,6 @@ from analysis.claims.decision import Status, label
 from analysis.claims.sentences import cautions, corrected_p, interval, needed, next_step, number, p_value, subject
 from analysis.claims.verdicts import Finding, Verdict, all_of, heading
 from analysis.runs.replicates import seed_range
-from trainer.installation import program
 from trainer.values import plural
 
 WIDE = 120  # columns of a terminal that leave space for p-values
@@ -88,8 +87,7 @@ def _cheapest(verdicts: Sequence[Verdict]) -> Iterator[RenderableType]:
         yield Text(f"\nclaim {verdict.claim.id}, {next_step(verdict).partition(' `')[0]}")
         for command, time in _COMMAND.findall(verdict.more_seeds or ""):  # each on one line, so that it can be copied
             after = f"  # {time}" if time else ""
-            here = re.sub(r"^minrl\b", lambda _: program(), command)
-            yield Text.assemble("  ", (here, "bold"), (after, "dim"), no_wrap=True, overflow="ignore")
+            yield Text.assemble("  ", (command, "bold"), (after, "dim"), no_wrap=True, overflow="ignore")
 
 
 def terminal_table(verdicts: Sequence[Verdict], width: int) -> Group:

@@ -174,5 +174,10 @@ def all_of(verdicts: Sequence[Verdict]) -> str:
 
 
 def heading(verdicts: Sequence[Verdict]) -> str:
-    """The header of the column of verdicts. Results of a toy model are no evidence about other models."""
-    return "on the toy task" if all_of(verdicts).startswith("toy ") else "on these runs"
+    """The header of the column of verdicts."""
+    return heading_for(all_of(verdicts))
+
+
+def heading_for(runs: str) -> str:
+    """The same from a description of the runs. Results of a toy model are no evidence about other models."""
+    return "on the toy task" if runs.startswith("toy ") else "on these runs"

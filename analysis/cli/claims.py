@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -10,6 +11,7 @@ import typer
 from analysis.cli.options import AsJson, Budget, OnlySeeds, Sweeps, warn_if_incomplete, with_seeds
 from analysis.measures.x_axis import XAxis
 from trainer.cli.options import RunsDir, TrackingUri
+from trainer.commands import with_commands
 from trainer.files import output_path
 from trainer.terminal import progress_bar
 
@@ -114,7 +116,11 @@ def claims_command(
     else:
         console = open_console()
         console.print(catalogue.title, style="bold", highlight=False)
-        console.print((terminal_table if details else overview)(verdicts, console.width), "", crop=False)
+        here = [
+            replace(each, more_seeds=each.more_seeds and with_commands(each.more_seeds, runs_dir, tracking_uri))
+            for each in verdicts
+        ]
+        console.print((terminal_table if details else overview)(here, console.width), "", crop=False)
         if (changed := budgets_table(verdicts)) is not None:
             console.print("Verdicts that change with the budget (--budget):", changed, "", sep="\n", highlight=False)
         for table in values_tables(verdicts, catalogue):

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from trainer.cli.options import RunsDir
+from trainer.commands import command
 from trainer.errors import ConfigError
 from trainer.terminal import progress_bar
 
@@ -104,7 +105,7 @@ def import_command(
         console.print("Dry run: nothing was written.")
         return
     write(study, target)
-    console.print(f"Imported as {title}. Next: minrl compare {title}", soft_wrap=True)
+    console.print(f"Imported as {title}. Next: {command(f'compare {title}', runs_dir)}", soft_wrap=True)
 
 
 def _default_name(sources: list[str]) -> str:

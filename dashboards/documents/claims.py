@@ -8,7 +8,10 @@ import pandas as pd
 
 from analysis.claims.decision import OF_PAPERS
 from analysis.claims.reading import of_other_papers
+from analysis.claims.verdicts import heading_for
+from analysis.runs.names import described
 from dashboards.documents.shown import Seen, Shown
+from trainer.commands import with_commands
 from trainer.errors import ConfigError, nearest
 
 COLUMNS = ["claim", "statement", "verdict", "sentence", "comparison", "unit", "effect", "low", "high", "p_holm", "n"]
@@ -18,14 +21,18 @@ def claims(shown: Shown, file: str | None = None) -> dict[str, Any]:
     """The verdict on each claim.
 
     rows: claim, statement, verdict, shown (the verdict for readers), sentence, comparison, unit (text), effect, low,
-    high, p (None if there is none), n. files: the names of other built-in claims.
+    high, p (None if there is none), n. heading: of the verdicts. files: the names of other built-in claims.
 
     `file` must be one of these names and not a path, because a claims file may contain code. By default the claims are
     those of the sweep, or of arXiv 2504.11343.
     """
     if file is not None and file not in of_other_papers():
         raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, [*of_other_papers()])}")
-    return {"rows": judged(shown.seen(), file), "files": [*of_other_papers()]}
+    seen = shown.seen()
+    rows = judged(seen, file)
+    if not shown.sent:
+        rows = [{**row, "sentence": with_commands(row["sentence"], shown.runs_dir, shown.tracking_uri)} for row in rows]
+    return {"rows": rows, "heading": heading_for(described(seen.runs.runs)), "files": [*of_other_papers()]}
 
 
 def judged(seen: Seen, file: str | None = None) -> list[dict[str, Any]]:

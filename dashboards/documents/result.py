@@ -20,10 +20,11 @@ from analysis.runs import Runs, is_imported
 from analysis.runs.completeness import Standing, completeness
 from analysis.statistics.means import LEAST
 from dashboards.documents.shown import Seen, Shown
-from sweeps.progress.conclusion import more_seeds, place
+from sweeps.progress.conclusion import more_seeds
 from sweeps.progress.ledger import fold
 from sweeps.spec import shipped_specs
 from trainer import keys
+from trainer.commands import command
 from trainer.installation import program
 
 NOTE = (
@@ -119,10 +120,10 @@ def next_step(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> dict[str, s
     found = _of_sweep(seen, shown, ranked) or _of_pair(shown, ranked)
     if found is None:
         return None
-    command, what = found
-    name = "minrl" if shown.sent else program()
-    options = place(shown.runs_dir, shown.tracking_uri) if shown.stored and not shown.sent else ""
-    return {"command": f"{name} {command}{options}", "what": what}
+    arguments, what = found
+    if shown.stored and not shown.sent:
+        return {"command": command(arguments, shown.runs_dir, shown.tracking_uri), "what": what}
+    return {"command": f"{'minrl' if shown.sent else program()} {arguments}", "what": what}
 
 
 def _of_sweep(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> tuple[str, str] | None:

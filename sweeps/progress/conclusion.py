@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,8 +15,7 @@ from sweeps.progress.ledger import FINISHED, Row, Standing
 from sweeps.progress.results import results
 from sweeps.progress.table import Outcome, count_states, print_details, summary_table
 from sweeps.running.stopping import StopRequest
-from trainer.addresses import default_uri, public
-from trainer.installation import program
+from trainer.commands import command
 from trainer.record.directory import State, TrialRecord
 from trainer.tracking.parent import finish_parent, mirror_sweep
 from trainer.tracking.store import Tracking
@@ -69,8 +67,7 @@ def print_end(
     elif left:
         console.print(f"{left} of {len(rows)} trials left: run the same command again to resume", highlight=False)
     elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
-        more = None if outcome is None or outcome.is_tested else more_seeds([row.seed for row in rows], given)
-        print_next(sweep, len({row.variant for row in rows}), runs_dir, uri, console, more)
+        print_next(next_steps(rows, given, uri is not None, outcome), runs_dir, uri, console)
     return 1 if failed else 0
 
 
@@ -95,47 +92,24 @@ def more_seeds(seeds: Collection[int], given: str) -> str | None:
     return f"sweep {shlex.quote(given)} --add-seeds {first if first == last else f'{first}-{last}'}"
 
 
-def next_steps(
-    sweep: str, variants: int, runs_dir: Path, uri: str | None, more: str | None = None
-) -> Iterator[tuple[str, str]]:
-    """Commands with a description of each. `uri` is None for a sweep without MLflow, which the other commands need.
-
-    more: the arguments that add seeds, if there are too few.
-    """
-    options, name = place(runs_dir, uri), program()
-    if more is not None:
-        yield f"{name} {more}{options}", "to test the difference"
-    if uri is None:
-        yield f"{name} sync {sweep}{options}", "sends the results to MLflow"
-    yield f"{name} dashboard {sweep}{options}", "curves and responses"
-    yield f"{name} figures {sweep}{options}", "figures as files"
-    if variants > 1:
-        yield f"{name} compare {sweep}{options}", "differences in detail"
+def next_steps(rows: Sequence[Row], given: str, tracked: bool, outcome: Outcome | None) -> Iterator[tuple[str, str]]:
+    """Arguments of minrl, with a description of each. tracked: whether MLflow has the results."""
+    sweep = rows[0].path.parent.name
+    if outcome is not None and not outcome.is_tested and (more := more_seeds([row.seed for row in rows], given)):
+        yield more, "to test the difference"
+    if not tracked:
+        yield f"sync {sweep}", "sends the results to MLflow"
+    yield f"dashboard {sweep}", "curves and responses"
+    yield f"figures {sweep}", "figures as files"
+    if len({row.variant for row in rows}) > 1:
+        against = "" if outcome is None else f" --against {shlex.quote(outcome.against)}"
+        yield f"compare {sweep}{against}", "differences in detail"
 
 
-def print_next(
-    sweep: str, variants: int, runs_dir: Path, uri: str | None, console: Console, more: str | None = None
-) -> None:
+def print_next(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None, console: Console) -> None:
     """Prints each command on one line, so that it can be copied."""
-    steps = list(next_steps(sweep, variants, runs_dir, uri, more))
-    width = max(len(command) for command, _ in steps)
+    commands = {command(arguments, runs_dir, uri): what for arguments, what in steps}
+    width = max(map(len, commands))
     console.print("next:", highlight=False)
-    for command, what in steps:
-        line = Text.assemble("  ", (command.ljust(width), "bold"), (f"  # {what}", "dim"))
-        console.print(line, soft_wrap=True)
-
-
-def place(runs_dir: Path, uri: str | None) -> str:
-    """The options that a command needs to find this runs folder and store, if they are not the defaults."""
-    options = []
-    if runs_dir.resolve() != Path(os.environ.get("MINRL_RUNS_DIR", "runs")).resolve():
-        options.append(f"--runs-dir {shlex.quote(_short(runs_dir))}")
-    if uri not in (None, default_uri(runs_dir), os.environ.get("MLFLOW_TRACKING_URI")):
-        options.append(f"--tracking-uri {shlex.quote(public(uri))}")
-    return "".join(f" {option}" for option in options)
-
-
-def _short(folder: Path) -> str:
-    """The path relative to the current folder, if it is inside."""
-    here = Path.cwd()
-    return str(folder.relative_to(here) if folder.is_relative_to(here) else folder)
+    for text, what in commands.items():
+        console.print(Text.assemble("  ", (text.ljust(width), "bold"), (f"  # {what}", "dim")), soft_wrap=True)

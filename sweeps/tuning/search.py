@@ -27,8 +27,8 @@ from sweeps.submission import submit
 from sweeps.tuning.file import write_tuned
 from sweeps.tuning.grid import Grid, Point, best, grid_of, widened
 from sweeps.tuning.measured import METRICS, cost, mean_accuracies
+from trainer.commands import command
 from trainer.errors import ConfigError
-from trainer.installation import program
 from trainer.values import plural, written
 
 LEARNING_RATE: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
@@ -93,7 +93,7 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
     tuned = Tuned({key: values.tried for key, values in grid.items()}, tuple(seeds), cost(runs))
     write_tuned(spec, file, overrides, tuned)
     _print_chosen(grid, chosen, means, console)
-    _print_cost(tuned, file, console)
+    _print_cost(tuned, command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console)
     return 0
 
 
@@ -122,11 +122,11 @@ def _print_chosen(
             console.print(told, **PLAIN)
 
 
-def _print_cost(tuned: Tuned, file: Path, console: Console) -> None:
+def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
     tokens, seconds = tuned.cost.get("generated_tokens"), tuned.cost.get("training_seconds")
     spent = [plural(int(tuned.cost["trials"]), "trial")]
     spent += [f"{tokens:,} generated tokens"] if tokens is not None else []
     spent += [f"{duration(seconds)} of training"] if seconds is not None else []
     console.print(f"\ntuning has cost {', '.join(spent)}", **PLAIN)
     console.print("to train and compare the tuned variants with new seeds:", **PLAIN)
-    console.print(Text.assemble("  ", (f"{program()} sweep {shlex.quote(str(file))}", "bold")), soft_wrap=True)
+    console.print(Text.assemble("  ", (next_command, "bold")), soft_wrap=True)

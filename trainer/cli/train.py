@@ -155,7 +155,7 @@ def _train(
 def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
     """Prints how the trial ended, where it is, its results, and what to do next."""
     from trainer.cli.progress import reached
-    from trainer.installation import program
+    from trainer.commands import command
     from trainer.record.reevaluation import all_lines
 
     done = status.state in ("done", "stopped")  # both leave a model
@@ -164,9 +164,7 @@ def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
     for line in reached(all_lines(record)):
         print(line)
     if done:
-        # The runs folder knows which custom code may run without a question.
-        where = [] if runs_dir.resolve() == Path("runs").resolve() else ["--runs-dir", str(runs_dir)]
-        print(f"next: {program()} {shlex.join(['evaluate', str(record.path), '--show', '4', *where])}")
+        print("next:", command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
 
 
 def _what_was_left(record: TrialRecord) -> str | None:

@@ -14,12 +14,12 @@ export async function show(place) {
   return async function update() {
     const { files } = await get("claims");
     const asked = files.includes(state().claims) ? state().claims : "";
-    const { rows } = await get("claims", { file: asked });
+    const { rows, heading } = await get("claims", { file: asked });
     const pick = choice("claims of", [["", "these sweeps"], ...files.map((file) => [file, file.replaceAll("_", " ")])], asked, (value) => set({ claims: value }));
     const order = (row) => (DECIDED.includes(row.verdict) ? 0 : row.verdict === "undecided" ? 1 : 2);
     const tested = rows.filter((row) => order(row) < 2).sort((one, other) => order(one) - order(other));
     const untested = rows.filter((row) => order(row) === 2);
-    const head = ["claim", "on these runs", "difference", "95% interval", "corrected p", "pairs"];
+    const head = ["claim", heading, "difference", "95% interval", "corrected p", "pairs"];
     refill(
       place,
       h("div", { class: "controls" }, pick),

@@ -25,7 +25,6 @@ from analysis.statistics.components import Components
 from analysis.statistics.power import units_expected
 from tests.analysis.conftest import SCORE
 from trainer import keys
-from trainer.installation import program
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -153,7 +152,7 @@ def test_two_seeds_are_no_spread_to_plan_from(runs: Runs) -> None:
     console = Console(width=200, record=True)
     console.print(overview([verdict], 80))
     printed = console.export_text()
-    assert f"claim 1, next step, for a first test:\n  {program()} sweep ours.yaml --add-seeds 2-5" in printed
+    assert "claim 1, next step, for a first test:\n  minrl sweep ours.yaml --add-seeds 2-5" in printed
     assert "1 claim: 1 undecided" in printed
 
 
