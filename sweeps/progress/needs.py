@@ -144,6 +144,13 @@ def print_cautions(trials: Sequence[Trial], console: Console) -> None:
     """Prints warnings about the trials' settings, each once."""
     for line in dict.fromkeys(line for trial in trials for line in cautions(trial.config)):
         warn(line, console)
+    inherited = {trial.config.rollout.temperature for trial in trials if trial.config.evaluation.temperature is None}
+    if len(inherited) > 1:
+        warn(
+            "variants are evaluated at their own rollout.temperature, which changes accuracy even without training: "
+            "set evaluation.temperature to compare what they have learned",
+            console,
+        )
 
 
 def group_by_need(trials: Sequence[Trial], machine: Machine | None = None) -> dict[Estimate, list[str]]:

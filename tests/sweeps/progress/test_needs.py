@@ -138,3 +138,13 @@ def test_bfloat16_on_a_processor_without_it_is_told_once_and_not_refused(
     monkeypatch.setattr("trainer.config.machine.multiplies_bfloat16", lambda: False)
     assert slow_arithmetic(compose(["scale=smollm2_135m"])) is None
     assert slow_arithmetic(compose(["engine.dtype=bfloat16", "resources.gpus=1"])) is None
+
+
+@pytest.mark.parametrize(("overrides", "warned"), [([], True), (["evaluation.temperature=1"], False)])
+def test_evaluations_at_different_temperatures_get_a_warning(
+    write_spec: WriteSpec, overrides: list[str], warned: bool
+) -> None:
+    spec = load_spec(write_spec(overrides=overrides, axes={"rollout.temperature": [0.6, 1.0]}))
+    printed = StringIO()
+    print_cautions(expand(spec), Console(file=printed))
+    assert ("set evaluation.temperature" in printed.getvalue()) == warned
