@@ -130,9 +130,21 @@ def switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> Table:
     table.add_column("setting")
     for pair, each in found:
         size = f"{each.standardised:+.2f}" if each.is_tested else "-"
-        changed = f"{pair.key}: {pair.usual} \N{RIGHTWARDS ARROW} {pair.value}"
-        table.add_row(f"{pair.of} - {pair.against}", *_numbers(each), size, changed)
+        table.add_row(f"{pair.of} - {pair.against}", *_numbers(each), size, _change(pair))
     return table
+
+
+def narrow_switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> Table:
+    """The same for 80 columns: with the setting below the variants, and without the standardised effect."""
+    table = plain_table("variants and setting", numbers=_NUMBERS)
+    for pair, each in found:
+        table.add_row(f"{pair.of} - {pair.against}", *_numbers(each))
+        table.add_row(_change(pair), style="dim")
+    return table
+
+
+def _change(pair: Switch) -> str:
+    return f"{pair.key}: {pair.usual} \N{RIGHTWARDS ARROW} {pair.value}"
 
 
 _NUMBERS = ("difference", "95% interval", "p", "n")
@@ -142,9 +154,9 @@ def plain_table(*words: str, numbers: Sequence[str] = ()) -> Table:
     """A table without lines. Columns in `numbers` come last and are right-aligned."""
     table = Table(box=None, pad_edge=False, header_style="bold")
     for word in words:
-        table.add_column(word)
+        table.add_column(word, overflow="fold")
     for name in numbers:
-        table.add_column(name, justify="right")
+        table.add_column(name, justify="right", overflow="fold")
     return table
 
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from analysis.claims.beside import Column
     from analysis.claims.compare import Comparisons
 
-WIDEST = 250  # characters; each row is printed as one line, which terminals may wrap
+WIDEST = 250  # characters; in files and pipes, each row is one line
 
 
 def compare_command(
@@ -164,7 +164,7 @@ def compare_command(
 
 
 def _all(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
-    from analysis.claims.contrast import note, switched, switches_table
+    from analysis.claims.contrast import narrow_switches_table, note, switched, switches_table
     from analysis.figures.differences import reference
     from analysis.runs import is_imported
     from analysis.runs.settings import no_switch
@@ -179,7 +179,10 @@ def _all(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None
         return
     found, left_out = switched(comparisons)
     console.print(f"Variants that differ in one setting, by {found[0][1].endpoint}:")
-    _print(switches_table(found), markdown)
+    table = switches_table(found)
+    if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
+        table = narrow_switches_table(found)
+    _print(table, markdown)
     console.print(note(comparisons.budget), style="dim", highlight=False)
     for line in left_out:
         console.print(f"left out: {line}")
@@ -285,4 +288,5 @@ def _print(table: Table, markdown: bool) -> None:
 
     if markdown:
         table.box, table.pad_edge = box.MARKDOWN, True
-    open_console(width=WIDEST).print(table)
+    console = open_console()
+    (console if console.is_terminal and not markdown else open_console(width=WIDEST)).print(table)

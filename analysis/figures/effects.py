@@ -56,7 +56,7 @@ def effects(runs: Runs) -> Drawing:
         name_rows(figure, rows, 1, column, shown=column == 1)
         figure.add_vline(x=0, line={"color": INK, "width": 1, "dash": "dash"}, row=1, col=column)
         figure.update_xaxes(
-            title_text=outcome.unit, range=shown, nticks=5, tickangle=0, tickfont_size=11, row=1, col=column
+            title_text=outcome.unit, range=shown, nticks=4, tickangle=0, tickfont_size=11, row=1, col=column
         )
         if shown:
             rows_of = {label: found[point] for label, point in zip(part["label"], part["point"], strict=True)}

@@ -7,7 +7,7 @@ import { refill } from "../refill.js";
 export const title = "Board";
 export const question = "How far are the trials, and is something wrong?";
 
-const IN_COLUMNS = 8; // seeds
+const COLUMN = 140; // pixels for a seed, and for the names
 
 export async function show(place) {
   return async function update() {
@@ -31,7 +31,7 @@ function sweep({ name, submitted, seeds, rows }) {
     h("h3", {}, name, " ", h("small", {}, submitted)),
     h("p", {}, counts.join(", "), left ? `; running trials need up to ${duration(left)} more` : ""),
     concern.length ? h("div", { class: "concern" }, h("h4", {}, "Look at"), h("ul", {}, concern)) : null,
-    seeds.length <= IN_COLUMNS
+    (seeds.length + 1) * COLUMN <= document.getElementById("view").clientWidth
       ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [row.point, ...row.cells.map((cell) => trial(cell))]))
       : table(["variant", `${seeds.length} seeds`], rows.map((row) => [row.point, wrapped(row.cells, seeds)])),
   );

@@ -100,7 +100,7 @@ async function drawPanel(chart, panel, points, told, against) {
   const window = panel.markers ? undefined : SMOOTH;
   const asked = { metric: panel.metric, against: against === told.against ? undefined : against, window };
   const { lines } = await get("differences", asked);
-  const zero = { zeroline: true, zerolinecolor: colour("ink"), zerolinewidth: 1.5 };
+  const zero = { zeroline: true, zerolinecolor: colour("faint"), zerolinewidth: 1 };
   const along = "training step";
   const layout = { height: 320, xaxis: { title: { text: along }, autorangeoptions: { clipmin: 0 } }, yaxis: { ...zero, rangemode: "tozero" } };
   await draw(chart, curveTraces(lines, points, { ...panel, along, paired: true }), layout, `${panel.title} minus that of ${against}`);

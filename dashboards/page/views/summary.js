@@ -20,7 +20,7 @@ export async function show(place) {
     refill(
       words,
       ...answer(told.answer, finding),
-      told.mind.length ? h("div", { class: "concern" }, h("h3", {}, "To mind"), h("ul", {}, told.mind.map((each) => h("li", {}, prose(each))))) : "",
+      told.mind.length ? h("div", { class: "concern" }, h("h3", {}, "Keep in mind"), h("ul", {}, told.mind.map((each) => h("li", {}, prose(each))))) : "",
     );
     await draw();
     refill(

@@ -66,6 +66,15 @@ def test_without_two_names_each_change_of_one_setting_is_one_line(
     assert re.fullmatch(rf"{row}algorithm\.normalize: none → group_std", lines[2].rstrip())
 
 
+def test_tables_fit_a_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    monkeypatch.setenv("TTY_COMPATIBLE", "1")
+    monkeypatch.setenv("COLUMNS", "80")
+    assert compare(monkeypatch, str(SHIPPED), "--at", "rollout.n=8") == 0
+    printed = re.sub(r"\x1b\[[\d;]*m", "", capsys.readouterr().out)
+    assert max(map(len, printed.splitlines())) <= 80
+    assert "group_std" in printed
+
+
 def test_one_name_puts_every_variant_beside_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -1,4 +1,4 @@
-"""Search in the samples, in a browser, on copies of a recorded run."""
+"""The page of a finished sweep with samples, in a real browser."""
 
 from __future__ import annotations
 
@@ -31,3 +31,15 @@ def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, bro
         until(page, "document.querySelectorAll('.problems [role=option]').length === 1")
         assert (field.input_value(), page.locator("mark").first.text_content()) == ("3 + 17", "3 + 17")
         assert page.get_by_text("1 of 8 problems contain “3 + 17”.").is_visible()
+
+
+def test_a_phone_shows_every_seed_and_every_variant(tmp_path: Path, browser: Browser, serve: Serve) -> None:
+    sweep = write_sweep(tmp_path, runs=10, steps=5).stem
+    fill_store(tmp_path / "runs", sweep)
+    phone = {"width": 390, "height": 800}
+    with serve(Shown([sweep], tmp_path / "runs")) as address, opened(browser, viewport=phone) as page:
+        for view, part, number in (("board", ".trial", 10), ("samples", ".columns section", 2)):
+            look_at(page, address, view)
+            edges = page.locator(part).evaluate_all("all => all.map(each => each.getBoundingClientRect().right)")
+            assert len(edges) == number
+            assert max(edges) <= phone["width"]
