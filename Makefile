@@ -56,7 +56,7 @@ $(DEVELOP): pyproject.toml constraints.txt | $(TORCH)
 	@touch $(STAMP) $(DEVELOP)
 	@rm -f $(VLLM)
 
-quickstart: $(STAMP) ## Install, run 4 variants x 5 seeds on the CPU, draw the figures
+quickstart: $(STAMP) ## Install, run 5 variants x 5 seeds on the CPU, draw the figures
 	$(BIN)/minrl sweep quickstart --runs-dir $(RUNS)
 	$(BIN)/minrl figures quickstart --runs-dir $(RUNS)
 	@echo

@@ -12,6 +12,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     """The results of a sweep. None with a single variant, an axis with several values, or no held-out accuracy."""
     # Imported here, because this takes a second, and trials should not wait for it.
     from analysis.claims.beside import difference_text
+    from analysis.claims.budgets import caveat
     from analysis.claims.compare import Comparisons
     from analysis.claims.ranking import ranking, told
     from analysis.figures.differences import reference
@@ -25,6 +26,8 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
             return None
         comparisons, against = Comparisons([runs]), reference(runs)
         ranked = ranking(comparisons, against, END)
+        names = {variant: variant for variant in variants}
+        at_tokens = caveat(comparisons, against, names)
     except (ConfigError, MachineError):  # `minrl compare` reports these errors
         return None
     if not ranked:
@@ -34,6 +37,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         against,
         {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
         {each.difference.of: difference_text(each, digits=3) for each in ranked},
-        told(ranked, {variant: variant for variant in variants}),
+        told(ranked, names),
         all(each.difference.is_tested for each in ranked),
+        at_tokens,
     )

@@ -6,7 +6,7 @@ Without this rule, small changes around p = 5% would be listed.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from rich.table import Table
@@ -18,6 +18,7 @@ from analysis.claims.ranking import Ranked, ranking
 from analysis.claims.verdicts import Finding, Verdict
 from analysis.measures.metric_words import is_logged
 from analysis.measures.x_axis import XAxis
+from trainer.values import few
 
 # The final evaluation is left out: it has no value at another budget, so its own noise would look like a change.
 _ENDPOINTS = ("score", "accuracy_late")
@@ -30,20 +31,30 @@ def changes(comparisons: Comparisons, against: str, budget: XAxis = XAxis.genera
 
     None if no variant changes, if `comparisons` are not at equal steps, or if no run has logged the budget.
     """
-    logged = comparisons.runs.logged
-    endpoint = next((name for name in _ENDPOINTS if is_logged(name, logged)), None)
-    if comparisons.budget is not XAxis.step or budget.key not in logged or endpoint is None:
-        return None
-    others = {each.difference.of: each for each in ranking(comparisons.at_budget(budget), against, endpoint)}
-    pairs = [(each, others.get(each.difference.of)) for each in ranking(comparisons, against, endpoint)]
-    found = [
-        f"{each.difference.of} {_size(each)} \N{RIGHTWARDS ARROW} {_size(other)}"
-        for each, other in pairs
-        if other is not None and _differs(each, other)
-    ]
+    pairs = _changed(comparisons, against, budget)
+    found = [f"{each.difference.of} {_size(each)} \N{RIGHTWARDS ARROW} {_size(other)}" for each, other in pairs]
     if not found:
         return None
     return f"Results change{budget.at_equal} (--budget {budget}): {', '.join(found)} (*: significant)."
+
+
+def caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> str | None:
+    """`changes` without numbers, to follow a finding. `names` are those of the variants."""
+    found = [names[each.difference.of] for each, _ in _changed(comparisons, against, XAxis.generated_tokens)]
+    if not found:
+        return None
+    return f"At equal generated tokens instead of steps, the result changes for {few(found, 3)}."
+
+
+def _changed(comparisons: Comparisons, against: str, budget: XAxis) -> list[tuple[Ranked, Ranked]]:
+    """Each difference that changes, at equal steps and at equal `budget`."""
+    logged = comparisons.runs.logged
+    endpoint = next((name for name in _ENDPOINTS if is_logged(name, logged)), None)
+    if comparisons.budget is not XAxis.step or budget.key not in logged or endpoint is None:
+        return []
+    others = {each.difference.of: each for each in ranking(comparisons.at_budget(budget), against, endpoint)}
+    pairs = [(each, others.get(each.difference.of)) for each in ranking(comparisons, against, endpoint)]
+    return [(each, other) for each, other in pairs if other is not None and _differs(each, other)]
 
 
 def _differs(steps: Ranked, other: Ranked) -> bool:

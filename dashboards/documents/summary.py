@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import Any
 
 from analysis.claims.beside import NOTE, Column, beside, beside_rows
+from analysis.claims.budgets import caveat
 from analysis.claims.ranking import Ranked, told
 from analysis.figures.differences import reference
 from analysis.figures.style import looks
@@ -53,6 +54,8 @@ def _of(seen: Seen) -> dict[str, Any]:
     except ConfigError as error:
         mind, tested = [*mind, f"Claims could not be tested: {_first_line(error)}"], []
     columns, names = _columns(seen), _names(seen.runs)
+    if columns and (at_tokens := caveat(seen.comparisons, reference(seen.runs), names)):
+        mind.insert(0, at_tokens)
     return {
         "answer": answer_rows(seen, _ranked(seen), reference(seen.runs), names),
         "findings": [*_findings(columns, names, tested)],

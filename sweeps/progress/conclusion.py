@@ -21,6 +21,7 @@ from trainer.tracking.parent import finish_parent, mirror_sweep
 from trainer.tracking.store import Tracking
 
 SEEDS = 5  # enough to show a large difference
+LEGEND = "\N{PLUS-MINUS SIGN} half of the 95% interval. *: significant, corrected for all variants."
 
 
 def end_run(rows: Sequence[Row], trials: Sequence[Trial], of: str, tracking: Tracking | None) -> None:
@@ -50,7 +51,7 @@ def print_end(
     console.print(summary_table(rows, outcome))
     print_details(rows, console)
     if outcome is not None:
-        console.print(f"\n{outcome.finding}\n", style="bold", highlight=False, markup=False)
+        print_finding(outcome, console)
     failed = any(row.standing is Standing.failed for row in rows)
     left = sum(row.standing not in FINISHED for row in rows)
     if stop.exit_code is not None:
@@ -69,6 +70,16 @@ def print_end(
     elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
         print_next(next_steps(rows, given, uri is not None, outcome), runs_dir, uri, console)
     return 1 if failed else 0
+
+
+def print_finding(outcome: Outcome, console: Console) -> None:
+    """Prints what the signs of the table mean, and what the table shows."""
+    if outcome.is_tested:
+        console.print(LEGEND, style="dim", highlight=False)
+    console.print(f"\n{outcome.finding}", style="bold", highlight=False, markup=False)
+    if outcome.caveat is not None:
+        console.print(outcome.caveat, highlight=False, markup=False)
+    console.print()
 
 
 def with_error(row: Row, error: str | None) -> Row:

@@ -52,7 +52,7 @@ class Outcome:
     """The results of `minrl compare` for a sweep.
 
     levels: accuracy, entropy and KL of each variant, as means over runs. differences: in accuracy from the variant
-    `against`. is_tested: whether there are enough seeds for intervals.
+    `against`. is_tested: whether there are enough seeds for intervals. caveat: where the finding does not hold.
     """
 
     against: str
@@ -60,6 +60,7 @@ class Outcome:
     differences: Mapping[str, str]
     finding: str
     is_tested: bool
+    caveat: str | None = None
 
 
 def summary_table(rows: Sequence[Row], outcome: Outcome | None) -> Table:

@@ -1,4 +1,4 @@
-# A first look in minutes: RAFT++, GRPO, Reinforce and Reinforce-Rej.
+# A first look in minutes: RAFT++, GRPO, Reinforce, Reinforce-Rej and DAPO.
 # Five seeds on one base model give intervals, but show only large differences.
 name: quickstart
 scale: tiny
@@ -8,4 +8,5 @@ variants:
   grpo: [algorithm=grpo]
   reinforce: [algorithm=reinforce]
   reinforce_rej: [algorithm=reinforce_rej]
+  dapo: [algorithm=dapo]
 seeds: [0, 1, 2, 3, 4]

@@ -13,7 +13,7 @@ from sweeps.spec import SPECS_DIR, load_spec, shipped_specs
 from trainer.config.preset_files import presets
 
 TRIALS = {  # variants x axis values x seeds
-    "quickstart": 4 * 1 * 5,
+    "quickstart": 5 * 1 * 5,
     "paper_ablation": 7 * 1 * 10,
     "positive_only": 5 * 1 * 10,
     "normalization": 4 * 3 * 10,
@@ -24,6 +24,7 @@ TRIALS = {  # variants x axis values x seeds
     "table1": 7 * 1 * 10,
     "families": 5 * 2 * 10,
     "real_model": 5 * 1 * 2,
+    "lora": 2 * 1 * 3,
     "no_ratio": 3 * 1 * 10,
     "minimal_recipe": 3 * 1 * 10,
     "group_size": 7 * 1 * 10,
@@ -39,7 +40,7 @@ TRIALS = {  # variants x axis values x seeds
     "minimal_rl": 5 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "verl_advantages", "minimal_rl")
-FOR_ONE_SCALE = ("quickstart", "group_size", *OTHER_TRAINERS)
+FOR_ONE_SCALE = ("quickstart", "group_size", "lora", *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null"}
 
 
@@ -49,7 +50,7 @@ def test_all_shipped_files_are_counted_here() -> None:
 
 @pytest.mark.parametrize("name", TRIALS)
 def test_a_shipped_file_expands_to_its_trials(name: str) -> None:
-    if name == "real_model":
+    if name in ("real_model", "lora"):
         pytest.importorskip("reasoning_gym")
     spec = load_spec(SPECS_DIR / f"{name}.yaml")
     trials = expand(spec)

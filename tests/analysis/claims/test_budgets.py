@@ -17,6 +17,9 @@ from analysis.figures import METRIC_KEYS
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 from analysis.runs.load import load
+from dashboards.documents.shown import Shown
+from dashboards.documents.summary import summary
+from sweeps.outcome import outcome
 from trainer import keys
 
 if TYPE_CHECKING:
@@ -28,10 +31,10 @@ def runs(empty_store: Store) -> Runs:
     """All gain 0.1 per 10 tokens. `dear` generates 20 in a step, the others 10; `better` gains a tenth more."""
     steps = range(1, 5)
     for seed in range(4):
-        for variant, tokens, gain in (("plain", 10, 0.1), ("dear", 20, 0.2), ("better", 10, 0.11)):
+        for variant, tokens, gain in (("grpo", 10, 0.1), ("dear", 20, 0.2), ("better", 10, 0.11)):
             history = {
                 keys.PERF_GENERATED_TOKENS: {s: float(tokens * s) for s in steps},
-                "val/all/average_at_4": {s: gain * s + 0.002 * seed * (variant != "plain") for s in (0, *steps)},
+                "val/all/average_at_4": {s: gain * s + 0.002 * seed * (variant != "grpo") for s in (0, *steps)},
             }
             empty_store.trial("costs", variant, seed, history)
     return load(empty_store.uri, "costs", METRIC_KEYS)
@@ -39,17 +42,26 @@ def runs(empty_store: Store) -> Runs:
 
 def test_a_variant_that_leads_only_by_its_tokens_is_named(runs: Runs) -> None:
     comparisons = Comparisons([runs])
-    line = changes(comparisons, "plain")
+    line = changes(comparisons, "grpo")
     assert line is not None
     assert line.partition("): ")[2] == "dear +0.403* → +0.003 (*: significant)."
-    assert changes(comparisons.at_budget(XAxis.generated_tokens), "plain") is None
+    assert changes(comparisons.at_budget(XAxis.generated_tokens), "grpo") is None
+
+
+@pytest.mark.usefixtures("runs")
+def test_the_first_result_that_users_see_names_it_too(empty_store: Store) -> None:
+    found = outcome("costs", empty_store.runs_dir, empty_store.uri)
+    assert found is not None
+    assert found.caveat == "At equal generated tokens instead of steps, the result changes for dear."
+    [shown] = summary(Shown(["costs"], empty_store.runs_dir))["mind"]
+    assert shown == found.caveat
 
 
 def claims(*tests: Comparison) -> Catalogue:
-    return Catalogue({"dear": "dear", "plain": "plain"}, {}, {"": ""}, (Claim(1, "It is better.", tests),))
+    return Catalogue({"dear": "dear", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "It is better.", tests),))
 
 
-BETTER = Comparison("end_score", ("dear",), ("plain",), Kind.superiority, Direction.greater, relevant=0.01)
+BETTER = Comparison("end_score", ("dear",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
 
 
 def test_a_verdict_names_its_budget_and_those_that_change_it(runs: Runs) -> None:
