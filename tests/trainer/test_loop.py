@@ -149,8 +149,8 @@ def test_the_rate_rises_with_every_update_and_then_stays(tiny_config: Compose) -
 @pytest.mark.parametrize(("schedule", "least"), [("linear", 0.0), ("cosine", 0.0), ("cosine", 0.1)])
 def test_a_decay_is_that_of_transformers_after_the_warm_up(schedule: str, least: float, tiny_config: Compose) -> None:
     """Whose first update of a warm-up has a learning rate of 0, unlike ours."""
-    own = [f"optim.schedule={schedule}", f"optim.min_lr_ratio={least}", "optim.warmup_updates=3", "optim.lr=0.5"]
-    config = tiny_config(*own, "trainer.steps=6", "trainer.updates_per_step=2")
+    own = [f"optim.schedule={schedule}", f"optim.min_lr_ratio={least}", "optim.warmup_updates=3", "optim.lr=0.25"]
+    config = tiny_config(*own, "optim.lr_scale=2", "trainer.steps=6", "trainer.updates_per_step=2")
     kind, given = ("cosine_with_min_lr", {"min_lr_rate": least}) if least else (schedule, {})
     optimizer = torch.optim.SGD([torch.nn.Parameter(torch.zeros(1))], lr=0.5)
     scheduler = get_scheduler(kind, optimizer, 3, 12, scheduler_specific_kwargs=given)

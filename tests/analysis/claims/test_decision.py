@@ -152,3 +152,8 @@ def test_a_description_says_nothing() -> None:
 
 def test_a_question_without_tested_claims_decides_nothing() -> None:
     assert decide([], 3).p.shape == (0,)
+
+
+def test_the_p_of_a_supported_claim_is_that_of_its_weakest_test() -> None:
+    weak, strong = (UP, estimate(0.03 + SPREAD)), (UP, estimate(0.1 + SPREAD))
+    assert decide([[strong]]).p[0] < decide([[weak]]).p[0] == decide([[strong, weak]]).p[0]

@@ -372,3 +372,14 @@ def test_a_given_model_is_the_same_on_every_machine(planted: Planted) -> None:
     old = planted({"raftpp": {}}, hardware="this one", **given)
     new = planted({"reinforce": {SCORE: -0.1}}, sweep="later", hardware="that one", **given)
     assert judged(old, new, only=4)[4].status is Status.supported
+
+
+def test_runs_that_chose_the_settings_give_no_verdict(planted: Planted) -> None:
+    with pytest.raises(ConfigError, match="have chosen settings, so they cannot test them"):
+        judged(planted(POSITIVE, **{"evaluation.tuning": True}))
+
+
+def test_only_undecided_claims_ask_for_more_seeds(planted: Planted, positive: dict[int, Verdict]) -> None:
+    runs = replace(planted(POSITIVE, seeds=[0, 1]), plan={"file": "ours.yaml", "variants": {}})
+    assert "--add-seeds 2-" in judged(runs, only=4)[4].more_seeds
+    assert positive[4].more_seeds is None

@@ -16,6 +16,7 @@ def test_the_area_is_divided_by_the_steps_that_it_spans() -> None:
     # Trapezoids over 0-10 and 10-40: 10 * 0.15 + 30 * 0.3 = 10.5, over 40 steps
     assert float(area_under_curve([0, 10, 40], [0.1, 0.2, 0.4])) == pytest.approx(10.5 / 40)
     assert area_under_curve([0, 10, 40], np.full((2, 3), 0.5)).tolist() == [0.5, 0.5]
+    assert float(area_under_curve([10, 40], [0.2, 0.4])) == pytest.approx(0.3)
     assert float(area_under_curve([7], [0.3])) == 0.3
 
 

@@ -354,3 +354,11 @@ def test_lite_ppo_divides_by_the_deviation_of_the_steps_rewards(make_group: Make
     deviation = (8 / 7) ** 0.5
     assert credits[0].advantages == pytest.approx([1.5 / deviation, *[-0.5 / deviation] * 3], abs=1e-5)
     assert credits[1].advantages == pytest.approx([*[0.5 / deviation] * 3, -1.5 / deviation], abs=1e-5)
+
+
+def test_batch_std_divides_by_the_deviation_of_centred_advantages(make_group: MakeGroup) -> None:
+    """Twice 1.5 and six times 0.5 away from 0, which is sqrt(6 / 7)."""
+    config = algorithm("algorithm=lite_ppo", "algorithm.normalize=batch_std")
+    credits = assign([make_group(1), make_group(3)], config, seed=0)
+    deviation = (6 / 7) ** 0.5
+    assert credits[0].advantages == pytest.approx([1.5 / deviation, *[-0.5 / deviation] * 3], abs=1e-5)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -58,3 +59,10 @@ def test_the_weight_is_a_factor_and_null_leaves_credits_as_they_are(make_group: 
     groups = [make_group(2, n=2, lengths=(3, 1))]
     assert advantages(weighed(groups, "algorithm.zero_variance_weight=0.5")[0]) == [[0.0, 1.0, 0.25], [0.5]]
     assert weighed(groups, "algorithm.zero_variance_weight=null")[0].tokens == ()
+
+
+def test_a_group_of_which_a_part_is_rejected_is_not_weighed(make_group: MakeGroup) -> None:
+    algorithm = compose(["algorithm=zvp"]).algorithm
+    [credit] = assign([make_group(2, n=2, lengths=(3, 1))], algorithm, seed=0)
+    partly = replace(credit, kept=(True, False))
+    assert weigh_zero_variance([partly], ENTROPIES, algorithm) == [partly]

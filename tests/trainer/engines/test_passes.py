@@ -242,3 +242,15 @@ def test_a_processor_computes_in_bfloat16_where_it_is_asked_to(dtype: Dtype, hal
 @pytest.mark.filterwarnings("ignore:CUDA is not available")
 def test_a_gpu_computes_in_bfloat16_and_not_in_torchs_float16() -> None:
     assert autocast(EngineConfig(), torch.device("cuda")).fast_dtype is torch.bfloat16
+
+
+@pytest.mark.parametrize("temperature", [0.5, 1.0, 2.0])
+def test_policy_and_reference_are_scored_at_the_temperature(
+    temperature: float, models: tuple[PreTrainedModel, PreTrainedModel]
+) -> None:
+    rollout = rollouts()[0]
+    _, scores = Passes(EngineConfig(), 12, CPU, temperature=temperature).score(*models, [rollout])
+    ids, length = torch.tensor([rollout.prompt_ids + rollout.response_ids]), len(rollout.response_ids)
+    for model, [found] in zip(models, (scores.logprobs, scores.ref_logprobs), strict=True):
+        logprobs = (model(ids).logits[0, -length - 1 : -1] / temperature).log_softmax(-1)
+        torch.testing.assert_close(found, logprobs[range(length), rollout.response_ids], rtol=0, atol=1e-5)
