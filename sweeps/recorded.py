@@ -14,7 +14,7 @@ from typing import Any
 
 from sweeps.plan import Trial, expand, read_plan
 from sweeps.spec import SweepSpec
-from trainer.config import TrialConfig
+from trainer.config import TrialConfig, is_trained_first
 from trainer.config.compose import flatten, from_dict, key_of, to_dict
 from trainer.errors import ConfigError, DamagedError
 from trainer.record.base import kept_base
@@ -45,7 +45,7 @@ def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> 
         return list(trials)
     earlier = _composed_today(plan, spec) if _edited(plan, spec) else None
     if "settings" not in plan:
-        began |= _not_begun(plan, began, _composed_today(plan, spec))
+        began |= _not_begun(plan, began, earlier or _composed_today(plan, spec))
     points: dict[str, Began | None] = {}  # the seeds of a point differ in nothing else
     continued = []
     for trial in trials:
@@ -63,8 +63,10 @@ def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, r
     """
     kept: dict[str, str] = {}
     for trial in trials:
+        if trial.base in kept or not is_trained_first(trial.config.model):
+            continue
         record = TrialRecord(sweep_dir / trial.directory)
-        base = None if trial.base in kept else kept_base(record, trial.config, bases_dir)
+        base = kept_base(record, trial.config, bases_dir)
         if base is not None and not (rerun_changed and computed_otherwise(record.environment())):
             kept[trial.base] = base
     return [replace(trial, base=kept.get(trial.base, trial.base)) for trial in trials]
