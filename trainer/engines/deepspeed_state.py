@@ -137,15 +137,17 @@ class ShardState:
 
     def write(self, folder: Path | None = None) -> None:
         """Writes what was staged, in a thread on each rank. Only rank 0's caller knows the folder, and gets errors."""
-        place: Path = self._world.broadcast(folder, background=True)
+        place: Path = self._world.broadcast_in_background(folder, source=0)
         parts, self._parts, failure = self._parts, {}, None
         try:
             with atomic_path(place / part_file(self._world.rank)) as temporary, open(temporary, "wb") as file:
                 torch.save(parts, file)
         except (OSError, RuntimeError) as error:  # torch raises the second if it cannot close the file
             failure = error
-        for failed in filter(None, self._world.collect(failure, background=True)):
-            raise failed
+        failures = [self._world.broadcast_in_background(failure, source=rank) for rank in range(self._world.ranks)]
+        if self._world.rank == 0:
+            for failed in filter(None, failures):
+                raise failed
 
     def _own(self, parameter: Any) -> tuple[int, dict[str, Tensor]]:
         """Where this rank's part of the flat parameter starts, and its float32 weight and moments, without padding."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pickle
 import sys
 from dataclasses import dataclass
 from datetime import timedelta
@@ -85,16 +86,16 @@ class World:
             c10d._abort_process_group()
         self.__exit__(None, None, None)
 
-    def broadcast(self, message: Any = None, background: bool = False) -> Any:
-        """Returns rank 0's message on every rank. background: for threads next to those that run commands."""
+    def broadcast(self, message: Any = None) -> Any:
+        """Returns rank 0's message on every rank."""
         box = [message]
-        dist.broadcast_object_list(box, src=0, group=self._group(background), device=torch.device("cpu"))
+        dist.broadcast_object_list(box, src=0, group=self._commands, device=torch.device("cpu"))
         return box[0]
 
-    def collect(self, answer: Any, background: bool = False) -> list[Any]:
+    def collect(self, answer: Any) -> list[Any]:
         """Every rank's answer in rank order on rank 0; an empty list on the others."""
         answers: list[Any] | None = [None] * self.ranks if self.rank == 0 else None
-        dist.gather_object(answer, answers, dst=0, group=self._group(background))
+        dist.gather_object(answer, answers, dst=0, group=self._commands)
         return answers or []
 
     def gather(self, answer: Any) -> list[Any]:
@@ -103,8 +104,19 @@ class World:
         dist.all_gather_object(answers, answer, group=self._commands)
         return answers
 
-    def _group(self, background: bool) -> dist.ProcessGroup:
-        return self._background if background else self._commands
+    def broadcast_in_background(self, message: Any, source: int) -> Any:
+        """Returns the message of rank `source` on every rank, for a thread that runs while the trial continues.
+
+        It calls the group's own methods. The functions of torch.distributed look groups up in global tables, which are
+        replaced while vLLM runs in the main thread (`trainer.generators.own_process`).
+        """
+        data = torch.frombuffer(bytearray(pickle.dumps(message)), dtype=torch.uint8)
+        size = torch.tensor([len(data)])
+        self._background.broadcast(size, source).wait()
+        if self.rank != source:
+            data = torch.empty(int(size), dtype=torch.uint8)
+        self._background.broadcast(data, source).wait()
+        return pickle.loads(data.numpy().tobytes())
 
 
 def _destroy_groups() -> None:

@@ -1,0 +1,12 @@
+"""The process group of a trial's ranks."""
+
+from pathlib import Path
+
+from trainer.generators.own_process import OwnProcess
+from trainer.ranks.launch import Seat
+from trainer.ranks.world import World
+
+
+def test_a_checkpoint_thread_can_send_messages_while_vllm_runs(tiny_config, tmp_path):
+    with World(Seat(tiny_config(), tmp_path, 0, 1, 8)) as world, OwnProcess(on_cpu=True)():
+        assert world.broadcast_in_background(Path("step_3"), source=0) == Path("step_3")
