@@ -107,7 +107,7 @@ def test_a_node_with_other_code_is_named(
     other = tmp_path / "other" / "trainer"
     other.mkdir(parents=True)
     (other / "__init__.py").touch()
-    with node(tmp_path, f"--address={address}", PYTHONPATH=str(other.parent)):
+    with node(tmp_path, f"--address={address}", PYTHONPATH=str(other.parent), PYTHONDONTWRITEBYTECODE="1"):
         subprocess.run([sys.executable, "-c", WAIT, address], check=True, capture_output=True)
         assert "cannot import minrl (it lacks trainer.record)" in refused(minrl, tmp_path, "--address", address)
 
