@@ -1,13 +1,14 @@
 """Keeps the settings with which a sweep started, if a newer release of minrl submits it again.
 
 A release may change a default or a preset. Settings that are not in the sweep file then keep the values with which the
-sweep's trials were trained. Changes to the file since the last submission do apply.
+sweep's trials were trained, also in variants that are added later. Changes to the file since the last submission do
+apply.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -15,10 +16,10 @@ from typing import Any
 from sweeps.plan import Trial, expand, read_plan
 from sweeps.spec import SweepSpec
 from trainer.config import TrialConfig, is_trained_first
-from trainer.config.compose import flatten, from_dict, key_of, to_dict
+from trainer.config.compose import from_dict, key_of, to_dict
 from trainer.errors import ConfigError, DamagedError
 from trainer.record.base import kept_base
-from trainer.record.continuing import begun_with, changed, same_experiment, with_changes, with_values
+from trainer.record.continuing import begun_with, earlier_defaults, same_experiment, with_changes, with_defaults
 from trainer.record.directory import TrialRecord
 from trainer.record.identity import ids_of, trial_id
 from trainer.record.results import VERSIONS, computed_otherwise
@@ -44,16 +45,17 @@ def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> 
     if plan is None or not began:
         return list(trials)
     earlier = _composed_today(plan, spec) if _edited(plan, spec) else None
-    if "settings" not in plan:
-        began |= _not_begun(plan, began, earlier or _composed_today(plan, spec))
-    points: dict[str, Began | None] = {}  # the seeds of a point differ in nothing else
-    continued = []
+    firsts: dict[str, Trial] = {}  # the seeds of a point differ in nothing else
     for trial in trials:
-        point = _point(trial.identity.variant, trial.identity.axes)
-        if point not in points:
-            points[point] = _resumed(point, trial.config, began, earlier)
-        continued.append(_continued(trial, points[point]))
-    return continued
+        firsts.setdefault(_point_of(trial), trial)
+    resumed = {
+        point: _resumed(trial, began, earlier, _newly_named(plan, spec, trial)) for point, trial in firsts.items()
+    }
+    others = [(each.config, firsts[point].config) for point, each in resumed.items() if each is not None]
+    if None in resumed.values() and (defaults := earlier_defaults(others)):
+        for point, trial in firsts.items():
+            resumed[point] = resumed[point] or Began(with_defaults(trial.config, defaults, _named(spec, trial)), {})
+    return [_continued(trial, resumed[_point_of(trial)]) for trial in trials]
 
 
 def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, rerun_changed: bool) -> list[Trial]:
@@ -73,13 +75,14 @@ def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, r
 
 
 def _resumed(
-    point: str, config: TrialConfig, began: Mapping[str, Began], earlier: Mapping[str, TrialConfig] | None
+    trial: Trial, began: Mapping[str, Began], earlier: Mapping[str, TrialConfig] | None, named: Collection[str]
 ) -> Began | None:
-    """The configuration to resume the point's trials with, and their ids; None if there is no earlier submission."""
+    """The configuration and ids to resume all seeds of `trial` with; None if there is no earlier submission."""
+    point, config = _point_of(trial), trial.config
     if point not in began or (earlier is not None and point not in earlier):
         return None
     first = began[point]
-    now = with_changes(first.config, config if earlier is None else earlier[point], config)
+    now = with_changes(first.config, config if earlier is None else earlier[point], config, named)
     return Began(now, first.ids if same_experiment(_at(first.config, now), now) else {})
 
 
@@ -114,26 +117,16 @@ def _began(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Began]:
     return found
 
 
-def _not_begun(
-    plan: Mapping[str, Any], began: Mapping[str, Began], today: Mapping[str, TrialConfig]
-) -> dict[str, Began]:
-    """The original configurations of variants without any record, for plans that hold no settings.
+def _named(spec: SweepSpec, trial: Trial) -> set[str]:
+    """The settings and sections that the trial's variant and axes choose. Other variants say nothing about them."""
+    return {"algorithm", *trial.identity.axes, *map(key_of, spec.variants[trial.identity.variant])}
 
-    They take the defaults of their release from a variant that has begun.
-    """
-    other = next(iter(began))
-    found: dict[str, Began] = {}
-    for entry in plan["trials"]:
-        point = _point(entry["variant"], entry["axes"])
-        if point in began or point in found or not {point, other} <= today.keys():
-            continue
-        named = {"algorithm", *entry["axes"], *map(key_of, plan["variants"][entry["variant"]])}
-        own = {key: value for key, value in flatten(today[point]).items() if {key, key.partition(".")[0]} & named}
-        config = with_changes(began[other].config, today[other], today[point])
-        found[point] = Began(
-            with_values(config, {key: own[key] for key in changed(config, today[point]) if key in own}), {}
-        )
-    return found
+
+def _newly_named(plan: Mapping[str, Any], spec: SweepSpec, trial: Trial) -> set[str]:
+    """The settings and sections that the file has come to name for `trial`, perhaps with today's default."""
+    variant = trial.identity.variant
+    before = {*plan["overrides"], *plan["variants"].get(variant, ())}
+    return {key_of(given) for given in (*spec.overrides, *spec.variants[variant]) if given not in before}
 
 
 def _readable(record: TrialRecord) -> bool:
@@ -189,7 +182,7 @@ def _composed_today(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, Trial
         trials = expand(replace(spec, **texts), [plan["seeds"][0]], missing=[])
     except ConfigError:
         return {}
-    return {_point(trial.identity.variant, trial.identity.axes): trial.config for trial in trials}
+    return {_point_of(trial): trial.config for trial in trials}
 
 
 def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
@@ -197,7 +190,7 @@ def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
     common = to_dict(trials[0].config)
     points, ids = {}, {}
     for trial in trials:
-        point = _point(trial.identity.variant, trial.identity.axes)
+        point = _point_of(trial)
         if point not in points:
             content = to_dict(trial.config)
             points[point] = {name: section for name, section in content.items() if section != common[name]}
@@ -207,6 +200,10 @@ def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
 
 def _of_plan(settings: Mapping[str, Any], point: str) -> dict[str, Any]:
     return {**settings["common"], **settings["points"][point]}
+
+
+def _point_of(trial: Trial) -> str:
+    return _point(trial.identity.variant, trial.identity.axes)
 
 
 def _point(variant: str, axes: Mapping[str, Any]) -> str:

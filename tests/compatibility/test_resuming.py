@@ -38,6 +38,13 @@ def test_a_variant_that_has_not_begun_gets_the_settings_of_its_release(interrupt
     assert replace(grpo, algorithm=raftpp.algorithm) == raftpp
 
 
+def test_an_added_variant_gets_the_settings_and_the_base_model_of_the_sweep(interrupted: Submission) -> None:
+    variants = {**interrupted.spec.variants, "rloo": ("algorithm=rloo",)}
+    _, raftpp, rloo, *_ = replace(interrupted, spec=replace(interrupted.spec, variants=variants)).trials()
+    assert replace(rloo.config, algorithm=raftpp.config.algorithm) == raftpp.config
+    assert rloo.base == raftpp.base
+
+
 @pytest.mark.long
 def test_a_trial_resumes_with_the_same_reference(
     interrupted: Submission, stored: Stored, caplog: pytest.LogCaptureFixture

@@ -55,7 +55,12 @@ def test_the_same_file_continues_the_same_trials_with_their_settings(earlier: li
 
 @pytest.mark.parametrize(
     ("override", "rate", "same"),
-    [("trainer.steps=60", 0.5, True), ("rollout.n=8", 0.5, False), ("optim.lr=0.1", 0.1, False)],
+    [
+        ("trainer.steps=60", 0.5, True),
+        ("rollout.n=8", 0.5, False),
+        ("optim.lr=0.1", 0.1, False),
+        ("optim.lr=1e-4", 1e-4, False),
+    ],
 )
 def test_what_the_file_changes_changes(
     earlier: list[Trial], tmp_path: Path, override: str, rate: float, same: bool
@@ -83,8 +88,20 @@ def test_trials_of_other_data_are_others(tmp_path: Path) -> None:
     assert with_recorded(SPEC, trials, tmp_path) == trials
 
 
-def test_a_new_sweep_and_a_new_variant_have_todays_settings(earlier: list[Trial], tmp_path: Path) -> None:
+def test_a_new_sweep_has_todays_settings(earlier: list[Trial], tmp_path: Path) -> None:
     assert with_recorded(SPEC, expand(SPEC), tmp_path / "new") == expand(SPEC)
-    spec = replace(SPEC, variants={**VARIANTS, "rloo": ("algorithm=rloo",)})
-    added = [trial for trial in expand(spec) if trial.identity.variant == "rloo"]
-    assert [trial for trial in with_recorded(spec, expand(spec), tmp_path) if trial.identity.variant == "rloo"] == added
+
+
+@pytest.mark.parametrize(
+    ("given", "rate"),
+    [((), 0.5), (("optim.lr=0.1",), 0.1), (("optim.lr=1e-4",), 1e-4)],
+    ids=["default", "its own", "today's default, but named"],
+)
+def test_an_added_variant_differs_from_the_others_only_in_what_it_names(
+    earlier: list[Trial], tmp_path: Path, given: tuple[str, ...], rate: float
+) -> None:
+    spec = replace(SPEC, variants={**VARIANTS, "rloo": ("algorithm=rloo", *given)})
+    added = [trial for trial in with_recorded(spec, expand(spec), tmp_path) if trial.identity.variant == "rloo"]
+    expected = [compose(["algorithm=rloo", f"seed={seed}", f"optim.lr={rate}"]) for seed in (0, 1)]
+    assert [trial.config for trial in added] == expected
+    assert [trial.identity.trial_id for trial in added] == [trial_id(config) for config in expected]

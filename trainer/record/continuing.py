@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import glob
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from trainer.config import TrialConfig
 from trainer.config.choices import Schedule
@@ -24,8 +24,16 @@ GIVEN = "given"  # in environment.json: the settings of `minrl train` as the use
 ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
 # A resumed trial always takes the new values of these. The sweep file or the command sets them for each trial, or they
 # do not affect training.
-OF_EACH_TRIAL = (("seed",), ("model", "base_seed"), ("trainer", "stop_at"), ("trainer", "stop_below"), ("resources",))
+OF_EACH_TRIAL = ("seed", "model.base_seed", "trainer.stop_at", "trainer.stop_below", "resources")
 CHANGES = "changes"  # in environment.json: what changed while the trial ran, and at which step
+
+
+class EarlierDefault(NamedTuple):
+    """A setting whose default has changed. A value is `...` if the setting does not exist in that release."""
+
+    path: tuple[str, ...]
+    then: object
+    today: object
 
 
 def same_experiment(one: TrialConfig, other: TrialConfig) -> bool:
@@ -53,8 +61,10 @@ def begun_with(record: TrialRecord) -> TrialConfig:
     return with_values(record.config(), before)
 
 
-def with_changes(recorded: TrialConfig, before: TrialConfig, now: TrialConfig) -> TrialConfig:
-    """`recorded`, changed wherever `before` and `now` differ.
+def with_changes(
+    recorded: TrialConfig, before: TrialConfig, now: TrialConfig, named: Collection[str] = ()
+) -> TrialConfig:
+    """`recorded`, changed wherever `before` and `now` differ, and in the `named` settings and sections.
 
     `before` and `now` are the settings that the user wrote then and writes now, both composed with today's presets. So
     a preset that a release has changed does not count as a change by the user. Raises `ConfigError` for an invalid
@@ -63,7 +73,7 @@ def with_changes(recorded: TrialConfig, before: TrialConfig, now: TrialConfig) -
     content = to_dict(recorded)
     leaves, old, new = (dict(_leaves(each)) for each in (content, to_dict(before), to_dict(now)))
     for path in {**leaves, **old, **new}:
-        if old.get(path, ...) != new.get(path, ...) or any(path[: len(own)] == own for own in OF_EACH_TRIAL):
+        if old.get(path, ...) != new.get(path, ...) or _is_in(path, (*named, *OF_EACH_TRIAL)):
             leaves.pop(path, None)
             if path in new:
                 leaves[path] = new[path]
@@ -71,6 +81,28 @@ def with_changes(recorded: TrialConfig, before: TrialConfig, now: TrialConfig) -
     config = recorded if resumed == content else from_dict(resumed)  # composing takes longest
     validate(config)
     return config
+
+
+def earlier_defaults(trials: Iterable[tuple[TrialConfig, TrialConfig]]) -> list[EarlierDefault]:
+    """What a release has changed. Each of `trials` is a recorded configuration and the same one as composed today."""
+    found: list[EarlierDefault] = []
+    for recorded, today in trials:
+        if recorded != today:
+            old, new = (dict(_leaves(to_dict(each))) for each in (recorded, today))
+            values = [EarlierDefault(path, old.get(path, ...), new.get(path, ...)) for path in {**old, **new}]
+            found += [each for each in values if each.then != each.today and each not in found]
+    return found
+
+
+def with_defaults(config: TrialConfig, defaults: Iterable[EarlierDefault], named: Collection[str]) -> TrialConfig:
+    """`config` with earlier defaults in place of today's, except in the `named` settings and sections."""
+    leaves = dict(_leaves(to_dict(config)))
+    for path, then, today in defaults:
+        if leaves.get(path, ...) == today and not _is_in(path, named):
+            leaves[path] = then
+    earlier = from_dict(_nested({path: value for path, value in leaves.items() if value is not ...}))
+    validate(earlier)
+    return earlier
 
 
 def begun_before(
@@ -98,7 +130,8 @@ def _resumed(record: TrialRecord, config: TrialConfig, given: Sequence[str]) -> 
     """The configuration to resume `record` with; None if it is certainly another trial."""
     recorded, environment = record.config(), record.environment()
     if GIVEN in environment:
-        return with_changes(recorded, compose(environment[GIVEN]), config)
+        newly = {key_of(override) for override in given if override not in environment[GIVEN]}
+        return with_changes(recorded, compose(environment[GIVEN]), config, newly)
     presets = next((each.presets for each in VERSIONS if each.label == environment.get("code_hash")), {})
     named, now = {key_of(override) for override in given}, flatten(config)
     for key, (then, _) in changed(recorded, config).items():
@@ -159,6 +192,11 @@ def _note(record: TrialRecord, status: Status | None, what: Mapping[str, Any]) -
     environment = record.environment()
     change = {"step": status.step if status else 0, "at": round(time.time(), 3), **what}
     record.write_environment({**environment, CHANGES: [*environment.get(CHANGES, ()), change]})
+
+
+def _is_in(path: tuple[str, ...], keys: Collection[str]) -> bool:
+    """Whether the setting at `path` is one of the dotted `keys`, or in a section that is one."""
+    return any(".".join(path[: length + 1]) in keys for length in range(len(path)))
 
 
 def _leaves(content: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
