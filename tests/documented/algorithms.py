@@ -57,7 +57,10 @@ def _row(name: str, algorithm: AlgorithmConfig) -> tuple[str, ...]:
     average = AVERAGES[algorithm.loss_agg_mode]
     if algorithm.denominator is Denominator.all:
         average += ", rejected ones included"
-    formulas = (f"`{advantage(algorithm)}`", f"`{loss_of_a_token(algorithm)}`")
+    credit = f"`{advantage(algorithm)}`"
+    if weight := algorithm.zero_variance_weight:
+        credit += f"; `{weight:g} H` if all are correct, `-{weight:g} (max H - H)` if all are wrong"
+    formulas = (credit, f"`{loss_of_a_token(algorithm)}`")
     return f"`{name}`", about, _rewards(algorithm), _samples(algorithm), *formulas, average
 
 
@@ -85,7 +88,7 @@ def loss_of_a_token(algorithm: AlgorithmConfig) -> str:
     else:
         loss = f"-min(ratio * A, clip(ratio, {1 - low:g}, {1 + high:g}) * A)"
     if algorithm.clip_ratio_c is not None and algorithm.loss is None:
-        loss += f", at most -{algorithm.clip_ratio_c:g} * A for A < 0"
+        loss = f"({loss}, at most -{algorithm.clip_ratio_c:g} * A if A < 0)"
     if algorithm.kl_loss_coef:
         loss += f" + {algorithm.kl_loss_coef:g} KL"
     return loss + (f" - {algorithm.entropy_coeff:g} H" if algorithm.entropy_coeff else "")
