@@ -16,11 +16,13 @@ from analysis.claims.contrast import plain_table
 from analysis.claims.decision import Status, label
 from analysis.claims.ranking import Ranked, ranking
 from analysis.claims.verdicts import Finding, Verdict
+from analysis.measures.ends import END
 from analysis.measures.metric_words import is_logged
 from analysis.measures.x_axis import XAxis
 from trainer.values import few
 
-# The final evaluation is left out: it has no value at another budget, so its own noise would look like a change.
+# These show whether a difference moves. The final evaluation has no value at another budget, so its own noise would
+# look like a change.
 _ENDPOINTS = ("score", "accuracy_late")
 # Budgets at which verdicts are compared. Time is left out, because it depends on the machine and its load.
 COMPARED = (XAxis.generated_tokens, XAxis.trained_tokens, XAxis.samples)
@@ -53,13 +55,15 @@ def _changed(comparisons: Comparisons, against: str, budget: XAxis) -> list[tupl
     if comparisons.budget is not XAxis.step or budget.key not in logged or endpoint is None:
         return []
     others = {each.difference.of: each for each in ranking(comparisons.at_budget(budget), against, endpoint)}
-    pairs = [(each, others.get(each.difference.of)) for each in ranking(comparisons, against, endpoint)]
-    return [(each, other) for each, other in pairs if other is not None and _differs(each, other)]
-
-
-def _differs(steps: Ranked, other: Ranked) -> bool:
-    inside = other.difference.low <= steps.difference.effect <= other.difference.high
-    return _side(steps) != _side(other) and not inside
+    # Users read the result of the final evaluation first, which can be significant where the late one is not.
+    finals = {each.difference.of: each for each in ranking(comparisons, against, END)} if endpoint == "score" else {}
+    changed = []
+    for late in ranking(comparisons, against, endpoint):
+        other = others.get(late.difference.of)
+        if other is not None and not other.difference.low <= late.difference.effect <= other.difference.high:
+            at_steps = (late, finals.get(late.difference.of, late))
+            changed += [(each, other) for each in at_steps if _side(each) != _side(other)][:1]
+    return changed
 
 
 def _side(ranked: Ranked) -> int:

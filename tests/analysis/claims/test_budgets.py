@@ -57,6 +57,23 @@ def test_the_first_result_that_users_see_names_it_too(empty_store: Store) -> Non
     assert shown == found.caveat
 
 
+def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: Store) -> None:
+    """The evaluation at step 4 is too noisy to show the lead of `dear`. At equal tokens it has none."""
+    for seed, noise in enumerate((0.5, -0.5, 0.4, -0.4)):
+        for variant, tokens in (("grpo", 10), ("dear", 20)):
+            accuracy = {s: tokens * s / 200 + 0.002 * (seed - 1.5) * (variant == "dear") for s in range(5)}
+            history = {
+                keys.PERF_GENERATED_TOKENS: {s: float(tokens * s) for s in range(1, 5)},
+                "val/all/average_at_4": {**accuracy, 4: accuracy[4] + noise / 2 * (variant == "dear")},
+                "final/all/average_at_32": {4: accuracy[4]},
+            }
+            empty_store.trial("noisy", variant, seed, history)
+    found = outcome("noisy", empty_store.runs_dir, empty_store.uri)
+    assert found is not None
+    assert found.differences["dear"].endswith("*")
+    assert found.caveat == "At equal generated tokens instead of steps, the result changes for dear."
+
+
 def claims(*tests: Comparison) -> Catalogue:
     return Catalogue({"dear": "dear", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "It is better.", tests),))
 
