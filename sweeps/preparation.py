@@ -116,8 +116,7 @@ def settle_changed(to_run: Sequence[Row], submission: Submission, console: Conso
     console.print(f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", **PLAIN)
     if len(again) < len(changed):
         console.print(
-            f"{len(changed) - len(again)} resume, and their records note the change: "
-            "add --rerun-changed to train them from the start",
+            f"{len(changed) - len(again)} will resume with this version: add --rerun-changed to train from the start",
             **PLAIN,
         )
     if again:

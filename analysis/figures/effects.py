@@ -42,7 +42,7 @@ def effects(runs: Runs) -> Drawing:
     rows = _rows(table)
     titles = [outcome.title for outcome in outcomes]
     text = caption(runs, *notes, band=False, paired=True)
-    heading = Heading("What one switch does: runs that have it minus runs that do not", _finding(runs))
+    heading = Heading("What one setting does: runs that have it minus runs that do not", _finding(runs))
     grid: dict[str, Any] = {"shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.025}
     figure = sheet(titles, len(outcomes), _ROW * len(rows), [], text, heading, left=labels_width(rows), **grid)
     for column, outcome in enumerate(outcomes, start=1):
@@ -93,16 +93,17 @@ def _finding(runs: Runs) -> str:
     told = [each for each in found if each is not None]
     if not told:
         return TOO_FEW
-    of, clear = "effects on late training accuracy", [each for each in told if each.clear]
-    together = "95% intervals for all together"
+    clear = [each for each in told if each.clear]
+    of = f"of {len(told)} effects on late training accuracy"
+    corrected = f"95% intervals corrected for {len(told)} effects"
     if not clear and len(told) > 1:
-        return f"Of {len(told)} {of} none is clear of 0 ({together})"
+        return f"None {of} is significant ({corrected})"
     most = max(clear or told, key=lambda each: abs(each.mean))
     mean, low, high = written(most.mean, most.low, most.high)
     largest = f"{most.name}: {mean} ({low} to {high}, {most.n} pairs)"
     if len(told) == 1:
-        return f"The effect on late training accuracy is {'' if clear else 'not '}clear of 0. {largest}"
-    return f"Of {len(told)} {of} {len(clear)} are clear of 0 ({together}), most of all {largest}"
+        return f"The effect on late training accuracy is {'' if clear else 'not '}significant. {largest}"
+    return f"{len(clear)} {of} {'is' if len(clear) == 1 else 'are'} significant ({corrected}). Largest: {largest}"
 
 
 def effect_table(runs: Runs) -> tuple[pd.DataFrame, pd.DataFrame]:

@@ -110,20 +110,19 @@ def _alone(found: Difference, reference: str, verb: str, where: str) -> str:
 
 def _all(found: Sequence[Difference], reference: str, verb: str, where: str) -> str:
     clear = sorted((each for each in found if each.clear), key=lambda each: -abs(each.mean))
-    together = (
-        f"95% intervals for all {len(found)} together, {between([each.n for each in found], '{:.0f}')} pairs each"
-    )
+    pairs = between([each.n for each in found], "{:.0f}")
+    together = f"95% intervals corrected for {len(found)} comparisons, {pairs} pairs each"
     if not clear:
-        return f"No difference from {reference} in {where} is clear of 0 ({together})"
+        return f"No difference from {reference} in {where} is significant ({together})"
     told: list[str] = []
     for each in clear[:NAMED]:
         size, ends = each.size()
         told.append(
             f"{each.name} {'' if told else verb + ' '}{size} {'' if told else f'{reference} in {where} '}({ends})"
         )
-    others = [f"{len(clear) - NAMED} more clear of 0"] if len(clear) > NAMED else []
+    others = [f"{len(clear) - NAMED} more with a significant difference"] if len(clear) > NAMED else []
     rest = len(found) - len(clear)
-    others += [f"{rest} {'is' if rest == 1 else 'are'} not clear of 0"] if rest else []
+    others += [f"{rest} {'is' if rest == 1 else 'are'} not clearly different"] if rest else []
     return "; ".join([", ".join(told), *others]) + f" ({together})"
 
 

@@ -32,7 +32,7 @@ def overview(shown: Shown) -> dict[str, Any]:
     return {
         "title": shown.title,
         "of": described(runs.runs),
-        "caption": caption(runs),
+        "caption": caption(runs, band=False),
         "version": seen.version,
         "running": bool((runs.runs["state"] == "running").any()),
         "points": [

@@ -54,7 +54,8 @@ export function number(value, digits = 3) {
 
 /** A difference with its sign. */
 export function signed(value, digits = 3) {
-  return `${value > 0 ? "+" : ""}${number(value, digits)}`;
+  const rounded = value === null || value === undefined ? value : Number(value.toFixed(digits)); // never "-0.000"
+  return `${rounded > 0 ? "+" : ""}${number(rounded, digits)}`;
 }
 
 /** A p-value with two digits. */

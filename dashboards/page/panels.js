@@ -58,7 +58,7 @@ async function options(told, points) {
     offers("seeds", { metric }) ? flag("single runs", "runs", runs) : null,
     flag("logarithmic", "log", log),
     choice("add a metric", [["", "none"], ...told.others.map((key) => [key, key])], more, (value) => set({ more: value })),
-    h("span", { class: "faint" }, howToSeeBands(points.size)),
+    h("span", { class: "faint" }, ["Bands range from the lowest to the highest run", howToSeeBands(points.size)].filter(Boolean).join("; ")),
   ];
 }
 

@@ -76,14 +76,14 @@ def _print_needs(
 def _print_time_here(to_run: Sequence[Trial], submission: Submission, console: Console) -> None:
     """Prints how long the trials take on this machine, and what their GPUs cost."""
     seconds = submission.seconds(to_run)
-    unknown = f"how long it takes is known once a trial of scale {submission.spec.scale} has ended here"
+    unknown = f"no estimate of the time yet: it needs a finished trial of scale {submission.spec.scale}"
     console.print(unknown if seconds is None else submission.describe_time(to_run, seconds), highlight=False)
     hours, price = gpu_hours(to_run, submission.runs_dir), submission.spec.price
     if hours is not None:
         cost = f", {price.of(hours)}" if price else ""
         console.print(f"about {hours:,.{0 if hours >= 10 else 1}f} GPU-hours{cost}", highlight=False)
     elif price:
-        console.print("what it costs is not known: no trial reserves a GPU whose pace is known", highlight=False)
+        console.print("no estimate of the cost: no trial reserves a GPU of known speed", highlight=False)
 
 
 def _print_power(trials: Sequence[Trial], submission: Submission, console: Console) -> None:

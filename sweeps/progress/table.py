@@ -105,7 +105,7 @@ def print_differences(by_variant: Mapping[str, Mapping[str, str]], console: Cons
     told = common_and_own(by_variant)
     if not told:
         return
-    console.print("what differs (seeds apart)", style="italic")
+    console.print("settings that differ", style="italic")
     if console.is_terminal:
         table = Table.grid(padding=(0, 2, 0, 0))
         for label, own in told.items():

@@ -12,9 +12,9 @@ from trainer.forecast.memory import GIB
 
 HEADINGS = {"all_wrong_frac": "all wrong", "mixed_frac": "mixed", "all_correct_frac": "all correct"}
 
-
+_REUSED = "reuses the memory of updates"
 _PARTS = {  # parts of a trial's memory, with remarks
-    "process": "before it holds a model",
+    "process": "Python and libraries",
     "checkpoint": "a copy, while it is written",
     "weights": "",
     "optimizer": "",
@@ -22,9 +22,9 @@ _PARTS = {  # parts of a trial's memory, with remarks
     "copy": "of the weights, for sampling",
     "gradients": "",
     "activations": "",
-    "logits": "of a chunk, and its gradient of the head",
+    "logits": "of one chunk, with the head's gradient",
     "casts": "of the weights, to bfloat16",
-    "scoring": "while the updates' is free",
+    "scoring": _REUSED,
     "generator": "",
 }
 
@@ -57,7 +57,7 @@ def estimate_table(needs: Estimate, title: str) -> Table:
     table.add_row("memory", size(memory.peak), where)
     for name, remark in _PARTS.items():
         if getattr(memory, name) and (name != "checkpoint" or memory.process):
-            lent = "while the updates' is free" if name == "generator" and memory.lent else remark
+            lent = _REUSED if name == "generator" and memory.lent else remark
             table.add_row(f"  {name}", size(getattr(memory, name)), lent)
     if not memory.process:
         offloaded = "a copy of a checkpoint" + (", and what is offloaded" if memory.host else "")
@@ -67,7 +67,7 @@ def estimate_table(needs: Estimate, title: str) -> Table:
     table.add_row("disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards")
     for name, remark in _WRITTEN.items():
         table.add_row(f"  {name}", size(getattr(disk, name)), remark)
-    mean = f"of {needs.lengths.response:,.0f} tokens on average, behind prompts of {needs.lengths.prompt:,.0f}"
+    mean = f"mean length {needs.lengths.response:,.0f} tokens, prompts {needs.lengths.prompt:,.0f}"
     table.add_row("a step's responses", f"{work.responses:,}", mean)
     for name in ("sample", "score", "update"):
         operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"
@@ -78,7 +78,7 @@ def estimate_table(needs: Estimate, title: str) -> Table:
         table.add_row("an evaluation", _seconds(seconds.evaluation), ranks)
         if seconds.final:
             table.add_row("the final evaluation", _seconds(seconds.final), ranks)
-        table.add_row("checkpoints and policies", _seconds(seconds.saving), "what a trial waits for them")
+        table.add_row("checkpoints and policies", _seconds(seconds.saving), "time that training waits")
     return table
 
 

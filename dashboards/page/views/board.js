@@ -30,6 +30,7 @@ function sweep({ name, submitted, seeds, rows }) {
     {},
     h("h3", {}, name, " ", h("small", {}, submitted)),
     h("p", {}, counts.join(", "), left ? `; running trials need up to ${duration(left)} more` : ""),
+    h("p", { class: "faint" }, "Numbers are the latest accuracy, held-out if the trial has an evaluation."),
     concern.length ? h("div", { class: "concern" }, h("h4", {}, "Look at"), h("ul", {}, concern)) : null,
     (seeds.length + 1) * COLUMN <= document.getElementById("view").clientWidth
       ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [row.point, ...row.cells.map((cell) => trial(cell))]))

@@ -13,7 +13,7 @@ export async function show(place) {
     refill(
       place,
       sweeps.length ? table(["sweep", "notes", "trials", "accuracy", "submitted"], sweeps.map(line), [3]) : h("p", {}, "No sweep was run here."),
-      h("p", { class: "faint" }, "Accuracy: of the worst and the best variant so far. ", prose('Write down what came of one: `minrl note SWEEP "TEXT"`')),
+      h("p", { class: "faint" }, "Accuracy ranges from the worst to the best variant. ", prose('Add a note: `minrl note SWEEP "TEXT"`')),
     );
   };
 }

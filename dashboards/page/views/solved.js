@@ -73,10 +73,11 @@ function inWords(problems, changed) {
   const counted = changed.map(({ title, problems }) => `${title.toLowerCase()}: ${problems.length}`);
   return [
     [`${problems.length} problems`, ...counted, `never solved: ${never}`].join(" · "),
-    h("div", { class: "faint" }, `What counts is a difference of ${CLEAR * 100}% or more in the share correct.`),
+    h("div", { class: "faint" }, `A problem is listed if its share of correct responses differs by ${CLEAR * 100} points or more.`),
   ];
 }
 
 function listOf({ title, problems }) {
-  return h("section", {}, h("h3", {}, title), h("ul", { class: "names" }, problems.map((problem) => h("li", {}, problem.id))));
+  const list = h("ul", { class: "names" }, problems.map((problem) => h("li", {}, problem.id)));
+  return h("section", {}, h("h3", {}, title), problems.length ? list : h("p", { class: "faint" }, "None."));
 }
