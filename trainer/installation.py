@@ -13,7 +13,7 @@ import shlex
 import shutil
 import sys
 from collections.abc import Iterator
-from importlib.util import find_spec
+from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
@@ -105,7 +105,8 @@ def _command(*arguments: str) -> str:
 def _installer() -> str:
     """The command for pip of this interpreter. Names the interpreter unless `pip` in the shell is the same one."""
     python = shlex.quote(sys.executable)
-    if find_spec("pip") is None:  # as in an environment created by uv
+    # Not importlib's find_spec: setuptools would conclude that pip is running, and could not be imported afterwards.
+    if PathFinder.find_spec("pip") is None:  # as in an environment created by uv
         active = os.environ.get("VIRTUAL_ENV")
         return "uv pip install" if active and _same(active, sys.prefix) else f"uv pip install --python {python}"
     found = shutil.which("pip")

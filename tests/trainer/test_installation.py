@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import subprocess
 import sys
 from importlib.metadata import Distribution
 from pathlib import Path
@@ -96,17 +97,26 @@ def test_the_command_is_for_the_environment_that_runs(tmp_path: Path, monkeypatc
     python.parent.mkdir(parents=True)
     monkeypatch.setattr(sys, "executable", str(python))
     monkeypatch.setattr(sys, "prefix", str(python.parent.parent))
-    monkeypatch.setattr(installation, "find_spec", lambda name: SimpleNamespace())
+    monkeypatch.setattr(installation, "PathFinder", SimpleNamespace(find_spec=lambda name: SimpleNamespace()))
     monkeypatch.setattr("shutil.which", lambda name: "/usr/bin/pip")
     assert install_command("adlfs") == f"'{python}' -m pip install adlfs"
     monkeypatch.setattr("shutil.which", lambda name: str(python.with_name("pip")))
     assert install_command("adlfs") == "pip install adlfs"
 
-    monkeypatch.setattr(installation, "find_spec", lambda name: None)  # uv puts no pip into its environments
+    # uv puts no pip into its environments.
+    monkeypatch.setattr(installation, "PathFinder", SimpleNamespace(find_spec=lambda name: None))
     monkeypatch.delenv("VIRTUAL_ENV", raising=False)
     assert install_command("adlfs") == f"uv pip install --python '{python}' adlfs"
     monkeypatch.setenv("VIRTUAL_ENV", str(python.parent.parent))
     assert install_command("adlfs") == "uv pip install adlfs"
+
+
+@pytest.mark.long
+def test_setuptools_can_be_imported_after_looking_for_pip(environment: dict[str, str]) -> None:
+    """vLLM and DeepSpeed import it."""
+    code = "from trainer.installation import install_command; install_command('adlfs'); import setuptools"
+    done = subprocess.run([sys.executable, "-c", code], env=environment, capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_an_installation_from_git_knows_its_commit(installed, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
