@@ -144,8 +144,8 @@ def _check(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> No
         absent = [label for label in labels if label not in spec.variants]
         if absent:
             raise ConfigError(
-                f"claim {number} compares {', '.join(absent)}, which sweep {spec.name} has not: name another claim, or "
-                "add the variant"
+                f"claim {number} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another claim, "
+                "or add the variant"
             )
 
 

@@ -205,7 +205,9 @@ def _parse(content: Any, source: str) -> SweepSpec:
 def _label(given: Any, where: str) -> str:
     text = str(given) if isinstance(given, int | float) and not isinstance(given, bool) else given  # name: 2024
     if not isinstance(text, str) or not LABEL.fullmatch(text) or text.startswith("."):
-        raise ConfigError(f"{where} {text!r} is no label: use letters, digits and _ . + -, e.g. raftpp_clip-0.1")
+        raise ConfigError(
+            f"{where} {text!r} is not a valid label: use letters, digits and _ . + -, e.g. raftpp_clip-0.1"
+        )
     if len(text) > LONGEST_LABEL:
         raise ConfigError(f"{where} {text[:20]}... has {len(text)} characters: use at most {LONGEST_LABEL}")
     return text
@@ -216,9 +218,9 @@ def _name(value: Any) -> str:
     if name.startswith("-"):
         raise ConfigError(f"name {name!r} reads like an option of a command: begin with a letter or a digit")
     if name in RESERVED:
-        raise ConfigError(f"name {name!r} is a folder of the project's own: choose another")
+        raise ConfigError(f"name {name!r} is reserved for a folder of minrl: choose another")
     if name.endswith(ENDINGS):
-        raise ConfigError(f"name {name!r} reads like a file's: commands would look for that, so leave the ending out")
+        raise ConfigError(f"name {name!r} looks like a file name: leave out the extension")
     return name
 
 

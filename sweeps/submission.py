@@ -92,7 +92,7 @@ def _submit_locked(submission: Submission, trials: list[Trial], stop: StopReques
     gathering = None
     if submission.storage is not None:
         gathering = Gathering(submission.storage, submission.sweep_dir)
-        with console.status("asking the storage what there is of the sweep"):
+        with console.status("reading the sweep from the storage"):
             gathering.bring()
         if workers(StoredFolder(submission.sweep_dir, submission.storage)):
             raise SweepRunningError(

@@ -77,7 +77,7 @@ def remedy(uri: str, said: str) -> str | None:
     if file is None or not _BROKEN.search(said):
         return None
     return (
-        f"move {file} away and give the same `minrl sweep` again, or `minrl sync`: everything is sent again from the "
+        f"move {file} away and run the same `minrl sweep` again, or `minrl sync`: everything is sent again from the "
         "directories of the trials"
     )
 

@@ -29,7 +29,7 @@ class DamagedError(MachineError):
 
 
 def damaged(path: Path, why: str) -> DamagedError:
-    error = DamagedError(f"{path} is damaged ({why}): `minrl doctor --fix` sets aside and makes again what it can")
+    error = DamagedError(f"{path} is damaged ({why}): run `minrl doctor --fix` to repair it")
     error.path = path
     return error
 

@@ -52,7 +52,7 @@ def runs_directory(text: str | Path) -> Path:
     wrong = _NOT_IN_AN_ADDRESS.search(str(path.absolute()))
     if wrong is not None:
         raise ConfigError(
-            f"--runs-dir={str(path)!r}: MLflow's store cannot lie under a folder with {wrong[0]!r} in its name: choose "
+            f"--runs-dir={str(path)!r}: MLflow's store cannot be in a folder with {wrong[0]!r} in its name: choose "
             "another place"
         )
     return path
@@ -118,7 +118,7 @@ def read_sealed(path: Path) -> dict[str, Any]:
     except ValueError as error:  # includes UnicodeDecodeError
         raise damaged(path, "it is empty" if path.stat().st_size == 0 else "it is no JSON object") from error
     if SEAL in content and content.pop(SEAL) != _checksum(content):
-        raise damaged(path, "its checksum is that of other content")
+        raise damaged(path, "its checksum does not match")
     if isinstance(written := content.get("format"), int) and written > FORMAT:
         raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use this folder")
     return content

@@ -23,10 +23,10 @@ _INT = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _NOT_FINITE = re.compile(r"([-+]?)\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
 _ADVICE = {  # advice by PyYAML's message
-    "mapping values are not allowed": "put a text that holds a colon in quotes, and indent alike what belongs together",
-    "expected <block end>": "indent alike what belongs together",
-    "could not find expected ':'": "write `key: value`, with a blank behind the colon",
-    "cannot start any token": "indent by blanks, and put a text that begins with such a character in quotes",
+    "mapping values are not allowed": "put a text that holds a colon in quotes, and indent related lines equally",
+    "expected <block end>": "indent related lines equally",
+    "could not find expected ':'": "write `key: value`, with a space after the colon",
+    "cannot start any token": "indent with spaces, and put a text that begins with such a character in quotes",
     "expected ',' or": "a comma or a closing bracket is missing",
 }
 _WHOLE = 1e21  # smaller floats without a fraction are written as integers
@@ -65,7 +65,7 @@ def parse_yaml(text: str) -> Any:
             "not YAML: a value is not of the kind that its tag (!!...) names: leave the tag out"
         ) from error
     except RecursionError:
-        raise ConfigError("not YAML that anybody means: its brackets are nested too deeply") from None
+        raise ConfigError("not YAML: its brackets are nested too deeply") from None
 
 
 def scalar(text: str) -> str | int | float | bool | None:
@@ -150,7 +150,7 @@ class _Loader(yaml.SafeLoader):
                 raise ConfigError(f"line {key.start_mark.line + 1}: a key is a word, not a list or a mapping")
             if not key.value.isprintable():
                 raise ConfigError(
-                    f"line {key.start_mark.line + 1}: {key.value!r} is no key: leave out what nobody can see"
+                    f"line {key.start_mark.line + 1}: {key.value!r} is not a valid key: remove invisible characters"
                 )
             if key.value in seen:
                 raise ConfigError(f"line {key.start_mark.line + 1}: {key.value!r} is given twice: keep one")

@@ -36,7 +36,7 @@ def own_endpoint(entry: dict[str, Any], folder: Path, place: str) -> Endpoint:
     if not (module.isidentifier() and function.isidentifier()):
         raise ConfigError(f"{place}: measure must be module:function, e.g. mine:rises, not {name!r}")
     if not path.is_file():
-        raise ConfigError(f"{place}: measure {name!r}: there is no {module}.py beside the claims file")
+        raise ConfigError(f"{place}: measure {name!r}: there is no {module}.py next to the claims file")
     metric = former.metric(str(entry["metric"]))
     if (unknown := unlogged(metric)) is not None:
         raise ConfigError(f"{place}: metric: {unknown}")

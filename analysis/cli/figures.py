@@ -133,7 +133,9 @@ def figures_command(
     folders = [_folder(runs, runs_dir, out, several=len(found) > 1) for runs in found]
     for folder in folders:
         if folders.count(folder) > 1:
-            raise ConfigError(f"the figures of two sweeps would both lie in {folder}: draw one at a time, with --out")
+            raise ConfigError(
+                f"the figures of two sweeps would both be written to {folder}: draw one at a time, with --out"
+            )
     pictures = [*(["png"] if png else []), *dict.fromkeys(formats or [])]
     written = [
         _write(runs, drawings, folder, x, pictures, width) | {"left_out": missing}

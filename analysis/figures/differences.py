@@ -102,7 +102,7 @@ def _notes(runs: Runs, counts: Mapping[str, int], against: str) -> list[str]:
         notes.append("Line: mean over pairs; band: its 95% interval, at each step by itself")
     if min(counts.values()) < LEAST:
         notes.append(f"Thin lines: single pairs, where there are fewer than {LEAST}, which have no interval")
-    notes.append(f"Curves are centred running means over {SMOOTHING} steps, but for held-out accuracy")
+    notes.append(f"Curves are centred running means over {SMOOTHING} steps, except for held-out accuracy")
     names = names_of(runs)
     alone = [names[point] for point in runs.drawn if point not in counts and variant_of(point) != against]
     if alone:

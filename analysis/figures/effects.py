@@ -38,7 +38,7 @@ def effects(runs: Runs) -> Drawing:
         "filter",
     ]
     if any(switch.startswith("Factorial") for switch in table["switch"]):
-        notes.append("Factorial: main effects over both states of the other switch, and their interaction")
+        notes.append("Factorial: main effects over both values of the other setting, and their interaction")
     rows = _rows(table)
     titles = [outcome.title for outcome in outcomes]
     text = caption(runs, *notes, band=False, paired=True)

@@ -23,7 +23,9 @@ from trainer.escapes import to_csv
 from trainer.files import write_atomically
 from trainer.terminal import followed
 
-NO_BROWSER = "no pictures: no Chrome or Chromium found; `apt-get install chromium` or `plotly_get_chrome` brings one"
+NO_BROWSER = (
+    "no pictures: no Chrome or Chromium found; install one with `apt-get install chromium` or `plotly_get_chrome`"
+)
 SCALE = 2  # pixels of an image per pixel of the figure
 
 

@@ -59,7 +59,7 @@ def too_many(runs: Runs) -> str | None:
     """
     drawn = drawn_looks(_at_most_three(runs))
     if len(drawn) > MOST:
-        return f"it holds at most {MOST} curves; choose them with --variants, e.g. --variants raftpp,grpo"
+        return f"it shows at most {MOST} curves; choose them with --variants, e.g. --variants raftpp,grpo"
     if len({look.colour for look in drawn.values()}) < len(drawn):
         return f"it tells curves apart by colour alone, and of {', '.join(drawn)} two have the same"
     return None

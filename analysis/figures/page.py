@@ -24,7 +24,7 @@ body { font: 15px/1.45 Helvetica, Arial, "Liberation Sans", sans-serif; margin: 
 .scrolls > * { filter: var(--figure); }
 """
 _ALONE = (
-    f"This figure is drawn by <code>{PLOTLY}</code>, which lies beside it in the folder where it was made: copy both, "
+    f"This figure is drawn by <code>{PLOTLY}</code>, which is in the folder where it was made: copy both, "
     "or take the picture. <code>minrl report</code> writes all of a sweep into one file."
 )
 

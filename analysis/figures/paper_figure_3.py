@@ -34,7 +34,7 @@ def paper_figure_3(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     ]
     notes = [f"Solid: {_lower(accuracy.title)}, left axis; dotted: entropy or KL, right axis"]
     if models:
-        notes.append(f"{paper_note(3)}; the entropies of {SHORT[LLAMA]} tell the order of methods, not a level in nats")
+        notes.append(f"{paper_note(3)}; the entropies of {SHORT[LLAMA]} show the order of methods, not a level in nats")
     entries = [look.name for look in drawn.values()]
     grid = second_axes(1 + len(models)) | {"row_gap": TITLED_GAP}
     heading = Heading("RAFT++ and GRPO (the paper's figure 3)", levels(runs, LEVELS))

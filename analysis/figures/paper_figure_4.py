@@ -39,7 +39,7 @@ VARIANTS = (
 
 PANELS: dict[str, Panel] = {"train_accuracy": REWARD, "kl_loss": KL, "entropy": ENTROPY}
 _READING = (
-    "its reward is smoothed over 20 steps; its entropies tell the order of methods, not a level in nats; a curve that "
+    "its reward is smoothed over 20 steps; its entropies show the order of methods, not a level in nats; a curve that "
     "ends early left the plotted range"
 )
 
@@ -53,7 +53,7 @@ def paper_figure_4(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     notes = [SMOOTHED, MEASURED_ON, *([f"{paper_note(4)}; {_READING}"] if paper else [])]
     titles = [panel.title for panel in PANELS.values()]
     titles += [f"Paper, {SHORT[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")] if paper else []
-    heading = Heading("Reinforce with one switch each (the paper's figure 4)", levels(runs, LEVELS))
+    heading = Heading("Reinforce with one change each (the paper's figure 4)", levels(runs, LEVELS))
     entries, text = [look.name for look in drawn.values()], caption(runs, *notes, band=len(drawn) <= BANDED)
     figure = sheet(titles, 3, 250, entries, text, heading, row_gap=TITLED_GAP)
     tables = []

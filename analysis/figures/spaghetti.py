@@ -68,7 +68,7 @@ def _finding(runs: Runs) -> str:
     apart = (by_point.max() - by_point.min())[by_point.count() > 1]
     if apart.empty:
         return ""
-    told = f"In late training accuracy the runs of one variant lie up to {written(apart.max())[0]} apart"
+    told = f"In late training accuracy the runs of one variant are up to {written(apart.max())[0]} apart"
     means = by_point.mean().dropna()
     return told + (f", the variants' means {written(means.max() - means.min())[0]}" if len(means) > 1 else "")
 

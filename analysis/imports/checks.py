@@ -141,7 +141,7 @@ def _data_order(cells: Sequence[Cell]) -> Iterable[str]:
             for cell in cells:
                 by_seed[cell.seed].add(cell.run.settings.get(name))
             if any(len(found) > 1 for found in by_seed.values()):
-                yield f"runs of one seed have different {name}: they saw the data in another order, so pairs tell less"
+                yield f"runs of one seed have different {name}: their data order differs, so pairing helps less"
             else:
                 yield f"{name} changes with the seed: the spread over seeds includes the order of the data"
 

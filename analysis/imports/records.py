@@ -47,7 +47,7 @@ def _masked_crc32c(content: bytes) -> int:
 def wandb_records(content: bytes) -> Iterator[bytes]:
     """The records of a W&B file. Raises `ConfigError` for other files."""
     if not content.startswith(_START):
-        raise ConfigError("it is no run file of W&B")
+        raise ConfigError("it is not a W&B run file")
     at, parts = len(_START) + 3, bytearray()
     while at + _HEADER <= len(content):
         left = _BLOCK - at % _BLOCK

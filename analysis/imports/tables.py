@@ -79,7 +79,7 @@ def _of_rows(frame: Frame, identity: list[str], step: str | None, columns: Colum
             raise ConfigError(f"{frame.row(int(missing.to_numpy().argmax()))} has no {name}: fill it in")
         if (total := named[name].map(name_key).isin(_TOTALS)).any():
             place = int(total.to_numpy().argmax())
-            raise ConfigError(f"{frame.row(place)} is no run but a summary ({named[name][place]!r}): remove it")
+            raise ConfigError(f"{frame.row(place)} is a summary, not a run ({named[name][place]!r}): remove it")
     codes = named.groupby(identity, sort=False).ngroup().to_numpy()
     order = np.argsort(codes, kind="stable")
     bounds = np.flatnonzero(np.diff(codes[order], prepend=-1, append=-1))

@@ -26,7 +26,7 @@ def project_of(source: str) -> str | None:
         return None
     found = _PROJECT.fullmatch(source)
     if found is None:
-        raise ConfigError(f"{source} is no project of W&B: give {SCHEME}ENTITY/PROJECT")
+        raise ConfigError(f"{source} is not a W&B project: give {SCHEME}ENTITY/PROJECT")
     return found[1]
 
 

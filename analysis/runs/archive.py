@@ -93,7 +93,7 @@ def _read_sweep(
         completeness(runs)  # all commands need this first, and it checks the plan and the states of the runs
     except Exception as error:  # corrupted or fake tables can fail in many ways
         said = f"{type(error).__name__}: {' '.join(str(error).split())[:200]}"
-        raise ConfigError(f"{path} is damaged: sweep {entry['name']!r} does not hold together ({said})") from error
+        raise ConfigError(f"{path} is damaged: sweep {entry['name']!r} is inconsistent ({said})") from error
     return runs
 
 

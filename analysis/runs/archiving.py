@@ -55,7 +55,7 @@ def write_archive(
     names = [runs.sweep for runs in sources]
     for name in names:
         if names.count(name) > 1:
-            raise ConfigError(f"two of the sweeps are called {name!r}: an archive holds a name once")
+            raise ConfigError(f"two of the sweeps are called {name!r}: names in an archive must be unique")
     members: dict[str, bytes] = {}
     entries = []
     for runs in sources:

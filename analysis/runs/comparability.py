@@ -137,7 +137,9 @@ def _warn_of_code(runs: Runs) -> None:
     if len(hashes) > 1:
         counted = runs.runs["code_hash"].value_counts()
         told = ", ".join(f"{counted[each]} of {each[:7]}" for each in hashes)
-        log.warning("the runs of %s were made by different code (%s): a difference may be the code's", runs.sweep, told)
+        log.warning(
+            "the runs of %s were made by different code (%s): a difference may come from the code", runs.sweep, told
+        )
 
 
 def _name(row: pd.Series[Any]) -> str:

@@ -43,7 +43,7 @@ def read_manifest(path: Path, archive: zipfile.ZipFile) -> dict[str, Any]:
         raise ConfigError(f"{path} has format {form}, newer than {FORMAT}: update minrl to read it")
     sweeps = manifest.get("sweeps")
     if not (isinstance(manifest.get("members"), dict) and isinstance(sweeps, list) and all(map(_is_whole, sweeps))):
-        raise ConfigError(f"{path} is damaged: its {MANIFEST} is not whole; get the archive again")
+        raise ConfigError(f"{path} is damaged: its {MANIFEST} is incomplete; get the archive again")
     names = [entry["name"] for entry in sweeps]
     for name in names:
         if not is_folder_name(name) or names.count(name) > 1:

@@ -94,7 +94,7 @@ def read_values(given: Sequence[str]) -> dict[str, Any]:
         try:
             values[key] = parse_yaml(value)
         except ConfigError as error:
-            raise ConfigError(f"{each!r}: the value is no YAML: write it like rollout.n=4") from error
+            raise ConfigError(f"{each!r}: the value is not valid YAML: write it like rollout.n=4") from error
     return values
 
 

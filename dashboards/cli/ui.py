@@ -58,7 +58,7 @@ def ui_command(
     uri = tracking_uri or default_uri(runs_dir)
     if uri.startswith(("http://", "https://")):
         page = _page(uri, sweep, runs_dir, console)
-        _tell(console, f"The store is a server with pages of its own: {public(uri).rstrip('/')}/{page}")
+        _tell(console, f"The store is a server with its own pages: {public(uri).rstrip('/')}/{page}")
         return
     _check_store(uri)
     chosen = free_port(port, DEFAULT_PORT)

@@ -135,7 +135,7 @@ def _of_sweep(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> tuple[str, 
     standings = [standing for _, standing in _standings(source, shown)]
     left = sum(standing not in keys.ENDED for standing in standings)
     if Standing.running in standings:
-        return f"status {shlex.quote(source.sweep)} --watch", "shows how long the sweep still takes"
+        return f"status {shlex.quote(source.sweep)} --watch", "shows the time left"
     if left:
         return (
             f"sweep {shlex.quote(file)}",

@@ -111,11 +111,11 @@ def _names(runs: Runs) -> dict[str, str]:
 def _warnings(seen: Seen) -> Iterator[str]:
     yield from (f"{line}." for runs in seen.sources if (line := incomplete(runs)))
     if seen.runs.runs["code_hash"].nunique() > 1:
-        yield "The runs were made by different versions of the trainer: a difference may be the code's."
+        yield "The runs were made by different versions of the trainer: a difference may come from the code."
     if found := differences(seen.runs, studied(seen.sources)):
         first, second, differing = found
         settings = few([f"{each.key} ({each.first} and {each.second})" for each in differing], 3)
-        yield f"{first} and {second} differ in what no sweep file varies: {settings}."
+        yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
 
 
 def _results(runs: Runs) -> dict[str, Any] | None:

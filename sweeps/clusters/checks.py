@@ -127,7 +127,7 @@ def _fault(seen: Mapping[str, Any] | None, here: Mapping[str, Any], place: str, 
         return f"cannot import minrl (it lacks {seen['lacks']}): install there what is installed here"
     if not seen["sees"]:
         if stored:
-            why = seen.get("why") or "there is nothing of what this machine sees"
+            why = seen.get("why") or "it does not see this machine's files"
             return f"cannot read --storage {place} ({why}): it needs the address and the keys that this machine has"
         return f"does not see the runs folder {place}: --runs-dir names one that all nodes share, or take --storage"
     for package in ALIKE:
@@ -135,7 +135,7 @@ def _fault(seen: Mapping[str, Any] | None, here: Mapping[str, Any], place: str, 
         if there != needed:
             return f"has {package} {there}, this machine {needed}: use one environment on all"
     if seen["code_hash"] != here["code_hash"]:
-        return "has other code of minrl than this machine: install the same there"
+        return "has another version of minrl than this machine: install the same there"
     return None
 
 

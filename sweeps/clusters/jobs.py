@@ -97,7 +97,7 @@ def _submitted(client: JobSubmissionClient, **job: Any) -> str:
         except RuntimeError as error:  # raised for every answer except success
             reason = " ".join(str(error).split())
             if NOBODY not in reason:
-                raise MachineError(f"the cluster took no job ({reason})") from error
+                raise MachineError(f"the cluster did not accept the job ({reason})") from error
             if time.monotonic() > deadline:
                 # Needed until tests/upstream/test_ray.py::test_job_port fails.
                 raise MachineError(
@@ -165,7 +165,9 @@ def follow(client: JobSubmissionClient, job: str, console: Console) -> int | Non
         return None
     except Exception as error:  # raised by several libraries if the network or the cluster is down
         reason = " ".join(str(error).split()) or type(error).__name__
-        raise MachineError(f"the connection to the cluster was lost ({reason}): `minrl logs` takes it up") from error
+        raise MachineError(
+            f"the connection to the cluster was lost ({reason}): run `minrl logs` to reconnect"
+        ) from error
     _wait(client, job)  # the last output arrives shortly before the job's end
     return _exit_code(client, job)
 

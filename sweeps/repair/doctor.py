@@ -28,7 +28,7 @@ from trainer.terminal import followed
 BASES = ".bases"
 PLANNED = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan
 DAMAGED = "is damaged"
-AGAIN = "it is set aside; the trial's command makes it again, to the same numbers"
+AGAIN = "it is set aside; run the trial again to restore it with the same numbers"
 _TEMPORARY = re.compile(r"\..+\.(\d+)\.tmp")  # names from `trainer.files.atomic_path`, which contain the process id
 
 

@@ -45,7 +45,7 @@ def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
         assert file is not None
         remedy = "it is brought up to date, or moved aside and filled again from the trials' folders"
         yield Fault(
-            file, "is damaged, half made, or of an earlier MLflow", remedy, partial(_renew, uri, file, runs_dir)
+            file, "is damaged, incomplete, or from an earlier MLflow", remedy, partial(_renew, uri, file, runs_dir)
         )
 
 
@@ -94,7 +94,7 @@ def _told(lack: Missing) -> str:
     if lack.twins:
         wrong.append(f"stands in MLflow {lack.twins + 1} times")
     if lack.other:
-        wrong.append("MLflow holds other points of it")
+        wrong.append("MLflow has other metric values for it")
     return "; ".join(wrong)
 
 

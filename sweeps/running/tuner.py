@@ -131,9 +131,9 @@ def _told(trial: Any) -> str:
     raised = trial.pickled_error_file
     if raised and isinstance(pickle.loads(Path(raised).read_bytes()), RayActorError):
         times = f", {trial.num_failures} times" if trial.num_failures > 1 else ""
-        return f"its process died{times}: it was killed, as for want of memory, or it crashed"
+        return f"its process died{times}: it crashed or was killed, perhaps out of memory"
     lines = [line for line in Path(trial.error_file).read_text().splitlines() if line.strip()]
-    return lines[-1].strip() if lines else "its process ended without a word"
+    return lines[-1].strip() if lines else "its process ended without a message"
 
 
 class _StopWhenIdle(Stopper):  # type: ignore[misc]

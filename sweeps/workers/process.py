@@ -16,7 +16,7 @@ from typing import Self
 from sweeps.running.job import FAILED, Job, Steps
 from trainer.signals import REQUESTS
 
-DIED = "its process died: it was killed, as for want of memory, or it crashed"
+DIED = "its process died: it crashed or was killed, perhaps out of memory"
 
 
 @dataclass(frozen=True)

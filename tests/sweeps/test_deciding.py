@@ -85,7 +85,10 @@ def test_seeds_are_added_until_the_claim_is_decided(
     ("options", "line"),
     [
         (("--until-decided", "4"), "--until-decided needs --max-seeds"),
-        (("--until-decided", "4", "--max-seeds", "9"), "claim 4 compares reinforce, raftpp, which sweep small has not"),
+        (
+            ("--until-decided", "4", "--max-seeds", "9"),
+            "claim 4 compares reinforce, raftpp, which is not in sweep small",
+        ),
         (("--until-decided", "40", "--max-seeds", "9"), "--until-decided 40: the claims are 1, 2, 3"),
         (("--until-decided", "4", "--max-seeds", "9", "--offline"), "leave out --offline"),
         (("--until-decided", "4", "--max-seeds", "9", "--add-seeds", "5"), "leave out --add-seeds"),

@@ -16,22 +16,22 @@ GOOD = "name: s\nvariants: {grpo: [algorithm=grpo]}\nseeds: [0, 1]\n"
 HUGE = "1" + "0" * 400  # more than a float holds
 
 FOUND = {  # a file, and a part of what is said
-    "a name that commands take for an archive": (GOOD.replace("name: s", "name: s.zip"), "leave the ending out"),
+    "a name that commands take for an archive": (GOOD.replace("name: s", "name: s.zip"), "leave out the extension"),
     "a stop that no float holds": (f"{GOOD}stop: {{reward/accuracy: {HUGE}}}", "reward/accuracy must be a number"),
     "a budget that no float holds": (f"{GOOD}budget: {{hours: {HUGE}}}", "budget.hours must be a number"),
     "more trials at a time than atoms": (f"{GOOD}concurrency: {HUGE}", "concurrency must be a whole number"),
     "a tag that its value contradicts": (f"{GOOD}concurrency: !!int x", "leave the tag out"),
     "a tag without a value": (f"{GOOD}concurrency: !!int ''", "leave the tag out"),
-    "a key that nobody can see": (f'{GOOD}"stop\\u202e": 1', "leave out what nobody can see"),
+    "a key that nobody can see": (f'{GOOD}"stop\\u202e": 1', "remove invisible characters"),
     "more trials than a sweep has": (
         f"{GOOD}axes: {{optim.lr: [{', '.join(f'{n}e-9' for n in range(1, 5002))}]}}",
         "these are 10,002 trials",
     ),
 }
 OVERRIDES = {
-    "rollout.n=1" + "0" * 30: "beyond any machine",
-    "algorithm.kl_loss_coef=1e300": "beyond any machine",
-    "evaluation.score_problems=1" + "0" * 30: "beyond any machine",
+    "rollout.n=1" + "0" * 30: "is too large",
+    "algorithm.kl_loss_coef=1e300": "is too large",
+    "evaluation.score_problems=1" + "0" * 30: "is too large",
     "task.params.levels=3": "task.params",
     "task.params.levels.sum2.operands=1" + "0" * 30: "a level's operands",
     "task.params.levels.sum2.high=-1": "a level's high=-1",

@@ -117,7 +117,7 @@ def test_a_response_that_leaves_no_room_for_a_prompt_is_foreseen(base: str, task
     ("setting", "longest", "bound"),
     [
         ("rollout.max_prompt_length=30", 31, "rollout.max_prompt_length allows 30"),
-        ("rollout.max_response_length=40", 25, "leave 24 beside rollout.max_response_length=40"),
+        ("rollout.max_response_length=40", 25, "leave 24 after rollout.max_response_length=40"),
     ],
 )
 def test_prompts_that_are_too_long_are_told_before_the_first_step(
@@ -219,5 +219,5 @@ def test_a_model_without_a_head_that_says_text_is_foreseen(architecture: str, mo
     """transformers would draw the missing head at random."""
     content = json.loads((model / "config.json").read_text())
     (model / "config.json").write_text(json.dumps({**content, "architectures": [architecture]}))
-    with pytest.raises(ConfigError, match=f"is a {architecture}, which has no head that says text"):
+    with pytest.raises(ConfigError, match=f"is a {architecture}, which cannot generate text"):
         check_response(compose([*task, f"model.path={model}"]))

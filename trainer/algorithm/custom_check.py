@@ -94,7 +94,7 @@ def _check_loss(function: CustomFunction) -> None:
     halves = [_tried(function, lambda: terms_of(function, _rows(batch, rows))).loss for rows in ([0, 1], [2, 3])]  # noqa: B023
     if not torch.allclose(torch.cat(halves)[on_tokens], loss[on_tokens], atol=1e-5):
         raise ConfigError(
-            f"{function.given} gives a response another loss beside other responses: put @compares_responses (from "
+            f"{function.given} gives a response a loss that depends on other responses: put @compares_responses (from "
             "trainer.algorithm) above the function, so that it is given the whole mini-batch"
         )
 

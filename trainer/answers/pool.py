@@ -69,6 +69,6 @@ def require_math_verify() -> None:
     """Raises `MissingError` if Math-Verify is not installed; imports nothing."""
     if importlib.util.find_spec("math_verify") is None:
         raise MissingError(
-            "Math-Verify is not installed, which compares mathematical answers: "
+            "checking mathematical answers needs Math-Verify, which is not installed: "
             f"{install_command('math-verify[antlr4_9_3]')}"
         )

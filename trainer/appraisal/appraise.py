@@ -100,7 +100,7 @@ def plan(asked: Asked) -> Plan:
     if asked.k < 1:
         raise ConfigError(f"--k {asked.k} samples no response: give 1 or more")
     if asked.problems is not None and asked.problems < 1:
-        raise ConfigError(f"--problems {asked.problems} takes none: give 1 or more, or leave it out for all")
+        raise ConfigError(f"--problems {asked.problems} is too small: give 1 or more, or leave it out for all")
     subjects = [find_subject(name, asked.runs_dir) for name in (asked.model, asked.against) if name is not None]
     if len(subjects) == 2:
         refuse_same(*subjects)
@@ -161,13 +161,13 @@ def _length(
     """The longest response allowed, and how it was chosen. A toy model's default length is never used by accident."""
     named = names_length(asked.overrides)
     if asked.max_response_length is not None and named:
-        raise ConfigError("--max-response-length and a setting both say how long a response may be: give one of them")
+        raise ConfigError("--max-response-length and a setting both limit the length of responses: give one of them")
     positions = [each.positions for each in subjects]
     checked = list(zip(subjects, prompts, strict=True))
     if asked.max_response_length is not None or named:
         limit, said = asked.max_response_length or config.rollout.max_response_length, "as you said"
         if asked.max_response_length == 0 or limit < 1:
-            raise ConfigError("--max-response-length must be 1 or more: a response has a token at least")
+            raise ConfigError("--max-response-length must be 1 or more: a response has at least one token")
     elif subjects[0].trial is not None:
         limit, said = config.rollout.max_response_length, "as the trial was trained"
         checked = checked[1:]  # the trial was trained with this length, so it fits

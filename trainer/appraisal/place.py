@@ -14,7 +14,7 @@ def check_out(out: Path) -> None:
     if out.exists() and not out.is_dir():
         raise ConfigError(f"--out {out} is a file: give a folder")
     if out.is_dir() and any(out.iterdir()):
-        raise ConfigError(f"--out {out} is not empty, and results replace nothing: give a folder that is new or empty")
+        raise ConfigError(f"--out {out} is not empty: give a folder that is new or empty")
     there = next(folder for folder in out.absolute().parents if folder.exists())
     try:
         os.rmdir(tempfile.mkdtemp(dir=there, prefix=f".{out.name}.", suffix=".tmp"))

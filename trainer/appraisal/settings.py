@@ -105,7 +105,7 @@ def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
     names = [place.parent.name if place.name == PROBLEMS else place.name for place in places]
     sets = dict(zip(names, data, strict=True))
     if len(sets) < len(data):
-        raise ConfigError("--data: two folders have the same name, under which results would be told: rename one")
+        raise ConfigError("--data: two folders have the same name, so their results would be mixed up: rename one")
     heldout: Any = sets or task.params.get("eval") or {}
     held = list(heldout.values() if isinstance(heldout, Mapping) else heldout)
     if not held:

@@ -72,7 +72,7 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
         check_merged(policy)
         harmed = changed(folder, below="policy/")
         if harmed:
-            raise damaged(harmed[0], "it holds other bytes than the trial wrote")
+            raise damaged(harmed[0], "it has changed since the trial wrote it")
         return Subject(model, str(policy), trial)
     if folder.is_dir() and not (folder / "config.json").is_file():
         raise ConfigError(f"{model} holds neither config.json nor trial.json: give the folder of a model or of a trial")

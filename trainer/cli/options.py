@@ -35,7 +35,9 @@ RunsDir = Annotated[
 def module(text: str) -> str:
     """Checks a value of --allow-code. Raises `ConfigError` if it is not a module name."""
     if not is_module_name(text):
-        raise ConfigError(f"--allow-code {text!r} is no module: write parity for parity.py, or a package's name")
+        raise ConfigError(
+            f"--allow-code {text!r} is not a module name: write parity for parity.py, or a package's name"
+        )
     return text
 
 
@@ -64,10 +66,10 @@ Storage = Annotated[
 ]
 StoredSweep = Annotated[
     str | None,
-    typer.Option("--storage", metavar="URI", help="Object storage in which the sweep is.", show_default=False),
+    typer.Option("--storage", metavar="URI", help="Object storage that contains the sweep.", show_default=False),
 ]
 AllowCommand = Annotated[
-    bool, typer.Option("--allow-command", help="Run the command that the sweep file names without a question.")
+    bool, typer.Option("--allow-command", help="Run the command that the sweep file names without asking.")
 ]
 Notify = Annotated[
     str | None,

@@ -286,7 +286,7 @@ def _check_key(override: str) -> None:
     key = match.group(1)
     if override.startswith("~") and not inside:
         places = f"{', '.join(FREE_FORM[:-1])} or {FREE_FORM[-1]}"
-        raise ConfigError(f"override {override!r}: only what stands in {places} can be taken out")
+        raise ConfigError(f"override {override!r}: only entries of {places} can be taken out")
     if key.partition(".")[0] == "program":  # a sweep file may set this only with the user's consent
         raise ConfigError(f"override {override!r}: a sweep file names its trainer with the key `command`")
     if key in GROUPS:

@@ -50,7 +50,7 @@ UNREAD_BY_BASE: Unread = {
     "engine.threads": "write model.base.threads, or model.sft.threads for a given model",
     "optim.lr": "write model.base.lr, or model.sft.lr for a given model",
     **dict.fromkeys((f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")), None),
-    "rollout": "a base's report is sampled 4 times a problem by the embedded generator, so leave it out",
+    "rollout": "a base's report is sampled 4 times a problem by the built-in sampler, so leave it out",
     **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "evaluation", "program", "tracking"), _NOT_TRAINED),
     **_RESOURCES,
 }
@@ -63,7 +63,7 @@ def unread_in(config: TrialConfig) -> Unread:
         acting = ["model.path", "model.fetched", "model.sft", *LORA]
         if config.model.sft.steps:
             acting.append("model.base_seed")
-        found |= dict.fromkeys(acting, None) | {"model.": "a given model has a shape and weights of its own"}
+        found |= dict.fromkeys(acting, None) | {"model.": "a pretrained model has its own shape and weights"}
     if config.optim.schedule is Schedule.constant:
         found["optim.min_lr_ratio"] = "the learning rate does not fall: set optim.schedule=cosine or linear, too"
     if not config.model.lora_rank:

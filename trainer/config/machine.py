@@ -72,7 +72,7 @@ def check_installed(config: TrialConfig) -> None:
         )
     if config.engine.backend is EngineBackend.deepspeed and not (which("c++") or which("g++")):
         raise MissingError(
-            "engine.backend=deepspeed needs a C++ compiler, for DeepSpeed builds a part of itself at its first start: "
+            "engine.backend=deepspeed needs a C++ compiler, because DeepSpeed compiles code at its first start: "
             "install g++, or set engine=torch"
         )
 
@@ -115,7 +115,7 @@ def slow_arithmetic(config: TrialConfig) -> str | None:
     if config.engine.dtype is not Dtype.bfloat16 or config.resources.gpus > 0 or multiplies_bfloat16():
         return None
     return (
-        "engine.dtype=bfloat16 takes some ten times as long as float32 on this processor, which has no instructions "
+        "engine.dtype=bfloat16 takes about ten times as long as float32 on this processor, which has no instructions "
         "for it: set engine.dtype=auto"
     )
 

@@ -46,7 +46,7 @@ def _beyond_all(section: Any, prefix: str = "") -> Iterator[str]:
         elif isinstance(value, float) and not math.isfinite(value):
             yield f"{name}={value} is not a finite number"
         elif isinstance(value, int | float) and value > (most := LARGEST_OF.get(item.name, LARGEST)):
-            yield f"{name}={value} is beyond any machine: it must be at most {most:,}"
+            yield f"{name}={value} is too large: it must be at most {most:,}"
 
 
 def _rollout_errors(config: TrialConfig) -> Iterator[str]:
@@ -62,7 +62,7 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
     yield from sampling_errors(config.evaluation, most, "evaluation.temperature", "evaluation.top_p", single)
     if not 0 < config.rollout.gpu_memory_utilization < 1:
         yield (
-            f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization} must lie between 0 and 1: it is "
+            f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization} must be between 0 and 1: it is "
             "the share of the GPU's memory that vLLM takes"
         )
 
@@ -97,7 +97,7 @@ def _engine_errors(config: TrialConfig) -> Sequence[str]:
             if differs
         ]
     elif config.algorithm.objective is Objective.dpo:
-        found.append(f"engine.backend=deepspeed cannot deal out the pairs of algorithm.objective=dpo: {TORCH_ALONE}")
+        found.append(f"engine.backend=deepspeed does not support the pairs of algorithm.objective=dpo: {TORCH_ALONE}")
     bf16 = engine.dtype is Dtype.bfloat16 or (engine.dtype is Dtype.auto and config.resources.gpus > 0)
     if engine.backend is EngineBackend.deepspeed and engine.zero_stage == 0 and bf16:
         found.append(
@@ -169,9 +169,7 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
     found = [f"{name}={value} must be above 0" for name, value in positive.items() if value <= 0]
     found += [f"{name}={value} must not be negative" for name, value in not_negative.items() if value < 0]
     if not 0 <= config.model.base.direct_share <= 1:
-        found.append(
-            f"model.base.direct_share={config.model.base.direct_share} must lie between 0 and 1: it is a share"
-        )
+        found.append(f"model.base.direct_share={config.model.base.direct_share} must be between 0 and 1: it is a share")
     for name, meaning in (("score_problems", "all"), ("final_problems", "all"), ("final_k", "no final evaluation")):
         value = getattr(config.evaluation, name)
         if value is not None and value <= 0:
@@ -189,7 +187,7 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
             f"model.hidden_size={config.model.hidden_size} is not a multiple of num_heads={config.model.num_heads}"
         )
     if not 0 <= config.optim.min_lr_ratio <= 1:
-        found.append(f"optim.min_lr_ratio={config.optim.min_lr_ratio} must lie between 0 and 1: it is a share of lr")
+        found.append(f"optim.min_lr_ratio={config.optim.min_lr_ratio} must be between 0 and 1: it is a share of lr")
     for name, beta in (("beta1", config.optim.beta1), ("beta2", config.optim.beta2)):
         if not 0 <= beta < 1:
             found.append(f"optim.{name}={beta} must be at least 0 and below 1: 0.9 and 0.999 are usual")
@@ -233,7 +231,7 @@ def _model_errors(model: ModelConfig) -> Iterator[str]:
     if model.fetched is not None:
         hub_name(model.fetched, "model.fetched")  # rejects an unknown one
     if not 0 <= model.lora_rank <= 1024:
-        yield f"model.lora_rank={model.lora_rank} must lie between 0 and 1024: 32 is usual, 0 trains all weights"
+        yield f"model.lora_rank={model.lora_rank} must be between 0 and 1024: 32 is usual, 0 trains all weights"
     if model.lora_alpha <= 0:
         yield f"model.lora_alpha={model.lora_alpha} must be above 0: 32 is usual"
     if model.sft.steps and not is_given(model):
@@ -247,7 +245,7 @@ def _machine_errors(config: TrialConfig) -> Iterator[str]:
     """Unknown or contradictory settings for the machine."""
     if config.trainer.deterministic and config.engine.backend is EngineBackend.deepspeed:
         yield (
-            "trainer.deterministic=true is a promise of the torch engine, which takes a step twice and compares: "
+            "trainer.deterministic=true needs the torch engine, which takes a step twice and compares: "
             "set engine=torch, or trainer.deterministic=false"
         )
     name = config.resources.accelerator

@@ -53,7 +53,7 @@ def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
     )
     refuse(
         a.clip_ratio_low is not None and not 0 < a.clip_ratio_low < 1,
-        "algorithm.clip_ratio_low must lie between 0 and 1: 0.2 is usual",
+        "algorithm.clip_ratio_low must be between 0 and 1: 0.2 is usual",
     )
     refuse(
         a.clip_ratio_high is not None and a.clip_ratio_high <= 0,
@@ -125,7 +125,7 @@ def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
     )
     refuse(
         a.kl_loss_type is KlLossType.k1 and a.kl_loss_coef > 0,
-        "algorithm.kl_loss_type=k1 holds nothing back, for its gradient is zero on average: set it to k2, whose "
+        "algorithm.kl_loss_type=k1 has no effect, because its mean gradient is zero: set it to k2, whose "
         "gradient is that of the KL, or to k3, the default",
     )
     refuse(a.kl_loss_coef < 0, "algorithm.kl_loss_coef must not be negative: 0 switches the KL loss off")
@@ -266,7 +266,7 @@ def _critic_errors(config: TrialConfig) -> Iterator[str]:
             yield f"algorithm.{name}=null, but algorithm.baseline=critic needs it: algorithm=ppo sets it"
     for name, value in {"gamma": a.gamma, "gae_lambda": a.gae_lambda}.items():
         if value is not None and not 0 <= value <= 1:
-            yield f"algorithm.{name} must lie between 0 and 1: 1 is the paper's"
+            yield f"algorithm.{name} must be between 0 and 1: 1 is the paper's"
     for name, value in {"critic_lr_scale": a.critic_lr_scale, "value_clip": a.value_clip}.items():
         if value is not None and value <= 0:
             yield f"algorithm.{name} must be above 0"

@@ -84,7 +84,7 @@ def check_head(folder: Path) -> None:
     named = architectures(folder)
     if named and not any(part in name for name in named for part in SPEAKING):
         raise ConfigError(
-            f"the model in {folder} is a {' or '.join(named)}, which has no head that says text: give one that is "
+            f"the model in {folder} is a {' or '.join(named)}, which cannot generate text: give one that is "
             "...ForCausalLM in its config.json"
         )
 

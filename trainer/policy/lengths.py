@@ -45,7 +45,7 @@ def prompt_room(config: RolloutConfig, positions: int | None, model: str) -> Pro
         upto = "" if left is None else f" (up to {left}, for the model's positions)"
         bound = f"rollout.max_prompt_length allows {config.max_prompt_length}: raise it{upto}"
         return PromptRoom(config.max_prompt_length, f"{bound}, or leave long problems out")
-    bound = f"the {positions} positions of {model} leave {left} beside rollout.max_response_length"
+    bound = f"the {positions} positions of {model} leave {left} after rollout.max_response_length"
     return PromptRoom(
         left,
         f"{bound}={config.max_response_length}: lower that, shorten the instruction, or leave "

@@ -77,7 +77,7 @@ class Ledger:
             raise ConfigError(
                 f"{where} would lose {sum(lost.values()):,} of {counts.read:,} rows, more than {most:.0%}, first "
                 f"of all {lost[largest]:,} {LOSSES[largest]}{self._example(largest)}. "
-                f"Is it another set? To leave them out all the same: --allow-loss {min(1.0, share + 0.01):.2f}"
+                f"Is it another set? To leave them out anyway: --allow-loss {min(1.0, share + 0.01):.2f}"
             )
 
     def _example(self, why: str) -> str:

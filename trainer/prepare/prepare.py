@@ -57,7 +57,7 @@ def prepare(request: Request, on_row: OnRow = lambda counts: None) -> dict[str, 
     """Writes the prepared set to `request.out`, and returns its manifest. Raises `ConfigError` for unreadable input."""
     described = data_set(request.name, request.own)
     if (request.tokenizer is None) != (request.max_prompt_tokens is None):
-        raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are a tokenizer's")
+        raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are counted with a tokenizer")
     _refuse_other_folder(request.out)
     require_math_verify()
     evaluation = {folder.name: [row.prompt for row in read_prepared(folder)] for folder in request.exclude}

@@ -235,7 +235,7 @@ def _own(columns: OwnColumns) -> DataSet:
             re.compile(columns.pattern)
         except re.error as error:
             raise ConfigError(
-                f"--answer-pattern {columns.pattern!r} is no regular expression ({error}): '####\\s*(.+)' is one"
+                f"--answer-pattern {columns.pattern!r} is not a regular expression ({error}): '####\\s*(.+)' is one"
             ) from error
     return DataSet(
         hub="owner/name",

@@ -134,7 +134,7 @@ def _of_split(path: Path, files: Sequence[Path], wanted: str, asked: bool) -> Se
         return files
     chosen = [file for file in files if told[file] == wanted]
     if not chosen:
-        there = f"it has {', '.join(known)}" if known else "no file says of which split it is"
+        there = f"it has {', '.join(known)}" if known else "no file name contains a split"
         hint = "choose with --split" if known else "leave --split out"
         raise ConfigError(f"--source {path} has no files of the split {wanted}, {there}: {hint}")
     return chosen

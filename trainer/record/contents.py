@@ -51,7 +51,7 @@ def hashes(files: Mapping[str, Path]) -> dict[str, str]:
     if size >= WORTH_TELLING:
         folder = os.path.commonpath([file.parent for file in unread.values()])
         log.warning(
-            "reading %.1f GB in %s, to know them by what they hold; once, until they change", size / 1e9, folder
+            "reading %.1f GB in %s, for their checksums; this happens once, until they change", size / 1e9, folder
         )
     for name, file in unread.items():
         found[name] = _read(file)

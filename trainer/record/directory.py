@@ -173,7 +173,7 @@ class TrialRecord:
         file = self.path / "config.yaml"
         text = read_bytes(file)
         if not text or self.environment().get(CONFIG_SEAL, zlib.crc32(text)) != zlib.crc32(text):
-            raise damaged(file, "its checksum is that of other content")
+            raise damaged(file, "its checksum does not match")
         return text
 
     def identity(self) -> TrialIdentity:
@@ -181,7 +181,7 @@ class TrialRecord:
         try:
             return TrialIdentity(**read_sealed(file))
         except TypeError as error:
-            raise damaged(file, "it lacks an entry, or has another") from error
+            raise damaged(file, "an entry is missing or unknown") from error
 
     def environment(self) -> dict[str, Any]:
         return read_sealed(self.path / "environment.json")
@@ -209,7 +209,7 @@ class TrialRecord:
         except FileNotFoundError:
             return None
         except (KeyError, TypeError, ValueError) as error:
-            raise damaged(file, "it lacks an entry, or has another") from error
+            raise damaged(file, "an entry is missing or unknown") from error
 
     def write_status(self, status: Status) -> None:
         write_sealed(self.path / "status.json", asdict(status))

@@ -32,7 +32,7 @@ def changed(folder: Path, below: str = "") -> list[Path]:
     except FileNotFoundError:
         return []
     if seal.strip() != str(zlib.crc32(lines.encode())):
-        raise damaged(folder / SUMS, "its own checksum is that of other content")
+        raise damaged(folder / SUMS, "its own checksum does not match")
     found = [_LINE.fullmatch(line) for line in lines.splitlines()]
     expected = {folder / match[2]: match[1] for match in found if match and match[2].startswith(below)}
     return [file for file, wanted in expected.items() if _hash(file) != wanted]

@@ -61,7 +61,7 @@ def read_workbook(path: Path, expected: Sequence[str] = ()) -> Table:
     except ImportError:
         raise ConfigError(f"an Excel file needs a package: {install_command('python-calamine')}") from None
     except Exception as error:  # the package has its own exception for each format
-        raise ConfigError(f"is no Excel file that can be read: {' '.join(str(error).split())}") from error
+        raise ConfigError(f"cannot be read as an Excel file: {' '.join(str(error).split())}") from error
     cells = [frame.to_numpy(dtype=object).tolist() for frame in sheets.values()]
     found = [sheet for sheet in cells if _is_table(sheet, expected)] or [sheet for sheet in cells if sheet]
     if not found:

@@ -138,10 +138,10 @@ def _known_as_task(name: str) -> type[Any]:
     """`task_class`, checked before it is called: raises `ConfigError` unless it is a class with a task's methods."""
     found = task_class(name)
     if not inspect.isclass(found):
-        raise ConfigError(f"task.name={name} is no task: it must be a class with {'(), '.join(METHODS)}()")
+        raise ConfigError(f"task.name={name} is not a task: it must be a class with {'(), '.join(METHODS)}()")
     lacking = [method for method in METHODS if not callable(getattr(found, method, None))]
     if lacking:
-        raise ConfigError(f"task.name={name} is no task: it lacks {', '.join(lacking)}()")
+        raise ConfigError(f"task.name={name} is not a task: it lacks {', '.join(lacking)}()")
     return found
 
 

@@ -46,9 +46,9 @@ class Level:
         for name, least, most in (("operands", 1, MOST_OPERANDS), ("low", 0, LARGEST), ("high", self.low, LARGEST)):
             value = getattr(self, name)
             if type(value) is not int or not least <= value <= most:
-                raise ValueError(f"a level's {name}={value} is no whole number from {least} to {most:,}")
+                raise ValueError(f"a level's {name}={value} must be a whole number from {least} to {most:,}")
         if isinstance(self.share, bool) or not isinstance(self.share, int | float) or not 0 <= self.share <= LARGEST:
-            raise ValueError(f"a level's share={self.share} is no number of parts: write 1, or more than others have")
+            raise ValueError(f"a level's share={self.share} is not a valid share: write 1, or more than others have")
         if not isinstance(self.within_reach, bool):
             raise ValueError(f"a level's within_reach={self.within_reach} is neither true nor false")
 

@@ -217,6 +217,6 @@ def _named(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
 def _path(what: str, path: object) -> Path:
     if not isinstance(path, str) or not path:
         raise ConfigError(
-            f"{what}={path!r} is no prepared data set: give task.params.{what.replace(' ', '.')}=<folder>"
+            f"{what}={path!r} is not a prepared data set: give task.params.{what.replace(' ', '.')}=<folder>"
         )
     return local_path(path, f"task.params.{what.replace(' ', '.')}")

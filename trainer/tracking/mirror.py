@@ -150,7 +150,7 @@ class Mirror:
             self._client = None
             self._retry_at = time.monotonic() + BACK_OFF_S
             if not self._warned:
-                log.warning("MLflow misses %s for now: %s", self._record.path.name, one_line(error, self._tracking.uri))
+                log.warning("MLflow lacks %s for now: %s", self._record.path.name, one_line(error, self._tracking.uri))
             self._warned = True
 
     def _catch_up(self) -> None:

@@ -77,7 +77,7 @@ def ensure_parent(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
         _mark_planned(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
     except store_errors() as error:
         how = remedy(uri, str(error))
-        told = f"the MLflow store refuses the run of sweep {sweep!r} ({one_line(error, uri)})"
+        told = f"the MLflow store rejects the run of sweep {sweep!r} ({one_line(error, uri)})"
         raise ConfigError(f"{told}: {how}" if how else told) from None
     return run_id
 
@@ -125,7 +125,7 @@ def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Res
         client.set_terminated(run_id, status)
     except store_errors() as error:
         how = remedy(uri, str(error)) or "run the same command again to send them"
-        log.warning("MLflow misses the sweep's final states (%s): %s", one_line(error, uri), how)
+        log.warning("MLflow lacks the sweep's final states (%s): %s", one_line(error, uri), how)
 
 
 def attach(uri: str, sweep: str, files: Iterable[Path], folder: str | None = None) -> None:
@@ -189,7 +189,7 @@ def mirror_sweep(tracking: Tracking, sweep: str, records: Iterable[TrialRecord])
                 return  # the store does not answer, and each further trial would cost seconds
     except store_errors() as error:
         how = remedy(tracking.uri, str(error)) or "run the same command again to send it"
-        log.warning("MLflow misses what ended of sweep %s (%s): %s", sweep, one_line(error, tracking.uri), how)
+        log.warning("MLflow lacks the finished trials of sweep %s (%s): %s", sweep, one_line(error, tracking.uri), how)
 
 
 def mark_superseded(uri: str, trial_id: str, sweep: str) -> None:

@@ -66,7 +66,7 @@ def test_one_of_a_family_of_metrics_is_read_whole(tmp_path: Path) -> None:
     [
         ("mine", "twice: measure must be module:function, e.g. mine:rises, not 'mine'"),
         ("../mine:twice", "measure must be module:function"),
-        ("numpy:mean", "there is no numpy.py beside the claims file"),
+        ("numpy:mean", "there is no numpy.py next to the claims file"),
         ("mine:thrice", "mine.py has no function thrice"),
         ("mine:number", "mine.py has no function number"),
         ("mine:raising", "twice: its measure raised ValueError in line 6: no such thing"),

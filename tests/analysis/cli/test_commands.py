@@ -118,7 +118,8 @@ def test_a_sweep_file_stands_for_its_name_and_without_a_browser_one_line_says_ho
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
     assert any(
-        line.startswith("no pictures: no Chrome or Chromium found; `apt-get install chromium`") for line in lines
+        line.startswith("no pictures: no Chrome or Chromium found; install one with `apt-get install chromium`")
+        for line in lines
     )
     assert (out / "ablation_by_trained_tokens.csv").is_file()
     assert 'src="ablation_by_trained_tokens.html"' in (out / "index.html").read_text()

@@ -105,7 +105,7 @@ FAULTS: dict[str, tuple[Callable[[Path], None], tuple[str, ...], str]] = {
     "a total below the runs": (
         table("variant,seed,accuracy", "grpo,0,0.5", "grpo,1,0.6", "Average,1,0.55"),
         (),
-        "row 4 is no run but a summary ('Average'): remove it",
+        "row 4 is a summary, not a run ('Average'): remove it",
     ),
     "a name without a seed": (
         files(**{"grpo": steps(), "raft": steps()}),

@@ -30,7 +30,7 @@ def test_other_sources_are_no_project(source: str) -> None:
 
 @pytest.mark.parametrize("source", ["wandb:gsm8k", "https://wandb.ai/me/gsm8k/runs/1a2b"])
 def test_other_pages_of_wandb_are_rejected(source: str) -> None:
-    with pytest.raises(ConfigError, match="is no project of W&B: give wandb:ENTITY/PROJECT"):
+    with pytest.raises(ConfigError, match="is not a W&B project: give wandb:ENTITY/PROJECT"):
         project_of(source)
 
 

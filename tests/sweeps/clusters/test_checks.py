@@ -123,7 +123,7 @@ HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu"
         ({"python": "3.12.1"}, "runs Python 3.12.1, this machine 3.11.7"),
         ({"versions": {"torch": "2.12.0", "transformers": "5.23.0"}}, "has torch 2.12.0, this machine 2.13.0"),
         ({"versions": {"torch": "2.13.0"}}, "has transformers none, this machine 5.23.0"),
-        ({"code_hash": "b"}, "has other code of minrl"),
+        ({"code_hash": "b"}, "has another version of minrl"),
         ({"sees": False}, "does not see the runs folder /shared/runs"),
     ],
 )

@@ -81,7 +81,7 @@ def test_a_mistake_is_named(tmp_path: Path, changed: Mapping[str, Any], told: st
 
 
 def test_no_other_setting_can_name_a_command() -> None:
-    """A stranger's sweep file would run it without a question."""
+    """A stranger's sweep file would run it without asking."""
     for override in ("program.command=ls", "++program.command=ls", "+program.values.x=1"):
         with pytest.raises(ConfigError, match="a sweep file names its trainer with the key `command`"):
             compose([override])

@@ -171,7 +171,7 @@ def test_a_store_elsewhere_that_is_gone_is_not_taken_for_the_one_that_belongs_he
 @pytest.mark.long
 def test_a_broken_store_is_found_where_no_trial_was_recorded_yet(tmp_path: Path) -> None:
     (tmp_path / "mlflow.db").write_bytes(b"no database")
-    assert _faults(tmp_path) == {"mlflow.db": "is damaged, half made, or of an earlier MLflow"}
+    assert _faults(tmp_path) == {"mlflow.db": "is damaged, incomplete, or from an earlier MLflow"}
     _mend(tmp_path)
     assert _faults(tmp_path) == {}
 
@@ -185,7 +185,7 @@ def test_a_broken_store_is_filled_anew(tmp_path: Path, synced: Synced) -> None:
     intact = file.read_bytes()
     for damaged in (b"", b"no database", intact[: len(intact) // 2]):
         file.write_bytes(damaged)
-        assert _faults(tmp_path) == {"mlflow.db": "is damaged, half made, or of an earlier MLflow"}
+        assert _faults(tmp_path) == {"mlflow.db": "is damaged, incomplete, or from an earlier MLflow"}
     _mend(tmp_path)
     assert _faults(tmp_path) == {}
     assert synced()[1][0].endswith("nothing was missing")

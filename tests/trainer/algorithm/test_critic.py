@@ -346,7 +346,7 @@ def test_a_state_with_a_critic_saved_and_loaded_goes_on_to_the_same_bits(groups:
         (["algorithm=grpo", "algorithm.value_clip=0.5"], "set algorithm.value_clip=null"),
         (["algorithm=raftpp", "algorithm.normalize=whiten"], "set algorithm.normalize=none"),
         (["algorithm=ppo", "algorithm.normalize=group_std"], "set algorithm.normalize=whiten or none"),
-        (["algorithm=ppo", "algorithm.gae_lambda=1.5"], "algorithm.gae_lambda must lie between 0 and 1"),
+        (["algorithm=ppo", "algorithm.gae_lambda=1.5"], "algorithm.gae_lambda must be between 0 and 1"),
         (["algorithm=ppo", "algorithm.critic_lr_scale=0"], "algorithm.critic_lr_scale must be above 0"),
         (["algorithm=ppo", "algorithm.sign=positive"], "set algorithm.baseline=none"),
         (

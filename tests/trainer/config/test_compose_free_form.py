@@ -72,7 +72,7 @@ def test_the_name_of_a_metric_may_be_a_key(override: str) -> None:
         ("task.params=[1]", "task.params"),
         ("~task.params", "not of the form key=value"),
         ("~task.params.none", "task.params.none"),
-        ("~rollout.n=4", "only what stands in task.params, trainer.stop_at, .* can be taken out"),
+        ("~rollout.n=4", "only entries of task.params, trainer.stop_at, .* can be taken out"),
         ("task.paramsx={a: 1}", "unknown key 'task.paramsx'"),
         ("trainer.stop_at={reward/accuracy: high}", "trainer.stop_at"),
     ],

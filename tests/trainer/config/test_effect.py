@@ -89,7 +89,7 @@ def test_train_continues_without_a_setting_that_has_no_effect(minrl: Minrl) -> N
     assert notes == [
         "note: resources.cpus=2 has no effect here: it reserves cores for the trials of a sweep: engine.threads is "
         "what a trial computes with",
-        "note: model.base_seed=1 has no effect here: a given model has a shape and weights of its own",
+        "note: model.base_seed=1 has no effect here: a pretrained model has its own shape and weights",
     ]
     assert "missing" in done.stderr.splitlines()[-1]  # its only error
 
@@ -113,5 +113,5 @@ def test_an_axis_along_which_nothing_changes_is_refused(tmp_path: Path) -> None:
         "name: mine\noverrides: [model.path=some/model]\nvariants: {grpo: [algorithm=grpo]}\nseeds: [0]\n"
         "axes: {model.base_seed: [0, 1]}\n"
     )
-    with pytest.raises(ConfigError, match=r"model\.base_seed has no effect here: a given model has a shape"):
+    with pytest.raises(ConfigError, match=r"model\.base_seed has no effect here: a pretrained model has its own shape"):
         expand(load_spec(file))

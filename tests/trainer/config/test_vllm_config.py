@@ -31,7 +31,7 @@ def test_one_word_chooses_vllm() -> None:
         ),
         (["rollout=vllm", "algorithm.tis_clip=0"], "algorithm.tis_clip must be above 0"),
         (["rollout.sleep=true"], "rollout.sleep is for vLLM"),
-        (["rollout=vllm", "rollout.gpu_memory_utilization=1.5"], "must lie between 0 and 1"),
+        (["rollout=vllm", "rollout.gpu_memory_utilization=1.5"], "must be between 0 and 1"),
         (["rollout=vllm", "rollout.max_prompt_length=0"], "rollout.max_prompt_length=0 must be above 0"),
     ],
 )

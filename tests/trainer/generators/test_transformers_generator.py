@@ -108,7 +108,7 @@ def test_a_tokenizer_that_cannot_pad_changes_nothing(rollouts: list[Rollout], tm
 def test_a_prompt_beyond_the_positions_of_the_model_is_named(model: Path) -> None:
     generator = TransformersGenerator(load_policy(model, torch.float32), load_tokenizer(model), ROLLOUT)
     long = Problem("long", "1" * 35, "", "set", "level")
-    with pytest.raises(ConfigError, match=r"problem long, has 35 tokens, and the 64 positions of .* leave 34 beside"):
+    with pytest.raises(ConfigError, match=r"problem long, has 35 tokens, and the 64 positions of .* leave 34 after"):
         generator.sample([PROBLEM, long], 1, SEED)
 
 

@@ -24,7 +24,7 @@ def problems(*lengths: int) -> list[Problem]:
         (10, 5, None, 10, r"rollout.max_prompt_length allows 10: raise it, or"),
         (10, 5, 100, 10, r"rollout.max_prompt_length allows 10: raise it \(up to 95, for the model's positions\)"),
         (10, 90, 100, 10, r"rollout.max_prompt_length allows 10"),
-        (10, 91, 100, 9, r"the 100 positions of toy leave 9 beside rollout.max_response_length=91: lower that"),
+        (10, 91, 100, 9, r"the 100 positions of toy leave 9 after rollout.max_response_length=91: lower that"),
         (10, 99, 100, 1, r"the 100 positions of toy leave 1"),
     ],
 )

@@ -173,7 +173,7 @@ def test_a_set_that_loses_too_much_is_refused_unless_it_may(tmp_path: Path) -> N
         prepare(request)
     assert str(error.value) == (
         f"{tmp_path / 'g.jsonl'} would lose 2 of 10 rows, more than 10%, first of all 2 no match of the answer "
-        "pattern, such as 'a long tale, and no end' in row 9. Is it another set? To leave them out all the same: "
+        "pattern, such as 'a long tale, and no end' in row 9. Is it another set? To leave them out anyway: "
         "--allow-loss 0.21"
     )
     assert not (tmp_path / "out").exists()
@@ -308,7 +308,7 @@ def test_a_part_of_a_published_set_is_told_to_be_one(minrl: Minrl, tmp_path: Pat
     lines(tmp_path / "amc.jsonl", [{"id": 0, "problem": "How far?", "answer": 27.0}])
     result = minrl("data", "prepare", "amc23", "--source", "amc.jsonl", "--out", "out")
     assert result.returncode == 0, result.stderr
-    assert "amc23 is published with 40 rows, this source has 1: is it a part?" in result.stdout
+    assert "amc23 is published with 40 rows, this source has 1: is it incomplete?" in result.stdout
 
 
 @pytest.mark.long

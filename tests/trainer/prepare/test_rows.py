@@ -217,7 +217,7 @@ def test_a_set_of_ones_own_is_read_by_its_columns_and_pattern() -> None:
 @pytest.mark.parametrize(
     ("name", "own", "says"),
     [
-        ("own", OwnColumns(("q",), "a", "("), "is no regular expression (missing ), unterminated subpattern"),
+        ("own", OwnColumns(("q",), "a", "("), "is not a regular expression (missing ), unterminated subpattern"),
         ("own", OwnColumns(("q",), "a", None, "words"), "--expects 'words' is unknown: write number or expression"),
         ("svamp", OwnColumns(("q",)), "describe a set that is called own"),
         ("gsm9k", OwnColumns(), "unknown data set 'gsm9k'; known: numina_math, math, math500"),

@@ -142,7 +142,7 @@ def test_a_folder_without_the_split_names_those_that_it_has(tmp_path: Path) -> N
     with pytest.raises(ConfigError, match="no files of the split train, it has test: choose with --split"):
         problems(tmp_path)
     write(tmp_path / "other" / "a.parquet")
-    with pytest.raises(ConfigError, match="no file says of which split it is: leave --split out"):
+    with pytest.raises(ConfigError, match="no file name contains a split: leave --split out"):
         problems(tmp_path / "other", "train")
 
 

@@ -149,7 +149,7 @@ def test_a_long_reading_is_told_and_a_short_one_is_not(
         assert caplog.messages == []
         hashes({"two": files["two"], "three": written(tmp_path / "three", BIG)})
         assert caplog.messages == [
-            f"reading 0.0 GB in {tmp_path}, to know them by what they hold; once, until they change"
+            f"reading 0.0 GB in {tmp_path}, for their checksums; this happens once, until they change"
         ]
         hashes(files)
     assert len(caplog.messages) == 1

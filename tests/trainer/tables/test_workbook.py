@@ -84,6 +84,6 @@ def test_the_sheet_with_the_table_is_found_behind_notes(tmp_path: Path) -> None:
 
 def test_a_damaged_workbook_is_named_in_one_line(tmp_path: Path) -> None:
     (tmp_path / "x.xlsx").write_bytes(b"PK\x03\x04 and nothing more")
-    with pytest.raises(ConfigError, match=r"x\.xlsx: is no Excel file that can be read") as error:
+    with pytest.raises(ConfigError, match=r"x\.xlsx: cannot be read as an Excel file") as error:
         read_table(tmp_path / "x.xlsx")
     assert "\n" not in str(error.value)

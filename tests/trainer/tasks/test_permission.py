@@ -77,7 +77,7 @@ def test_what_is_no_task_is_known_before_it_is_called(tmp_path: Path) -> None:
     made = tmp_path / "made"
     for name, says in {"subprocess:Popen": "it lacks train, heldout, verify()", "os:system": "must be a class"}.items():
         assert says in refusal(tmp_path, name, "subprocess", "os", args=f"[touch,{made}]")
-        with pytest.raises(ConfigError, match=r"is no task"):
+        with pytest.raises(ConfigError, match=r"is not a task"):
             load_task(TaskConfig(name, {"args": ["touch", str(made)]}))
     assert not made.exists()
 

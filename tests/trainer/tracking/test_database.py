@@ -57,7 +57,7 @@ def test_a_database_that_mlflow_left_half_made_is_named_with_what_to_do(tmp_path
         process.send_signal(signal.SIGKILL)
     for _ in range(2):  # looking at it makes it no worse
         with pytest.raises(
-            ConfigError, match=f"is damaged .*already exists.*move {file} away and give the same"
+            ConfigError, match=f"is damaged .*already exists.*move {file} away and run the same"
         ) as said:
             prepare_store(uri)
     assert "\n" not in str(said.value)
@@ -85,7 +85,7 @@ def test_what_is_told_of_a_damaged_database_mends_it(
     record, file = ended(), tmp_path / "mlflow.db"
     mirror_sweep(Tracking(store_uri), "demo", [record])
     harm(file)
-    with pytest.raises(ConfigError, match=f"malformed.*: move {file} away and give the same `minrl sweep` again"):
+    with pytest.raises(ConfigError, match=f"malformed.*: move {file} away and run the same `minrl sweep` again"):
         prepare_store(store_uri)
     file.rename(tmp_path / "damaged.db")
     (tmp_path / "mlflow.db-journal").write_bytes(b"of the old database")

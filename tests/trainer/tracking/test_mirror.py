@@ -425,7 +425,7 @@ def test_a_server_that_goes_away_and_comes_back_misses_nothing_and_doubles_nothi
         run.log_artifacts([record.path / "samples" / "step_5.parquet"])
         finish_parent(uri, "0" * 32, {"a": "done"})
     assert run.behind
-    assert sum("MLflow misses grpo-seed3" in message for message in caplog.messages) == 1
+    assert sum("MLflow lacks grpo-seed3" in message for message in caplog.messages) == 1
     with _server(backend, tmp_path / "files", port):
         run.log(record.append_metrics(6, {"reward/mean": 2.0}))
         assert not run.behind

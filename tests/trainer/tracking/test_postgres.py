@@ -109,7 +109,7 @@ def test_sixteen_trials_write_at_once_and_nothing_is_lost_or_doubled(
         by_seed = {run.data.tags["minrl.seed"]: run for run in runs}
         for record in records[:4]:
             assert seen.points(uri, by_seed[str(record.identity().seed)]) == seen.written(record)
-    assert "MLflow misses" not in caplog.text
+    assert "MLflow lacks" not in caplog.text
 
 
 @pytest.mark.timeout(3600)
@@ -158,5 +158,5 @@ def together(records: list[TrialRecord], *kept: str) -> float:
             writer.stdin.write("\n")
             writer.stdin.flush()
         said = [writer.communicate() for writer in writers]
-    assert "MLflow misses" not in "".join(errors for _, errors in said)
+    assert "MLflow lacks" not in "".join(errors for _, errors in said)
     return max(float(took) for took, _ in said)

@@ -56,7 +56,7 @@ def test_a_trial_without_its_store_writes_no_secret(
             with pytest.raises(ConfigError) as refused:
                 refusing()
             assert not _tells(str(refused.value))
-    told = [message for message in caplog.messages if "MLflow misses" in message]
+    told = [message for message in caplog.messages if "MLflow lacks" in message]
     assert len(told) == 3
     assert not any(map(_tells, (*caplog.messages, *capfd.readouterr(), repr(Tracking(uri)))))
     assert not any(_tells(path.read_text(errors="replace")) for path in record.path.rglob("*") if path.is_file())

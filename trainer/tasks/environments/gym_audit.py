@@ -35,7 +35,7 @@ def installed_version() -> str:
     audited = audit()["version"]
     install = install_command("reasoning-gym")
     if importlib.util.find_spec("reasoning_gym") is None:
-        raise MissingError(f"reasoning-gym is not installed, which makes the problems: {install}")
+        raise MissingError(f"this task needs reasoning-gym, which is not installed: {install}")
     found = version("reasoning-gym")
     if found != audited:
         raise MissingError(f"reasoning-gym {found} is installed, and its data sets were tried in {audited}: {install}")

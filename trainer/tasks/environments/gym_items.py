@@ -118,7 +118,7 @@ def _told(lines: Iterable[str], total: int) -> list[str]:
 def _too_few(parts: Sequence[Mapping[str, Any]], made: Sequence[int], ended: str) -> ConfigError:
     if not made:
         return ConfigError(
-            f"the process that makes problems of {', '.join(part['name'] for part in parts)} ended before its time: "
+            f"the process that makes problems of {', '.join(part['name'] for part in parts)} ended early: "
             "ask for fewer problems, or raise task.params.making_limit_s"
         )
     part = parts[len(made) - 1]

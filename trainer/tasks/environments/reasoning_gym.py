@@ -77,7 +77,7 @@ class ReasoningGymTask:
         self._weights, self._configs = _parts(dataset, config, mix)
         _check_numbers(train_problems=train_problems, heldout_problems=heldout_problems, processes=processes, seed=seed)
         if not 0 < threshold <= 1:
-            raise ConfigError(f"threshold={threshold} is no score of a right answer: write one above 0, up to 1")
+            raise ConfigError(f"threshold={threshold} is not a valid score: write one above 0, up to 1")
         if time_limit_s <= 0 or making_limit_s <= 0:
             raise ConfigError("time_limit_s and making_limit_s must be above 0: 10 and 600 are usual")
         if take not in list(Take):
@@ -132,7 +132,7 @@ class ReasoningGymTask:
 
     def _request(self, problem: Problem, answer: str) -> str:
         if problem.id not in self._items:
-            raise ConfigError(f"problem {problem.id} is none of this task's: its parameters are others")
+            raise ConfigError(f"problem {problem.id} is not from this task: its parameters differ")
         item = self._items[problem.id]
         return json.dumps([item.name, self._configs[item.name], item.literal, answer])
 
@@ -228,7 +228,7 @@ def _weight(said: object, key: str) -> float:
         raise ConfigError(f"{key}={said!r}: write {{weight: 1}}, or {{weight: 1, config: {{...}}}}")
     weight = said["weight"]
     if isinstance(weight, bool) or not isinstance(weight, int | float) or not 0 < weight < math.inf:
-        raise ConfigError(f"{key}.weight={weight!r} is no weight: write a number above 0")
+        raise ConfigError(f"{key}.weight={weight!r} is not a valid weight: write a number above 0")
     return float(weight)
 
 
@@ -236,6 +236,4 @@ def _check_numbers(**numbers: object) -> None:
     """Raises `ConfigError` unless all are integers, and above 0 except for the seed."""
     for name, number in numbers.items():
         if isinstance(number, bool) or not isinstance(number, int) or (number < 1 and name != "seed"):
-            raise ConfigError(
-                f"{name}={number!r} is no number of any: write a whole one{'' if name == 'seed' else ' above 0'}"
-            )
+            raise ConfigError(f"{name}={number!r} must be a whole number{'' if name == 'seed' else ' above 0'}")

@@ -169,7 +169,7 @@ class VerifiersTask:
         if "beyond" in said:
             return Graded(Verdict.timed_out, self._lost_score)
         if "network" in said:
-            raise ConfigError(f"{self._asked.told} needs the network to score: it reaches for {said['network']}")
+            raise ConfigError(f"{self._asked.told} needs the network to score: it connects to {said['network']}")
         if "raised" in said:
             if self._failed_score is not None:
                 return Graded(Verdict.unparsable, self._failed_score)
@@ -197,7 +197,7 @@ def _count(name: str, value: object) -> int | None:
     if value is None:
         return None
     if not isinstance(value, int) or isinstance(value, bool) or value < 1:
-        raise ConfigError(f"{name}={value!r} is no number of problems: write 1 or more, or null for all")
+        raise ConfigError(f"{name}={value!r} is not a number of problems: write 1 or more, or null for all")
     return value
 
 
@@ -207,6 +207,5 @@ def _check_scores(threshold: float, failed_score: float | None, lost_score: floa
             raise ConfigError(f"{name}={value!r} is no finite number")
     if lost_score >= threshold:
         raise ConfigError(
-            f"failed_score={lost_score:g}, what a reply scores whose scoring is given up, must lie below "
-            f"threshold={threshold:g}"
+            f"failed_score={lost_score:g}, the score after a failed scoring, must be below threshold={threshold:g}"
         )

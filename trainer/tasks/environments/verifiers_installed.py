@@ -17,9 +17,7 @@ NAME = re.compile(r"(\w[\w.-]*/)?[\w-]+(@[\w.-]+)?|[\w.]+:\w+")  # may have an o
 def require_environment(name: object) -> None:
     """Raises `MissingError` if verifiers is missing, and `ConfigError` for an invalid name or a missing environment."""
     if importlib.util.find_spec("verifiers") is None:
-        raise MissingError(
-            f"verifiers is not installed, which environments of its kind need: {install_command('verifiers')}"
-        )
+        raise MissingError(f"this task needs verifiers, which is not installed: {install_command('verifiers')}")
     if not isinstance(name, str) or not NAME.fullmatch(name):
         raise ConfigError(
             f"environment={name!r} names none: write an installed environment's name, or module:Class of a taskset"

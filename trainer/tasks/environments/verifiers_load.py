@@ -67,14 +67,14 @@ def _rows(environment: Environment, most: int | None) -> list[Row]:
     if most is not None:
         taskset = taskset.take(most)
     elif not taskset.bounded:
-        raise RefusedError("is endless: say how many of its problems are taken")
+        raise RefusedError("has no end: set how many of its problems to use")
     rows = []
     for number, task in enumerate(taskset):
         if number == 0:
             refuse_misfit(environment, task)
         data = task.data.model_dump(mode="json")
         if environment.rebuilt(data).data != task.data:
-            raise RefusedError(f"has a row, {number}, that is another one once it has been written down")
+            raise RefusedError(f"has a row, {number}, that changes when it is saved")
         *system, question = messages(task.data)
         rows.append(
             {
@@ -116,7 +116,7 @@ def _probe(environment: Environment, rows: Sequence[Row]) -> None:
     with offline() as reached, contextlib.suppress(Exception):
         asyncio.run(score(environment, rows[0]["data"], ""))
     if reached:
-        raise RefusedError(f"needs the network to score: it reaches for {reached[0]}")
+        raise RefusedError(f"needs the network to score: it connects to {reached[0]}")
 
 
 def _digest(sets: Sequence[Sequence[Row]]) -> str:

@@ -110,7 +110,9 @@ def refuse_misfit(environment: Environment, task: vf.Task) -> None:
             raise RefusedError(f"needs a runtime: its {kind} {function.__name__} runs programs in it")
         # Needed until tests/upstream/test_verifiers.py::test_plain_rewards fails.
         if not inspect.iscoroutinefunction(inspect.unwrap(function)):
-            raise RefusedError(f"has a {kind} {function.__name__} that is no async function, which verifiers fails on")
+            raise RefusedError(
+                f"has a {kind} {function.__name__} that is not an async function, which verifiers fails on"
+            )
         unknown = [name for name in UNKNOWN_OF_A_TRACE if name in _names(function)]
         if unknown and (kind == "reward" or metrics_count):
             raise RefusedError(f"has a {kind} {function.__name__} that reads {unknown[0]}, which is not known here")
@@ -134,7 +136,7 @@ def _misfits(environment: Environment, task: vf.Task) -> Iterator[str]:
     if discover_decorated(task, "intercept"):
         yield "rewrites messages (@vf.intercept)"
     if data.prompt is None:
-        yield "has rows without a prompt, to whose conversations a user comes first"
+        yield "has rows without a prompt, in which a user starts the conversation"
 
 
 def messages(data: vf.TaskData) -> list[vf.SystemMessage | vf.UserMessage | vf.AssistantMessage | vf.ToolMessage]:

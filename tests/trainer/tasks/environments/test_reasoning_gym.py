@@ -143,12 +143,12 @@ def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) 
         ({"dataset": "chain_sum", "config": {"max_terms": "x"}}, "refuses these settings: "),
         ({"dataset": "chain_sum", "config": [1]}, "config=[1] are no settings"),
         ({"mix": MIX, "config": {"max_terms": 2}}, "config is of one data set: of a mix each has its own"),
-        ({"mix": {"gcd": {"weight": 0}}}, "mix.gcd.weight=0 is no weight: write a number above 0"),
+        ({"mix": {"gcd": {"weight": 0}}}, "mix.gcd.weight=0 is not a valid weight: write a number above 0"),
         ({"mix": {"gcd": {"weight": True}}}, "mix.gcd.weight=True is no weight"),
         ({"mix": {"gcd": {}}}, "mix.gcd={}: write {weight: 1}"),
         ({"mix": {"gcd": {"weight": 1, "max": 2}}}, "write {weight: 1}"),
         ({"mix": {"gcd": {"weight": 1000}, "lcm": {"weight": 1}}}, "none is of lcm: raise its weight, or ask for more"),
-        ({"dataset": "gcd", "threshold": 0}, "threshold=0 is no score of a right answer"),
+        ({"dataset": "gcd", "threshold": 0}, "threshold=0 is not a valid score"),
         ({"dataset": "gcd", "train_problems": 0}, "train_problems=0 is no number of any"),
         ({"dataset": "gcd", "take": "box"}, "take='box' is unknown: write last_box or last_number or last_tag"),
         ({"dataset": "gcd", "time_limit_s": 0}, "must be above 0"),
@@ -173,7 +173,7 @@ def test_another_version_than_was_tried_is_missing(monkeypatch: pytest.MonkeyPat
     with pytest.raises(MissingError, match=r"reasoning-gym 0\.2\.0 is installed, .*install .*\[environments\]"):
         ReasoningGymTask(4, 4, dataset="gcd")
     monkeypatch.setattr("importlib.util.find_spec", lambda package: None)
-    with pytest.raises(MissingError, match=r"not installed, which makes the problems: .*install .*\[environments\]"):
+    with pytest.raises(MissingError, match=r"which is not installed: .*install .*\[environments\]"):
         ReasoningGymTask(4, 4, dataset="gcd")
 
 

@@ -95,7 +95,7 @@ def test_replies_are_scored_apart_from_this_process(addition: VerifiersTask) -> 
     assert addition.verify_all([(problem, reply) for reply in replies[:5]]) == expected
     for reply, why in (
         ("nan", "scored a reply to problem .* as nan"),
-        ("call", "needs the network to score: it reaches for 192.0.2.1"),
+        ("call", "needs the network to score: it connects to 192.0.2.1"),
         (replies[5], r"a reward raised over a reply to problem .* \(TaskError: .* ValueError: .*failed_score=<number>"),
     ):
         with pytest.raises(ConfigError, match=why):
@@ -158,11 +158,11 @@ def test_without_a_set_of_its_own_the_environment_is_parted(monkeypatch: pytest.
         ({"arguments": [1]}, "are no arguments"),
         ({"arguments": {"id": "x"}}, "are no arguments"),
         ({"heldout_problems": None}, "must be a number where eval_arguments"),
-        ({"heldout_problems": 0}, "is no number of problems"),
-        ({"train_problems": "all"}, "is no number of problems"),
+        ({"heldout_problems": 0}, "is not a number of problems"),
+        ({"train_problems": "all"}, "is not a number of problems"),
         ({"threshold": math.nan}, "is no finite number"),
-        ({"threshold": 0}, "must lie below threshold=0"),
-        ({"failed_score": 1}, "must lie below threshold=1"),
+        ({"threshold": 0}, "must be below threshold=0"),
+        ({"failed_score": 1}, "must be below threshold=1"),
         ({"demonstration": "#"}, "has no place for the answer"),
         ({"processes": 0}, "processes and memory_limit_gib at least 1"),
     ],

@@ -33,7 +33,7 @@ def said(name: str, most: int | None = None, **arguments: object) -> str:
 
 
 REFUSED = [
-    ("verifiers_lab:Endless", "is endless: say how many"),
+    ("verifiers_lab:Endless", "has no end: set how many"),
     ("verifiers_lab:Changing", "gives other problems each time"),
     ("verifiers_lab:Empty", "has no problems"),
     ("verifiers_lab:Failing", "does not load: ConnectionError: the data set is not there"),
@@ -45,10 +45,10 @@ REFUSED = [
     ("verifiers_lab:Judged", "calls a judge model over the network"),
     ("verifiers_lab:Running", "needs a runtime: its reward runs"),
     ("verifiers_lab:Building", "needs a runtime: its task's setup() prepares it"),
-    ("verifiers_lab:Synchronous", "has a reward right that is no async function"),
+    ("verifiers_lab:Synchronous", "has a reward right that is not an async function"),
     ("verifiers_lab:Counting", "has a reward brief that reads num_output_tokens"),
     ("verifiers_lab:Unpaid", "has no reward"),
-    ("verifiers_lab:Calling", "needs the network to score: it reaches for 192.0.2.1"),
+    ("verifiers_lab:Calling", "needs the network to score: it connects to 192.0.2.1"),
     ("verifiers_lab:Plain", "is no environment: Plain of verifiers_lab is no Taskset"),
     (
         "verifiers_lab:Nothing",
