@@ -25,7 +25,7 @@ def first_step(folder: Path, seed: int) -> float:
     """The time in seconds, for a seed that no earlier sweep in the folder has used."""
     name = f"seed_{seed}"
     file = folder / f"{name}.yaml"
-    variants = {"grpo": ["algorithm=grpo", "trainer.steps=1"]}
+    variants = {"grpo": ["algorithm=grpo", "trainer.steps=2"]}  # the last step includes an evaluation
     file.write_text(yaml.safe_dump({"name": name, "variants": variants, "seeds": [seed]}))
     # Write bytecode, as on a user's machine, whatever this process's environment says.
     kept = {key: value for key, value in environment().items() if key != "PYTHONDONTWRITEBYTECODE"}
