@@ -103,7 +103,9 @@ def _finding(runs: Runs) -> str:
     largest = f"{most.name}: {mean} ({low} to {high}, {most.n} pairs)"
     if len(told) == 1:
         return f"The effect on late training accuracy is {'' if clear else 'not '}significant. {largest}"
-    return f"{len(clear)} {of} {'is' if len(clear) == 1 else 'are'} significant ({corrected}). Largest: {largest}"
+    if len(clear) == 1:
+        return f"One {of} is significant ({corrected}). {largest}"
+    return f"{len(clear)} {of} are significant ({corrected}). The largest is {largest}"
 
 
 def effect_table(runs: Runs) -> tuple[pd.DataFrame, pd.DataFrame]:
