@@ -29,7 +29,7 @@ _PARTS = {  # parts of a trial's memory, with remarks
 }
 
 _WRITTEN = {  # parts of what a trial writes, with remarks
-    "checkpoints": "two during training, one afterwards",
+    "checkpoints": "two during training",
     "policies": "",
     "samples": "",
     "metrics": "with MLflow's copy",
