@@ -122,7 +122,7 @@ def test_trials_fail_or_resume_by_themselves_and_a_sweep_finds_tasks_next_to_its
     assert "resumed after a process had died: once, seed 0\n" in printed
     assert [line.step for line in TrialRecord(rows["once"].path).metric_lines()] == [0, 1, 2, 3, 4]
     assert (folder / "Always").read_text() == "xx"  # the first time, and one more
-    assert "failed: always, seed 0: its process died, 2 times: it was killed, as for want of memory, or it " in printed
+    assert "failed: always, seed 0: its process died, 2 times: it crashed or was killed" in printed
     assert "(raylet)" not in printed + done.stderr
 
     client = MlflowClient(tracking_uri=default_uri(tmp_path / "runs"))
