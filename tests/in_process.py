@@ -83,5 +83,6 @@ def own_modules() -> Iterator[None]:
 
 def _installed(module: ModuleType, path: Sequence[str]) -> bool:
     """Also what is built in, and has no file. A folder without ``__init__.py`` has a path alone."""
-    file = getattr(module, "__file__", None) or next(iter(getattr(module, "__path__", ())), None)
+    known = getattr(module, "__dict__", {})  # asked for an attribute, a lazy module of transformers imports others
+    file = known.get("__file__") or next(iter(known.get("__path__", ())), None)
     return file is None or any(place and file.startswith(place) for place in path)
