@@ -8,7 +8,7 @@ Each verdict also lists what was left out, what is missing, and whether it depen
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -41,6 +41,7 @@ def judge(
     about: About | None = None,
     budgets: Sequence[XAxis] = (),
     by_value: bool = False,
+    only: Collection[int] | None = None,
 ) -> list[Verdict]:
     """A verdict on every claim, in the order of the claims file.
 
@@ -48,51 +49,59 @@ def judge(
     about: what the verdicts apply to; by default what the design of the runs allows (`subject`).
     budgets: also finds the verdicts that change at these budgets, if the runs have logged them.
     by_value: also finds the verdicts at each value of the axes.
+    only: the ids of the claims to test. They are still corrected for all claims of their question.
 
     Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
     a warning.
     """
     varied = studied(sources)
     catalogue = (catalogue or load_claims()).allowing(varied)
+    families = {question: len(claims) for question, claims in catalogue.by_question.items()}
+    if only is not None:
+        catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
     pooled = pool(sources, accept)
     refuse_tuning(pooled)
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
-    advice, measured = Advice(sources, catalogue), partial(measure, looks=looks_of(sources), about=about)
+    measured = partial(measure, looks=looks_of(sources), about=about)
+    verdicts_of = partial(_judge, advice=Advice(sources, catalogue), measured=measured, families=families)
     pairing = Pairing(pooled, catalogue, accept=accept)
-    verdicts = _judge(pairing, catalogue, advice, measured)
+    verdicts = verdicts_of(pairing, catalogue)
     for budget in budgets:
         if catalogue.budget is XAxis.step and pairing.has_logged(budget):
-            others = _judge(pairing, catalogue.at_budget(budget), advice, measured)
+            others = verdicts_of(pairing, catalogue.at_budget(budget))
             verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
     for axis, values in averaged_axes(pooled).items() if by_value else ():
-        found = [(value, _judge(pairing, at_value(catalogue, axis, value), advice, measured)) for value in values]
+        found = [(value, verdicts_of(pairing, at_value(catalogue, axis, value))) for value in values]
         verdicts = [
             with_values(each, axis, [(value, others[row]) for value, others in found])
             for row, each in enumerate(verdicts)
         ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
         return verdicts
-    harsh = _judge(Pairing(pooled, catalogue, after_stop="zero", accept=accept), catalogue, advice, measured)
+    harsh = verdicts_of(Pairing(pooled, catalogue, after_stop="zero", accept=accept), catalogue)
     return [
         replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
         for verdict, other in zip(verdicts, harsh, strict=True)
     ]
 
 
-def _judge(pairing: Pairing, catalogue: Catalogue, advice: Advice, measured: Measuring) -> list[Verdict]:
+def _judge(
+    pairing: Pairing, catalogue: Catalogue, advice: Advice, measured: Measuring, families: Mapping[str, int]
+) -> list[Verdict]:
+    """families: the number of claims in each question."""
     found: dict[int, Verdict] = {}
-    for claims in catalogue.by_question.values():
+    for question, claims in catalogue.by_question.items():
         findings = {claim.id: [_finding(test, claim, pairing, measured) for test in claim.tests] for claim in claims}
         tested = [claim for claim in claims if all(each.measured for each in findings[claim.id])]
         estimates = [
             [(each.comparison, each.measured.found) for each in findings[claim.id] if each.measured] for claim in tested
         ]
-        decision = decide(estimates, family=len(claims)) if tested else None
+        decision = decide(estimates, family=families[question]) if tested else None
         for claim in claims:
             judged = (decision, tested.index(claim)) if decision and claim in tested else None
             beside = tuple(_finding(test, claim, pairing, measured) for test in claim.beside)
-            found[claim.id] = _verdict(claim, findings[claim.id], beside, pairing, judged, advice, len(claims))
+            found[claim.id] = _verdict(claim, findings[claim.id], beside, pairing, judged, advice, families[question])
     return [found[claim.id] for claim in catalogue.claims]
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from analysis.claims.budgets import COMPARED
 from analysis.claims.catalogue import Catalogue, Claim
 from analysis.claims.decision import Status
 from analysis.claims.judge import judge
@@ -17,6 +18,7 @@ from trainer.errors import ConfigError
 from trainer.values import read_yaml
 
 DISAGREEMENTS = Path(__file__).with_name("disagreements.yaml")
+RATES = "learning_rate"  # the built-in sweep that trains four methods at several learning rates
 
 
 @dataclass(frozen=True)
@@ -60,21 +62,55 @@ class Statement:
 
 
 def judge_literature(sources: Sequence[Runs]) -> dict[str, Judged]:
-    """All built-in claims files by name, each tested on the sweeps that its claims name.
+    """All built-in claims files by name, with each claim tested on the sweeps that it names.
 
-    Raises `ConfigError` if `sources` contains none of these sweeps.
+    A verdict also lists the budgets that change it and, if the sweep `RATES` is given, the learning rates at which its
+    claim holds. Raises `ConfigError` if `sources` contains no sweep that a claim names.
     """
     found = {}
     for name, path in {"claims": CLAIMS_FILE, **of_other_papers()}.items():
         catalogue = load_claims(path)
-        named = {sweep for claim in catalogue.claims for sweep in claim.sweeps}
-        own = [source for source in sources if source.sweep in named]
-        found[name] = Judged(catalogue, judge(own, catalogue) if own else ())
+        found[name] = Judged(catalogue, _with_rates(_verdicts(catalogue, sources), catalogue, sources))
     if not any(judged.verdicts for judged in found.values()):
         raise ConfigError(
             f"no built-in claim is about {', '.join(source.sweep for source in sources)}: give other sweeps"
         )
     return found
+
+
+def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> list[Verdict]:
+    """The verdicts on one file's claims; empty if it names none of `sources`.
+
+    Sweeps are pooled only where a claim needs several, because they may have other base models and evaluations. If a
+    claim's sweeps are missing, the other sweeps of the file may have its variants.
+    """
+    named = {sweep for claim in catalogue.claims for sweep in claim.sweeps}
+    given = frozenset(named & {source.sweep for source in sources})
+    if not given:
+        return []
+    tested_on: dict[frozenset[str], list[int]] = {}
+    for claim in catalogue.claims:
+        tested_on.setdefault(frozenset(claim.sweeps) if given.issuperset(claim.sweeps) else given, []).append(claim.id)
+    found = {}
+    for sweeps, ids in tested_on.items():
+        own = [source for source in sources if source.sweep in sweeps]
+        found |= {verdict.claim.id: verdict for verdict in judge(own, catalogue, budgets=COMPARED, only=ids)}
+    return [found[claim.id] for claim in catalogue.claims]
+
+
+def _with_rates(verdicts: Sequence[Verdict], catalogue: Catalogue, sources: Sequence[Runs]) -> Sequence[Verdict]:
+    """Adds the verdicts at each learning rate to the claims whose variants the sweep `RATES` has."""
+    rates = [source for source in sources if source.sweep == RATES]
+    if not verdicts or not rates:
+        return verdicts
+    trained = set(rates[0].runs["variant"])
+    ids = [
+        claim.id
+        for claim in catalogue.claims
+        if trained.issuperset(catalogue.roles[role] for test in claim.tests for role in test.roles)
+    ]
+    found = {each.claim.id: each.by_value for each in judge(rates, catalogue, by_value=True, only=ids)} if ids else {}
+    return [replace(verdict, by_value=found.get(verdict.claim.id, {})) for verdict in verdicts]
 
 
 def disagreements(judged: Mapping[str, Judged]) -> dict[str, list[Statement]]:

@@ -53,7 +53,8 @@ def _heading(judged: Mapping[str, Judged]) -> str:
 
 def _told(judged: Mapping[str, Judged]) -> str:
     verdicts = [verdict for each in judged.values() for verdict in each.verdicts]
-    return f"Runs of {all_of(verdicts)}. Of {len(verdicts)} claims: {count_verdicts(verdicts)}."
+    counted = f"Of {len(verdicts)} claims: {count_verdicts(verdicts)}."
+    return f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
 
 
 def _paper(judged: Judged) -> str:

@@ -47,9 +47,20 @@ def found(verdict: Verdict) -> str:
         parts.append(
             f"This depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}."
         )
-    parts += [f"It is {label(status, verdict.claim)}{at.at_equal}." for at, status in verdict.budgets.items()]
+    parts += _at_other_budgets(verdict)
     parts += [f"It holds at {holds_at(found)} values of {axis}." for axis, found in verdict.by_value.items()]
     return " ".join(parts)
+
+
+def _at_other_budgets(verdict: Verdict) -> list[str]:
+    """One sentence for each verdict that other budgets give."""
+    budgets: dict[Status, list[str]] = {}
+    for budget, status in verdict.budgets.items():
+        budgets.setdefault(status, []).append(budget.label)
+    return [
+        f'At equal {" or ".join(labels)}, the verdict is "{label(status, verdict.claim)}".'
+        for status, labels in budgets.items()
+    ]
 
 
 def holds_at(found: Mapping[str, Status]) -> str:

@@ -87,7 +87,7 @@ def test_a_verdict_names_its_budget_and_those_that_change_it(runs: Runs) -> None
     [tokens] = judge([runs], claims(BETTER).at_budget(XAxis.generated_tokens))
     assert (steps.status, tokens.status) == (Status.supported, Status.irrelevant)
     assert steps.budgets == {XAxis.generated_tokens: Status.irrelevant}
-    assert sentence(steps).endswith("It is no relevant difference at equal generated tokens.")
+    assert sentence(steps).endswith('At equal generated tokens, the verdict is "no relevant difference".')
     assert "late held-out accuracy at equal generated tokens: +0.0030" in sentence(tokens)
     table = budgets_table([steps])
     assert table is not None

@@ -8,10 +8,12 @@ from pathlib import Path
 import pytest
 
 from analysis.claims.decision import Status, label
+from analysis.claims.judge import judge
 from analysis.claims.literature import Judged, disagreements, judge_literature
 from analysis.claims.literature_page import literature_html, literature_markdown
 from analysis.claims.reading import of_other_papers
 from analysis.runs.source import open_sources
+from tests.analysis.conftest import SCORE, Planted
 from trainer.errors import ConfigError
 
 pytestmark = pytest.mark.long  # reads and judges whole archives
@@ -54,3 +56,28 @@ def test_both_pages_say_the_same(judged: Mapping[str, Judged]) -> None:
 def test_runs_of_no_shipped_claim_are_refused() -> None:
     with pytest.raises(ConfigError, match=r"no built-in claim is about real_model: give other sweeps"):
         judge_literature(open_sources([str(SHIPPED / "real_model.zip")], SHIPPED))
+
+
+def test_a_claim_is_tested_on_its_own_sweep_and_corrected_for_its_whole_question(planted: Planted) -> None:
+    own = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
+    other = planted({"reinforce": {SCORE: 0.05}, "raftpp": {}}, base=1, sweep="exploration")
+    verdict = judge_literature([own, other])["claims"].statements[4].verdict
+    alone = next(each for each in judge([own]) if each.claim.id == 4)
+    assert (verdict.status, verdict.deciding.n, verdict.family) == (Status.supported, 10, 9)
+    assert (verdict.p, verdict.deciding.effect) == (alone.p, alone.deciding.effect)
+
+
+def test_a_claim_whose_sweep_is_missing_is_tested_on_the_other_sweeps_of_its_paper(planted: Planted) -> None:
+    other = planted({"reinforce": {SCORE: 0.05}, "raftpp": {}}, sweep="exploration")
+    assert judge_literature([other])["claims"].statements[4].status is Status.contradicted
+
+
+def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted) -> None:
+    own = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
+    rates = [
+        planted({"reinforce": {SCORE: gain}, "raftpp": {}}, sweep="learning_rate", axes={"optim.lr_scale": scale})
+        for scale, gain in ((0.333, 0.05), (1.0, -0.05), (3.0, -0.05))
+    ]
+    statements = judge_literature([own, *rates])["claims"].statements
+    assert statements[4].said.endswith("It holds at 2 of 3 values of optim.lr_scale.")
+    assert not statements[5].verdict.by_value
