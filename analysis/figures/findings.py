@@ -78,7 +78,13 @@ def difference(name: str, values: Sequence[float], bases: Sequence[object], of: 
 def difference_from(runs: Runs, reference: str) -> str:
     """How much the other variants differ from `reference` in final held-out accuracy, or else in training accuracy."""
     evaluated = held_out_keys(runs).get(keys.VAL_ALL)
-    outcome = final_by_run(runs, end_key(runs, evaluated[0])) if evaluated else late_by_run(runs, keys.REWARD_ACCURACY)
+    if evaluated:
+        key = end_key(runs, evaluated[0])
+        outcome = final_by_run(runs, key)
+        # The final evaluation is not the last point of the curves, so the text must name it.
+        verb, where = "ends", "held-out accuracy" if key == evaluated[0] else "the final evaluation"
+    else:
+        outcome, verb, where = late_by_run(runs, keys.REWARD_ACCURACY), "is", "late training accuracy"
     pairs = pairs_of_runs(runs, reference)
     values = (pairs["run_id"].map(outcome) - pairs["against"].map(outcome)).astype(float)
     pairs = pairs.assign(value=values).dropna(subset=["value"])
@@ -93,7 +99,6 @@ def difference_from(runs: Runs, reference: str) -> str:
     told = [each for each in found if each is not None]
     if not told:
         return TOO_FEW
-    verb, where = ("ends", "held-out accuracy") if evaluated else ("is", "late training accuracy")
     if len(told) == 1:
         return _alone(told[0], names[reference], verb, where)
     return _all(told, names[reference], verb, where)

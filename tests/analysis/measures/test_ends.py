@@ -15,6 +15,7 @@ from analysis.claims.compare import Comparisons, compare
 from analysis.claims.contrast import contrast, sentence
 from analysis.claims.files import frame
 from analysis.claims.judge import judge
+from analysis.figures.findings import difference_from
 from analysis.runs import Runs
 from tests.analysis.conftest import SCORE
 from trainer import keys
@@ -82,3 +83,10 @@ def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> N
         "final held-out accuracy",
         "late held-out accuracy",
     ]
+
+
+def test_the_heading_of_a_figure_names_the_final_evaluation_because_its_curves_do_not_show_it(runs: Runs) -> None:
+    assert " in held-out accuracy (" in difference_from(runs, "grpo")
+    heading = difference_from(evaluated(runs, ["grpo", "mine", "far"]), "grpo")
+    assert heading.startswith("mine ends 0.1")
+    assert " in the final evaluation (" in heading
