@@ -25,9 +25,9 @@ NUMBERS_AT = 4.9  # percentage points: where the column of numbers begins
 
 
 def figure() -> go.Figure:
-    """Late held-out accuracy of each variant minus GRPO's, in percentage points, with 95% intervals."""
+    """Final held-out accuracy of each variant minus GRPO's, in percentage points, with 95% intervals."""
     table = open_study(str(ROOT / "analysis" / "shipped" / "recipe.zip")).beside("grpo")
-    table = table[table["endpoint"] == "late held-out accuracy"].set_index("of")
+    table = table[table["endpoint"] == "final held-out accuracy"].set_index("of")
     drawn = go.Figure()
     for variant, name in SHOWN.items():
         effect, low, high = (100 * table.loc[variant, column] for column in ("effect", "low", "high"))
