@@ -34,6 +34,8 @@ FOLLOWING = {"model.lora_rank": "optim.lr"}  # the default of the second setting
 MOST_LINES = 12
 _MODEL = "model.path"
 _HELDOUT = "heldout"
+_FINAL_K = "evaluation.final_k"
+_FINAL_SIZE = (_FINAL_K, "evaluation.final_problems")
 _OF_DATA = ("task.", "evaluation.", "*")  # a study of these settings may have several numbers of held-out problems
 
 
@@ -84,6 +86,9 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
         columns.append(_HELDOUT)  # with equal settings, this number differs only if the data have changed
     if keys.PARAM_CONTENTS in columns and (table[keys.PARAM_CONTENTS].isna().any() or matches(_MODEL, patterns)):
         columns.remove(keys.PARAM_CONTENTS)  # runs of earlier versions do not have it
+    if _FINAL_K in table:  # a run without a final evaluation is compared in late accuracy
+        evaluated = table[table[_FINAL_K].notna()]
+        columns = [name for name in columns if name not in _FINAL_SIZE or evaluated[name].nunique(dropna=False) > 1]
     text = settings_as_written(table[columns])
     differing = text.nunique() > 1
     if not differing.any():

@@ -19,6 +19,7 @@ from analysis.figures.findings import difference_from
 from analysis.runs import Runs
 from tests.analysis.conftest import SCORE
 from trainer import keys
+from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -90,3 +91,21 @@ def test_the_heading_of_a_figure_names_the_final_evaluation_because_its_curves_d
     heading = difference_from(evaluated(runs, ["grpo", "mine", "far"]), "grpo")
     assert heading.startswith("mine ends 0.1")
     assert " in the final evaluation (" in heading
+
+
+def test_sweeps_with_and_without_a_final_evaluation_are_compared_in_late_accuracy(planted: Planted) -> None:
+    variants = {"grpo": {}, "mine": {SCORE: 0.05}}
+    new = evaluated(planted(variants, range(4), sweep="new", **{"evaluation.final_k": 64}), variants)
+    old = planted(variants, range(4, 8), sweep="old", **{"evaluation.final_k": None})
+    found = compare([new, old], "mine", "grpo")
+    assert (found.endpoint, found.n) == ("late held-out accuracy", 8)
+    assert found.effect == pytest.approx(0.05, abs=0.01)
+
+
+def test_final_evaluations_of_different_sizes_are_rejected(planted: Planted) -> None:
+    sweeps = [
+        planted({"grpo": {}, "mine": {}}, seeds, sweep=f"k{k}", **{"evaluation.final_k": k})
+        for k, seeds in ((8, range(4)), (64, range(4, 8)))
+    ]
+    with pytest.raises(ConfigError, match=r"evaluation\.final_k"):
+        compare(sweeps, "mine", "grpo")
