@@ -91,7 +91,7 @@ def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> list[Verdict]:
     tested_on: dict[frozenset[str], list[int]] = {}
     for claim in catalogue.claims:
         tested_on.setdefault(frozenset(claim.sweeps) if given.issuperset(claim.sweeps) else given, []).append(claim.id)
-    found = {}
+    found: dict[int, Verdict] = {}
     for sweeps, ids in tested_on.items():
         own = [source for source in sources if source.sweep in sweeps]
         found |= {verdict.claim.id: verdict for verdict in judge(own, catalogue, budgets=COMPARED, only=ids)}
