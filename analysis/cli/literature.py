@@ -31,6 +31,7 @@ def literature_command(
     from analysis.claims.literature import judge_literature
     from analysis.claims.literature_page import literature_html, literature_markdown
     from analysis.measures.endpoints import KEY_PATTERNS
+    from analysis.measures.spent import SPENT
     from analysis.runs.source import open_sources
     from trainer.errors import ConfigError
     from trainer.files import write_atomically
@@ -39,7 +40,7 @@ def literature_command(
     if out is not None and out.exists() and not out.is_dir():
         raise ConfigError(f"{out} is a file: give a folder to write to")
     with progress_bar("reading runs") as progress:
-        sources = open_sources(sweeps, runs_dir, tracking_uri, KEY_PATTERNS, progress)
+        sources = open_sources(sweeps, runs_dir, tracking_uri, (*KEY_PATTERNS, *SPENT), progress)
     judged = judge_literature(sources)
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)

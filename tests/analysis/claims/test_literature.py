@@ -12,6 +12,7 @@ from analysis.claims.judge import judge
 from analysis.claims.literature import Judged, disagreements, judge_literature
 from analysis.claims.literature_page import literature_html, literature_markdown
 from analysis.claims.reading import of_other_papers
+from analysis.cli.literature import literature_command
 from analysis.runs.source import open_sources
 from tests.analysis.conftest import SCORE, Planted
 from trainer.errors import ConfigError
@@ -81,3 +82,11 @@ def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted)
     statements = judge_literature([own, *rates])["claims"].statements
     assert statements[4].said.endswith("It holds at 2 of 3 values of optim.lr_scale.")
     assert not statements[5].verdict.by_value
+
+
+def test_the_command_reads_the_metrics_of_all_budgets(tmp_path: Path) -> None:
+    sweeps = ["recipe.zip:minimal_recipe"]  # DAPO samples and trains more in a step than Lite PPO
+    literature_command(sweeps, tmp_path, tmp_path)
+    with_all_metrics = literature_markdown(judge_literature(open_sources(sweeps, tmp_path)))
+    assert "sampled responses, the verdict is" in with_all_metrics
+    assert (tmp_path / "literature.md").read_text() == with_all_metrics
