@@ -132,7 +132,7 @@ def _evaluate(submission: Submission, size: Size, console: Console) -> int:
 def _judged(submission: Submission, claims: Collection[int], catalogue: Catalogue) -> tuple[Runs, list[Verdict]]:
     """The sweep's runs, and the verdicts on `claims`."""
     [source] = open_sources([submission.spec.name], submission.runs_dir, submission.uri)
-    return source, [verdict for verdict in judge([source], catalogue) if verdict.claim.id in claims]
+    return source, judge([source], catalogue, only=claims)
 
 
 def _check(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> None:

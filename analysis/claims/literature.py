@@ -104,11 +104,7 @@ def _with_rates(verdicts: Sequence[Verdict], catalogue: Catalogue, sources: Sequ
     if not verdicts or not rates:
         return verdicts
     trained = set(rates[0].runs["variant"])
-    ids = [
-        claim.id
-        for claim in catalogue.claims
-        if trained.issuperset(catalogue.roles[role] for test in claim.tests for role in test.roles)
-    ]
+    ids = [claim.id for claim in catalogue.claims if trained.issuperset(catalogue.roles[role] for role in claim.roles)]
     found = {each.claim.id: each.by_value for each in judge(rates, catalogue, by_value=True, only=ids)} if ids else {}
     return [replace(verdict, by_value=found.get(verdict.claim.id, {})) for verdict in verdicts]
 
