@@ -141,9 +141,15 @@ class Catalogue:
     file: Path | None = None
     budget: XAxis = XAxis.step
 
-    def allowing(self, varied: tuple[str, ...]) -> Catalogue:
-        """Lets variants differ in `varied`, the settings that the sweeps vary, if a claim does not list its own."""
-        claims = [replace(each, may_differ=varied) if each.may_differ is None else each for each in self.claims]
+    def allowing(self, varied: tuple[str, ...], tuned: tuple[str, ...] = ()) -> Catalogue:
+        """Lets variants differ in `varied`, the settings that the sweeps vary, if a claim does not list its own.
+
+        They may always differ in the `tuned` settings.
+        """
+        claims = [
+            replace(each, may_differ=varied if each.may_differ is None else (*each.may_differ, *tuned))
+            for each in self.claims
+        ]
         return replace(self, claims=tuple(claims))
 
     def at_budget(self, budget: XAxis) -> Catalogue:

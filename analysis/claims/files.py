@@ -152,6 +152,7 @@ def _nested(verdict: Verdict) -> dict[str, Any]:
             "diverged": {role: {"runs": n, "diverged": k} for role, (k, n) in verdict.diverged.items()},
             "stopped": {role: {"runs": n, "stopped": k} for role, (k, n) in verdict.stopped.items()},
             "sweeps": list(verdict.sweeps),
+            "tuned": list(verdict.tuned),
             **columns_of(verdict.kinds),
             "units": units,
             "tests": [_with_differences(finding) for finding in verdict.findings],

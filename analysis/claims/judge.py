@@ -27,7 +27,7 @@ from analysis.runs import Runs
 from analysis.runs.comparability import check_comparable, studied
 from analysis.runs.pool import pool
 from analysis.runs.slices import averaged_axes
-from analysis.runs.tuning import refuse_tuning
+from analysis.runs.tuning import refuse_tuning, tuned_settings
 from analysis.statistics.means import ALPHA, About, as_float
 from trainer import keys
 
@@ -54,19 +54,19 @@ def judge(
     Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
     a warning.
     """
-    varied = studied(sources)
-    catalogue = (catalogue or load_claims()).allowing(varied)
+    pooled = pool(sources, accept)
+    tuned = tuned_settings(sources)
+    catalogue = (catalogue or load_claims()).allowing(studied(sources), tuned)
     families = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
-    pooled = pool(sources, accept)
     refuse_tuning(pooled)
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
     measured = partial(measure, looks=looks_of(sources), about=about)
     verdicts_of = partial(_judge, advice=Advice(sources, catalogue), measured=measured, families=families)
     pairing = Pairing(pooled, catalogue, accept=accept)
-    verdicts = verdicts_of(pairing, catalogue)
+    verdicts = [replace(each, tuned=tuned) for each in verdicts_of(pairing, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and pairing.has_logged(budget):
             others = verdicts_of(pairing, catalogue.at_budget(budget))

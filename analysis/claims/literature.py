@@ -3,30 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from analysis.claims.budgets import COMPARED
 from analysis.claims.catalogue import Catalogue, Claim
-from analysis.claims.decision import Status
+from analysis.claims.decision import Status, label
 from analysis.claims.judge import judge
 from analysis.claims.reading import CLAIMS_FILE, load_claims, of_other_papers
 from analysis.claims.sentences import found
 from analysis.claims.verdicts import Verdict
 from analysis.runs import Runs
+from analysis.runs.tuning import TUNED
 from trainer.errors import ConfigError
 from trainer.values import read_yaml
 
 DISAGREEMENTS = Path(__file__).with_name("disagreements.yaml")
 RATES = "learning_rate"  # the built-in sweep that trains four methods at several learning rates
+RANKING = "ranking"  # the built-in sweep that has the methods of several papers, so that they are tuned together
 
 
 @dataclass(frozen=True)
 class Judged:
-    """A claims file with its verdicts, which are empty if no sweep for its claims is among the runs."""
+    """A claims file with its verdicts, which are empty if no sweep for its claims is among the runs.
+
+    untuned: by the id of a claim that was tested on tuned variants, its verdict without tuning.
+    """
 
     catalogue: Catalogue
     verdicts: Sequence[Verdict]
+    untuned: Mapping[int, Status] = field(default_factory=dict)
 
     @property
     def sweeps(self) -> tuple[str, ...]:
@@ -37,7 +43,10 @@ class Judged:
     def statements(self) -> Mapping[int, Statement]:
         """The statements by the id of their claim."""
         verdicts = {verdict.claim.id: verdict for verdict in self.verdicts}
-        return {claim.id: Statement(claim, verdicts.get(claim.id)) for claim in self.catalogue.claims}
+        return {
+            claim.id: Statement(claim, verdicts.get(claim.id), self.untuned.get(claim.id, Status.not_tested))
+            for claim in self.catalogue.claims
+        }
 
 
 @dataclass(frozen=True)
@@ -46,6 +55,7 @@ class Statement:
 
     claim: Claim
     verdict: Verdict | None
+    untuned: Status = Status.not_tested
 
     @property
     def status(self) -> Status:
@@ -54,7 +64,15 @@ class Statement:
     @property
     def said(self) -> str:
         """The deciding difference, or the command that would test the claim."""
-        return f"Not run: {self.claim.sweep_commands}." if self.verdict is None else found(self.verdict)
+        if self.verdict is None:
+            return f"Not run: {self.claim.sweep_commands}."
+        if self.untuned in (Status.not_tested, self.status):
+            return found(self.verdict)
+        return f'{found(self.verdict)} Without tuning, the verdict is "{label(self.untuned, self.claim)}".'
+
+    @property
+    def is_tuned(self) -> bool:
+        return self.verdict is not None and bool(self.verdict.tuned)
 
     @property
     def source(self) -> str:
@@ -64,13 +82,20 @@ class Statement:
 def judge_literature(sources: Sequence[Runs]) -> dict[str, Judged]:
     """All built-in claims files by name, with each claim tested on the sweeps that it names.
 
+    Tuned runs of a claim's variants take precedence: those of its own sweep, or else those of `RANKING`.
+
     A verdict also lists the budgets that change it and, if the sweep `RATES` is given, the learning rates at which its
     claim holds. Raises `ConfigError` if `sources` contains no sweep that a claim names.
     """
     found = {}
     for name, path in {"claims": CLAIMS_FILE, **of_other_papers()}.items():
         catalogue = load_claims(path)
-        found[name] = Judged(catalogue, _with_rates(_verdicts(catalogue, sources), catalogue, sources))
+        untuned = {verdict.claim.id: verdict for verdict in _verdicts(catalogue, sources)}
+        tuned = _tuned_verdicts(catalogue, sources)
+        both = untuned | tuned
+        verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
+        replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}
+        found[name] = Judged(catalogue, _with_rates(verdicts, catalogue, sources), replaced)
     if not any(judged.verdicts for judged in found.values()):
         raise ConfigError(
             f"no built-in claim is about {', '.join(source.sweep for source in sources)}: give other sweeps"
@@ -96,6 +121,20 @@ def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> list[Verdict]:
         own = [source for source in sources if source.sweep in sweeps]
         found |= {verdict.claim.id: verdict for verdict in judge(own, catalogue, budgets=COMPARED, only=ids)}
     return [found[claim.id] for claim in catalogue.claims]
+
+
+def _tuned_verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, Verdict]:
+    """The verdicts on the claims that a tuned sweep can test, by id. Such sweeps are not pooled: their grids differ."""
+    found: dict[int, Verdict] = {}
+    for source in sorted(sources, key=lambda each: each.sweep == RANKING + TUNED):
+        ids = [
+            claim.id
+            for claim in catalogue.claims
+            if claim.id not in found and source.sweep in (sweep + TUNED for sweep in (*claim.sweeps, RANKING))
+        ]
+        verdicts = judge([source], catalogue, budgets=COMPARED, only=ids) if ids else []
+        found |= {each.claim.id: each for each in verdicts if each.status is not Status.not_tested}
+    return found
 
 
 def _with_rates(verdicts: Sequence[Verdict], catalogue: Catalogue, sources: Sequence[Runs]) -> Sequence[Verdict]:

@@ -8,7 +8,9 @@ from html import escape
 from analysis.claims.decision import label
 from analysis.claims.literature import Judged, Statement, disagreements
 from analysis.claims.page import PAGE_STYLE, STYLE, badge, count_verdicts, prose
+from analysis.claims.reading import find_claims
 from analysis.claims.verdicts import all_of, heading
+from analysis.runs.tuning import TUNED
 
 TITLE = "Papers' claims, and these runs"
 OWN_STYLE = "table { table-layout: fixed; } th.v { width: 15em; } code { font-size: 12px; }"
@@ -22,9 +24,8 @@ def literature_html(judged: Mapping[str, Judged]) -> str:
         body.append(f"<section><h3>{escape(question)}</h3>{_short_table(statements, column)}</section>")
     for each in judged.values():
         body.append(f"<section><h2>{escape(each.catalogue.title)}</h2><p class=faint>{escape(_paper(each))}</p>")
-        body.append(
-            f"{_table(each.statements.values(), column)}<p><code>{escape(_commands(each))}</code></p></section>"
-        )
+        commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in _commands(each))
+        body.append(f"{_table(each.statements.values(), column)}{commands}</section>")
     head = f"<meta charset=utf-8><meta name=viewport content='width=device-width'><title>{TITLE}</title>"
     head += f"<style>{PAGE_STYLE}{STYLE}{OWN_STYLE}</style>"
     return f"<!doctype html><html lang=en><head>{head}</head><body>{''.join(body)}</body></html>\n"
@@ -35,15 +36,17 @@ def literature_markdown(judged: Mapping[str, Judged]) -> str:
     lines = [f"# {TITLE}", "", _told(judged), "", f"## {DISAGREE}"]
     for question, statements in disagreements(judged).items():
         lines += ["", f"### {question}", "", f"| Claim | Paper | {column} |", "|---|---|---|"]
-        lines += [f"| {s.claim.statement} | {s.claim.paper} | {label(s.status, s.claim)} |" for s in statements]
+        lines += [
+            f"| {s.claim.statement} | {s.claim.paper} | {label(s.status, s.claim)}{_mark(s)} |" for s in statements
+        ]
     for each in judged.values():
         lines += ["", f"## {each.catalogue.title}", "", _paper(each), ""]
         lines += [f"| Claim | {column} | Difference |", "|---|---|---|"]
         lines += [
-            f"| {s.claim.statement} ({s.claim.where}) | **{label(s.status, s.claim)}** | {s.said} |"
+            f"| {s.claim.statement} ({s.claim.where}) | **{label(s.status, s.claim)}**{_mark(s)} | {s.said} |"
             for s in each.statements.values()
         ]
-        lines += ["", f"`{_commands(each)}`"]
+        lines += [line for commands in _commands(each) for line in ("", f"`{commands}`")]
     return "\n".join(lines) + "\n"
 
 
@@ -54,22 +57,37 @@ def _heading(judged: Mapping[str, Judged]) -> str:
 def _told(judged: Mapping[str, Judged]) -> str:
     verdicts = [verdict for each in judged.values() for verdict in each.verdicts]
     counted = f"Of {len(verdicts)} claims: {count_verdicts(verdicts)}."
-    return f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
+    told = f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
+    if tuned := sum(bool(verdict.tuned) for verdict in verdicts):
+        told += f' In the {tuned} marked "tuned", each variant has its own best settings.'
+    return told
+
+
+def _mark(statement: Statement) -> str:
+    return " (tuned)" if statement.is_tuned else ""
 
 
 def _paper(judged: Judged) -> str:
     return judged.catalogue.claims[0].paper
 
 
-def _commands(judged: Judged) -> str:
-    """The commands that reproduce these results."""
+def _commands(judged: Judged) -> list[str]:
+    """The commands that reproduce these results: one line without tuning, and one for each tuned sweep."""
     runs = [f"minrl sweep {sweep}" for sweep in judged.sweeps]
-    return " && ".join([*runs, f"minrl claims {' '.join(judged.sweeps)}"])
+    lines = [" && ".join([*runs, f"minrl claims {' '.join(judged.sweeps)}"])]
+    file = judged.catalogue.file
+    for sweep in dict.fromkeys(sweep for verdict in judged.verdicts if verdict.tuned for sweep in verdict.sweeps):
+        claims = "" if file is None or file == find_claims(None, [sweep]) else f" --claims {file.stem}"
+        lines.append(
+            f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml && minrl claims {sweep}{claims}"
+        )
+    return lines
 
 
 def _short_table(statements: Iterable[Statement], column: str) -> str:
     rows = "".join(
-        f"<tr><td>{escape(each.claim.statement)}<td>{escape(each.claim.paper)}<td>{badge(each.status, each.claim)}</tr>"
+        f"<tr><td>{escape(each.claim.statement)}<td>{escape(each.claim.paper)}<td>"
+        f"{badge(each.status, each.claim)}{_mark(each)}</tr>"
         for each in statements
     )
     return f"<table><thead><tr><th>claim<th>paper<th class=v>{column}</tr></thead><tbody>{rows}</tbody></table>"
@@ -78,7 +96,7 @@ def _short_table(statements: Iterable[Statement], column: str) -> str:
 def _table(statements: Iterable[Statement], column: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(each.claim.statement)}<br><span class=faint>{escape(each.claim.where)}</span>"
-        f"<td>{badge(each.status, each.claim)}<td>{prose(each.said)}</tr>"
+        f"<td>{badge(each.status, each.claim)}{_mark(each)}<td>{prose(each.said)}</tr>"
         for each in statements
     )
     return f"<table><thead><tr><th>claim<th class=v>{column}<th>difference</tr></thead><tbody>{rows}</tbody></table>"

@@ -17,6 +17,7 @@ from analysis.measures.budget import is_measurable
 from analysis.measures.endpoints import ENDPOINTS, Endpoint, endpoint_of
 from analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from analysis.measures.x_axis import XAxis, budget_named
+from analysis.runs.tuning import TUNED
 from trainer.config import defaults
 from trainer.config.metrics import unlogged
 from trainer.errors import ConfigError, nearest
@@ -35,12 +36,12 @@ SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "qu
 def find_claims(given: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     """The claims file at this path, or the built-in one with this name.
 
-    Without `given`, it is the file of the sweep, if there is only one and it has claims, or else that of arXiv
-    2504.11343. Raises `ConfigError` if the file does not exist.
+    Without `given`, it is the file of the sweep (tuned or not), if there is only one and it has claims, or else that of
+    arXiv 2504.11343. Raises `ConfigError` if the file does not exist.
     """
     shipped = of_other_papers()
     if given is None:
-        return shipped.get(sweeps[0], CLAIMS_FILE) if len(sweeps) == 1 else CLAIMS_FILE
+        return shipped.get(sweeps[0].removesuffix(TUNED), CLAIMS_FILE) if len(sweeps) == 1 else CLAIMS_FILE
     path = local_path(given, "--claims")
     if path.is_file():
         return path

@@ -98,6 +98,7 @@ class Verdict:
     level: the level at which each statement about the claim is tested.
     budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
     by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
+    tuned: the settings that `minrl tune` has chosen for each variant.
     """
 
     claim: Claim
@@ -121,6 +122,7 @@ class Verdict:
     problems: int = 0
     budgets: Mapping[XAxis, Status] = field(default_factory=dict)
     by_value: Mapping[str, Mapping[str, Status]] = field(default_factory=dict)
+    tuned: tuple[str, ...] = ()
 
     @property
     def corrected_interval(self) -> tuple[float, float]:
@@ -170,7 +172,10 @@ def _evidence(finding: Finding) -> Evidence:
 
 def all_of(verdicts: Sequence[Verdict]) -> str:
     """A description of the runs behind all verdicts."""
-    return told(kind for verdict in verdicts for kind in verdict.kinds)
+    of = told(kind for verdict in verdicts for kind in verdict.kinds)
+    if of and all(verdict.tuned for verdict in verdicts):
+        return f"{of}; {' and '.join(verdicts[0].tuned)} tuned for each variant"
+    return of
 
 
 def heading(verdicts: Sequence[Verdict]) -> str:

@@ -7,10 +7,12 @@ from collections.abc import Mapping, Sequence
 import pandas as pd
 
 from analysis.runs import Runs
+from analysis.runs.frames import as_written
 from trainer.errors import ConfigError
 from trainer.values import written
 
 SETTING = "evaluation.tuning"
+TUNED = "_tuned"  # `minrl tune` appends it to the name of a sweep
 
 
 def refuse_tuning(runs: Runs) -> None:
@@ -31,10 +33,27 @@ def in_question(settings: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     return settings.loc[[key for key in settings.index if key not in _tried(runs)]]
 
 
+def tuned_settings(sources: Sequence[Runs]) -> tuple[str, ...]:
+    """The settings that were tuned in all of these sweeps. A tuned and an untuned variant are no fair comparison."""
+    return tuple(key for key in _tried(sources[0]) if all(key in _tried(other) for other in sources))
+
+
 def tuned(runs: Runs) -> str | None:
-    """Which settings were tuned for each variant, and over which values; None if there are none."""
-    told = " and ".join(f"{key} from {', '.join(map(written, values))}" for key, values in _tried(runs).items())
-    return f"Tuned for each variant: {told}." if told else None
+    """Which settings were tuned for each variant, over which values, and the chosen ones; None if there are none."""
+    told = [
+        f"{key} from {', '.join(map(written, values))} ({_chosen(runs, key)})" for key, values in _tried(runs).items()
+    ]
+    return f"Tuned for each variant: {' and '.join(told)}." if told else None
+
+
+def _chosen(runs: Runs, key: str) -> str:
+    """``3 for raft, raftpp; 1 for the others``. The most common value comes last."""
+    by_value: dict[str, list[str]] = {}
+    for variant, value in runs.runs.groupby("variant", observed=True, sort=False)[key].first(skipna=False).items():
+        by_value.setdefault(as_written(value), []).append(str(variant))
+    *rare, (common, others) = sorted(by_value.items(), key=lambda each: len(each[1]))
+    rest = "all" if not rare else "the others" if len(others) > 1 else others[0]
+    return "; ".join([*(f"{value} for {', '.join(variants)}" for value, variants in rare), f"{common} for {rest}"])
 
 
 def _tried(runs: Runs) -> Mapping[str, Sequence[object]]:

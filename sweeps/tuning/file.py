@@ -7,6 +7,7 @@ from pathlib import Path
 
 import yaml
 
+from analysis.runs.tuning import TUNED
 from sweeps.spec import SPECS_DIR, SweepSpec
 from sweeps.spec_values import Tuned
 from trainer.config.compose import key_of
@@ -21,7 +22,7 @@ def place(spec: SweepSpec) -> Path:
     Raises `ConfigError` if there is a file that `minrl tune` has not written.
     """
     folder = Path() if spec.folder == SPECS_DIR else spec.folder
-    file = folder / f"{Path(spec.source).stem}_tuned.yaml"
+    file = folder / f"{Path(spec.source).stem}{TUNED}.yaml"
     if file.exists() and "tuned" not in (read_yaml(file) or {}):
         raise ConfigError(f"{file} was not written by `minrl tune`, which would overwrite it: rename it")
     return file
@@ -30,7 +31,7 @@ def place(spec: SweepSpec) -> Path:
 def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]], tuned: Tuned) -> None:
     """Writes the sweep of `spec` with the `chosen` overrides of each variant, and the record of the search."""
     content = read_yaml(Path(spec.source))
-    content["name"] = f"{spec.name}_tuned"
+    content["name"] = f"{spec.name}{TUNED}"
     content["variants"] = {label: _with(spec.variants[label], own) for label, own in chosen.items()}
     content.pop("axes", None)
     content["tuned"] = tuned.plain()

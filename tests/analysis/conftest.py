@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -189,6 +190,12 @@ class Planted:
         metrics = pd.DataFrame(points, columns=["run_id", "variant", "point", "seed", "step", "key", "value"])
         metrics = metrics.assign(timestamp=pd.Timestamp(0, unit="ms", tz="UTC"), **(axes or {}))
         return Runs(sweep, runs, metrics, tuple(axes or ()), tuple(dict.fromkeys(runs["point"])))
+
+
+def as_tuned(runs: Runs, **lr_scales: float) -> Runs:
+    """The same runs as a sweep in which `minrl tune` has chosen these learning rates, and 1 for other variants."""
+    table = runs.runs.assign(**{"optim.lr_scale": [lr_scales.get(variant, 1.0) for variant in runs.runs["variant"]]})
+    return replace(runs, runs=table, plan={"tuned": {"over": {"optim.lr_scale": [0.333, 1.0, 3.0]}, "seeds": [1000]}})
 
 
 @pytest.fixture(scope="session")

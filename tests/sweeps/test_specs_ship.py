@@ -21,6 +21,7 @@ TRIALS = {  # variants x axis values x seeds
     "factorial": 9 * 1 * 10,
     "exploration": 5 * 1 * 10,
     "learning_rate": 4 * 3 * 10,
+    "ranking": 13 * 1 * 10,
     "table1": 7 * 1 * 10,
     "families": 5 * 2 * 10,
     "real_model": 5 * 1 * 2,

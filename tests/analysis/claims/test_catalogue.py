@@ -157,6 +157,7 @@ def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path)
     assert (
         find_claims("negative_samples") == find_claims(None, ["negative_samples"]) == OTHERS / "negative_samples.yaml"
     )
+    assert find_claims(None, ["negative_samples_tuned"]) == OTHERS / "negative_samples.yaml"
     assert find_claims(None, ["paper_ablation"]) == find_claims(None, ["a", "negative_samples"]) == CLAIMS_FILE
     with pytest.raises(ConfigError, match=r"no claims file negative \(did you mean 'negative_samples'"):
         find_claims("negative")

@@ -12,9 +12,10 @@ from analysis.claims.judge import judge
 from analysis.claims.literature import Judged, disagreements, judge_literature
 from analysis.claims.literature_page import literature_html, literature_markdown
 from analysis.claims.reading import of_other_papers
+from analysis.cli.claims import claims_command
 from analysis.cli.literature import literature_command
 from analysis.runs.source import open_sources
-from tests.analysis.conftest import SCORE, Planted
+from tests.analysis.conftest import SCORE, Planted, as_tuned
 from trainer.errors import ConfigError
 
 pytestmark = pytest.mark.long  # reads and judges whole archives
@@ -82,6 +83,34 @@ def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted)
     statements = judge_literature([own, *rates])["claims"].statements
     assert statements[4].said.endswith("It holds at 2 of 3 values of optim.lr_scale.")
     assert not statements[5].verdict.by_value
+
+
+def test_tuned_runs_take_precedence_and_the_row_says_what_tuning_has_changed(planted: Planted) -> None:
+    untuned = planted({"grpo": {}, "dapo": {}, "lite_ppo": {SCORE: 0.05}}, sweep="minimal_recipe")
+    tuned = as_tuned(planted({"grpo": {}, "lite_ppo": {SCORE: -0.05}}, sweep="ranking_tuned"), grpo=3.0)
+    judged = judge_literature([untuned, tuned])
+    with_grpo, with_dapo = judged["minimal_recipe"].statements.values()
+    assert (with_grpo.status, with_grpo.is_tuned) == (Status.contradicted, True)
+    assert with_grpo.said.endswith('Without tuning, the verdict is "same direction".')
+    assert (with_dapo.status, with_dapo.is_tuned) == (Status.supported, False)
+    for page in (literature_markdown(judged), literature_html(judged)):
+        assert page.count("(tuned)") == 2, "in its paper's table, and where papers disagree"
+        assert "minrl claims ranking_tuned --claims minimal_recipe" in page
+
+
+def test_a_claim_prefers_its_own_tuned_sweep_to_the_ranking(planted: Planted) -> None:
+    sources = [
+        as_tuned(planted({"grpo": {}, "lite_ppo": {SCORE: gain}}, sweep=sweep))
+        for sweep, gain in (("ranking_tuned", -0.05), ("minimal_recipe_tuned", 0.05), ("no_ratio_tuned", -0.05))
+    ]
+    statement = judge_literature(sources)["minimal_recipe"].statements[1]
+    assert statement.status is Status.supported
+    assert "Without tuning" not in statement.said
+
+
+def test_a_sweep_in_an_archive_is_tested_on_the_claims_with_its_name(tmp_path: Path) -> None:
+    claims_command(["recipe.zip:minimal_recipe"], tmp_path, runs_dir=tmp_path)
+    assert "Lite PPO beats DAPO." in (tmp_path / "claims.md").read_text()
 
 
 def test_the_command_reads_the_metrics_of_all_budgets(tmp_path: Path) -> None:

@@ -1,13 +1,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import pytest
+
+from analysis.claims.decision import Status
+from analysis.claims.judge import judge
+from analysis.claims.markdown import markdown
 from analysis.runs.settings import switches
 from analysis.runs.tuning import tuned
-
-if TYPE_CHECKING:
-    from tests.analysis.conftest import Planted
+from tests.analysis.conftest import SCORE, Planted, as_tuned
+from trainer.errors import ConfigError
 
 LR = "optim.lr_scale"
 
@@ -22,4 +26,30 @@ def test_settings_that_were_tuned_are_no_part_of_the_question(planted: Planted) 
     assert tuned(runs) is None
     runs = replace(runs, plan={"tuned": {"over": {LR: [0.333, 1.0, 3.0]}, "seeds": [1000]}})
     assert [each.key for each in switches(runs)] == ["algorithm.keep_all_wrong"]
-    assert tuned(runs) == "Tuned for each variant: optim.lr_scale from 0.333, 1, 3."
+    assert tuned(runs) == "Tuned for each variant: optim.lr_scale from 0.333, 1, 3 (1 for grpo; 3 for filtered)."
+
+
+def test_the_chosen_values_are_listed_with_the_most_common_one_last(planted: Planted) -> None:
+    runs = planted({"a": {}, "b": {}, "c": {}, "d": {}, "e": {}}, range(2))
+    assert tuned(as_tuned(runs, b=3.0, d=3.0)).endswith("(3 for b, d; 1 for the others).")
+    assert tuned(as_tuned(runs)).endswith("(1 for all).")
+
+
+def test_variants_may_differ_in_tuned_settings_that_their_claim_does_not_name(planted: Planted) -> None:
+    runs = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}), raftpp=3.0)
+    (verdict,) = judge([runs], only=[4])
+    assert verdict.status is Status.supported
+    with pytest.raises(ConfigError, match=r"optim\.lr_scale: . \| ."):
+        judge([replace(runs, plan=None)], only=[4])
+
+
+def test_a_tuned_variant_is_not_compared_with_an_untuned_one(planted: Planted) -> None:
+    favoured = as_tuned(planted({"raftpp": {}}, sweep="one"), raftpp=3.0)
+    with pytest.raises(ConfigError, match=r"optim\.lr_scale: . \| ."):
+        judge([favoured, planted({"reinforce": {}}, sweep="other", **{LR: 1.0})], only=[4])
+
+
+def test_verdicts_say_that_their_variants_were_tuned(planted: Planted) -> None:
+    runs = planted({"reinforce": {}, "raftpp": {}}, model="gpt2", task="sums", heldout=96)
+    assert "; optim.lr_scale tuned for each variant." in markdown(judge([as_tuned(runs)]))
+    assert "tuned" not in markdown(judge([runs]))
