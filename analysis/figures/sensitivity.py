@@ -17,6 +17,7 @@ from analysis.runs.slices import averaged_axes
 from analysis.statistics.intervals import t_interval
 
 _APART = 0.012  # distance between the variants' intervals at one value, as a share of the panel
+_WIDEST = 0.25  # of all intervals at one value together, as a share of the distance to the next value
 
 
 def sensitivity(runs: Runs) -> Drawing:
@@ -28,19 +29,22 @@ def sensitivity(runs: Runs) -> Drawing:
     what = (
         "Held-out accuracy after the last step" if evaluated else "Training accuracy over the last quarter of the steps"
     )
-    notes = [f"{what}. Lines are 95% t intervals of the mean over runs, which include differences between base models"]
+    has_intervals = bool(table["high"].notna().any())
+    intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
+    note = f"{what}. {intervals if has_intervals else 'There are too few seeds for intervals'}"
     heading = Heading(f"Does the order of the variants depend on {' or '.join(axes)}?")
     entries = [look.name for look in drawn.values()]
-    text = caption(runs, *notes, band=False)
+    text = caption(runs, note, band=False)
     columns = min(2, len(axes))
     title = "Held-out accuracy" if evaluated else "Training accuracy"
     figure = sheet([title] * len(axes), columns, 300, entries, text, heading, shared_x=False, row_gap=TITLED_GAP)
     for place, (axis, values) in enumerate(axes.items()):
         row, column = place // columns + 1, place % columns + 1
         names = [*map(as_written, values)]
+        apart = min(_APART * len(names), _WIDEST / len(drawn)) if has_intervals else 0
         for number, (variant, look) in enumerate(drawn.items()):
             part = table[(table["axis"] == axis) & (table["variant"] == variant)]
-            shift = (number - (len(drawn) - 1) / 2) * _APART * len(names)
+            shift = (number - (len(drawn) - 1) / 2) * apart
             figure.add_trace(_line(part, [names.index(value) + shift for value in part["value"]], look), row, column)
         figure.update_xaxes(title_text=axis, tickvals=[*range(len(names))], ticktext=names, row=row, col=column)
         figure.update_yaxes(title_text=SHARE if column == 1 else None, row=row, col=column)

@@ -75,3 +75,14 @@ def test_the_figure_has_a_line_for_each_variant(sources: list[Runs]) -> None:
     assert [len(line.x) for line in lines] == [3, 3]
     assert no_axis(runs) is None
     assert no_axis(sources[0]) == "the sweep varies no setting besides its variants: add axes, such as optim.lr"
+
+
+@pytest.mark.parametrize(("seeds", "farthest", "said"), [(3, 0.125, "95% t intervals"), (2, 0, "too few seeds")])
+def test_points_stay_near_their_value_and_the_caption_names_only_drawn_intervals(
+    planted: Planted, seeds: int, farthest: float, said: str
+) -> None:
+    variants = {f"v{number}": {} for number in range(13)}
+    runs = pool([planted(variants, range(seeds), sweep=f"at {rate}", axes={"optim.lr": rate}) for rate in GAINS])
+    figure = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False))).figure
+    assert max(abs(trace.x[0]) for trace in figure.data if trace.error_y.array is not None) <= farthest
+    assert said in " ".join(each.text for each in figure.layout.annotations).replace("<br>", " ")
