@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -82,7 +82,7 @@ class Statement:
 def judge_literature(sources: Sequence[Runs]) -> dict[str, Judged]:
     """All built-in claims files by name, with each claim tested on the sweeps that it names.
 
-    Tuned runs of a claim's variants take precedence: those of its own sweep, or else those of `RANKING`.
+    Tuned runs of a claim's variants take precedence: those of its own sweeps, or else those of `RANKING`.
 
     A verdict also lists the budgets that change it and, if the sweep `RATES` is given, the learning rates at which its
     claim holds. Raises `ConfigError` if `sources` contains no sweep that a claim names.
@@ -90,8 +90,7 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, Judged]:
     found = {}
     for name, path in {"claims": CLAIMS_FILE, **of_other_papers()}.items():
         catalogue = load_claims(path)
-        untuned = {verdict.claim.id: verdict for verdict in _verdicts(catalogue, sources)}
-        tuned = _tuned_verdicts(catalogue, sources)
+        untuned, tuned = _verdicts(catalogue, sources), _tuned_verdicts(catalogue, sources)
         both = untuned | tuned
         verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
         replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}
@@ -103,37 +102,40 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, Judged]:
     return found
 
 
-def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> list[Verdict]:
-    """The verdicts on one file's claims; empty if it names none of `sources`.
+def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, Verdict]:
+    """The verdicts on one file's claims without tuning, by id; empty if it names none of `sources`.
 
     Sweeps are pooled only where a claim needs several, because they may have other base models and evaluations. If a
     claim's sweeps are missing, the other sweeps of the file may have its variants.
     """
     named = {sweep for claim in catalogue.claims for sweep in claim.sweeps}
-    given = frozenset(named & {source.sweep for source in sources})
-    if not given:
-        return []
-    tested_on: dict[frozenset[str], list[int]] = {}
-    for claim in catalogue.claims:
-        tested_on.setdefault(frozenset(claim.sweeps) if given.issuperset(claim.sweeps) else given, []).append(claim.id)
-    found: dict[int, Verdict] = {}
-    for sweeps, ids in tested_on.items():
-        own = [source for source in sources if source.sweep in sweeps]
-        found |= {verdict.claim.id: verdict for verdict in judge(own, catalogue, budgets=COMPARED, only=ids)}
-    return [found[claim.id] for claim in catalogue.claims]
+    given = named & {source.sweep for source in sources}
+    return _tested(catalogue, sources, lambda claim: claim.sweeps if given.issuperset(claim.sweeps) else given)
 
 
 def _tuned_verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, Verdict]:
-    """The verdicts on the claims that a tuned sweep can test, by id. Such sweeps are not pooled: their grids differ."""
+    """The verdicts on the claims that tuned sweeps can test, by id."""
+    given = {source.sweep for source in sources}
+
+    def sweeps_of(claim: Claim) -> Collection[str]:
+        own = {sweep + TUNED for sweep in claim.sweeps}
+        return own if own <= given else {RANKING + TUNED}
+
+    found = _tested(catalogue, sources, sweeps_of)
+    return {number: verdict for number, verdict in found.items() if verdict.status is not Status.not_tested}
+
+
+def _tested(
+    catalogue: Catalogue, sources: Sequence[Runs], sweeps_of: Callable[[Claim], Collection[str]]
+) -> dict[int, Verdict]:
+    """The verdicts by id. Each claim is tested on its own sweeps, if any of them is among `sources`."""
+    tested_on: dict[frozenset[str], list[int]] = {}
+    for claim in catalogue.claims:
+        tested_on.setdefault(frozenset(sweeps_of(claim)), []).append(claim.id)
     found: dict[int, Verdict] = {}
-    for source in sorted(sources, key=lambda each: each.sweep == RANKING + TUNED):
-        ids = [
-            claim.id
-            for claim in catalogue.claims
-            if claim.id not in found and source.sweep in (sweep + TUNED for sweep in (*claim.sweeps, RANKING))
-        ]
-        verdicts = judge([source], catalogue, budgets=COMPARED, only=ids) if ids else []
-        found |= {each.claim.id: each for each in verdicts if each.status is not Status.not_tested}
+    for sweeps, ids in tested_on.items():
+        if own := [source for source in sources if source.sweep in sweeps]:
+            found |= {verdict.claim.id: verdict for verdict in judge(own, catalogue, budgets=COMPARED, only=ids)}
     return found
 
 

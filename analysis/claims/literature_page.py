@@ -72,15 +72,14 @@ def _paper(judged: Judged) -> str:
 
 
 def _commands(judged: Judged) -> list[str]:
-    """The commands that reproduce these results: one line without tuning, and one for each tuned sweep."""
+    """The commands that reproduce these results: one line without tuning, then those of the tuned verdicts."""
     runs = [f"minrl sweep {sweep}" for sweep in judged.sweeps]
     lines = [" && ".join([*runs, f"minrl claims {' '.join(judged.sweeps)}"])]
     file = judged.catalogue.file
-    for sweep in dict.fromkeys(sweep for verdict in judged.verdicts if verdict.tuned for sweep in verdict.sweeps):
-        claims = "" if file is None or file == find_claims(None, [sweep]) else f" --claims {file.stem}"
-        lines.append(
-            f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml && minrl claims {sweep}{claims}"
-        )
+    for sweeps in dict.fromkeys(verdict.sweeps for verdict in judged.verdicts if verdict.tuned):
+        runs = [f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml" for sweep in sweeps]
+        claims = "" if file is None or file == find_claims(None, sweeps) else f" --claims {file.stem}"
+        lines.append(" && ".join([*runs, f"minrl claims {' '.join(sweeps)}{claims}"]))
     return lines
 
 

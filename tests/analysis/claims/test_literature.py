@@ -108,6 +108,14 @@ def test_a_claim_prefers_its_own_tuned_sweep_to_the_ranking(planted: Planted) ->
     assert "Without tuning" not in statement.said
 
 
+def test_a_claim_that_needs_two_sweeps_is_tuned_only_if_both_are(planted: Planted) -> None:
+    first = ["reinforce", "reinforce_remove_all_wrong", "reinforce_remove_all_correct", "reinforce_mean_zero"]
+    one = as_tuned(planted({name: {} for name in first}, sweep="paper_ablation_tuned"), reinforce_mean_zero=3.0)
+    other = as_tuned(planted({"reinforce_random_removal": {}}, sweep="factorial_tuned"))
+    assert not judge_literature([one])["claims"].statements[10].is_tuned
+    assert judge_literature([one, other])["claims"].statements[10].is_tuned
+
+
 def test_a_sweep_in_an_archive_is_tested_on_the_claims_with_its_name(tmp_path: Path) -> None:
     claims_command(["recipe.zip:minimal_recipe"], tmp_path, runs_dir=tmp_path)
     assert "Lite PPO beats DAPO." in (tmp_path / "claims.md").read_text()
