@@ -48,7 +48,9 @@ def found(verdict: Verdict) -> str:
             f"This depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}."
         )
     parts += _at_other_budgets(verdict)
-    parts += [f"It holds at {holds_at(found)} values of {axis}." for axis, found in verdict.by_value.items()]
+    for axis, statuses in verdict.by_value.items():
+        it = "If all variants share one value, it" if axis in verdict.tuned else "It"
+        parts.append(f"{it} holds at {holds_at(statuses)} values of {axis}.")
     return " ".join(parts)
 
 

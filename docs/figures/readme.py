@@ -15,23 +15,24 @@ SHOWN = {  # from top to bottom
     "dapo": "DAPO",
     "grpo_resampled": "GRPO + dynamic sampling",
     "raftpp": "RAFT++",
+    "raft": "RAFT",
     "dr_grpo": "Dr. GRPO",
     "lite_ppo": "Lite PPO",
     "reinforce_rej": "Reinforce-Rej",
     "reinforce": "Reinforce",
 }
 ABOVE, NOT_SIGNIFICANT, BELOW = "#0072B2", "#7F7F7F", "#D55E00"
-NUMBERS_AT = 4.9  # percentage points: where the column of numbers begins
+NUMBERS_AT = 7.7  # percentage points: where the column of numbers begins
 
 
 def figure() -> go.Figure:
     """Final held-out accuracy of each variant minus GRPO's, in percentage points, with 95% intervals."""
-    table = open_study(str(ROOT / "analysis" / "shipped" / "recipe.zip")).beside("grpo")
+    table = open_study(str(ROOT / "analysis" / "shipped" / "tuned.zip:ranking_tuned")).beside("grpo")
     table = table[table["endpoint"] == "final held-out accuracy"].set_index("of")
     drawn = go.Figure()
     for variant, name in SHOWN.items():
         effect, low, high = (100 * table.loc[variant, column] for column in ("effect", "low", "high"))
-        significant = table.loc[variant, "p"] < 0.05  # corrected over all variants of the archive, shown or not
+        significant = table.loc[variant, "p"] < 0.05  # corrected over all variants of the sweep, shown or not
         colour = NOT_SIGNIFICANT if not significant else ABOVE if effect > 0 else BELOW
         drawn.add_scatter(
             x=[effect],
@@ -45,14 +46,14 @@ def figure() -> go.Figure:
     drawn.update_xaxes(
         title_font_size=16,
         title_text="percentage points; grey: not significant after Holm's correction",
-        range=[-4, 7.6],
-        tickvals=list(range(-4, 5)),
+        range=[-3.5, 11.2],
+        tickvals=list(range(-2, 8, 2)),
         gridcolor=GRID,
         zeroline=False,
     )
     drawn.update_yaxes(autorange="reversed", showgrid=False)
-    title = "<b>Held-out accuracy minus GRPO's</b> on a toy task: mean and 95% interval, 10 base models"
-    return lay_out(drawn, title, height=350, margins={"l": 225, "b": 55})
+    title = "<b>Held-out accuracy minus GRPO's</b> on a toy task: equal steps, tuned learning rates, 95% intervals"
+    return lay_out(drawn, title, height=380, margins={"l": 225, "b": 55})
 
 
 if __name__ == "__main__":

@@ -83,6 +83,9 @@ def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted)
     statements = judge_literature([own, *rates])["claims"].statements
     assert statements[4].said.endswith("It holds at 2 of 3 values of optim.lr_scale.")
     assert not statements[5].verdict.by_value
+    tuned = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="ranking_tuned"))
+    said = judge_literature([tuned, *rates])["claims"].statements[4].said
+    assert said.endswith("If all variants share one value, it holds at 2 of 3 values of optim.lr_scale.")
 
 
 def test_tuned_runs_take_precedence_and_the_row_says_what_tuning_has_changed(planted: Planted) -> None:
