@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from shlex import quote
 
 from analysis.claims.catalogue import Catalogue, Claim
 from analysis.claims.cost import Cost, about, cost_of
 from analysis.claims.pairs import Differences, has_value
-from analysis.claims.reading import find_claims, of_other_papers
+from analysis.claims.reading import claims_option
 from analysis.claims.width import RESPONSES
 from analysis.measures.evaluation_time import problems_to_ask
 from analysis.measures.x_axis import XAxis
@@ -86,8 +85,8 @@ class Advice:
         if there < max(source.looks, default=0):
             if self._budget is not XAxis.step:
                 return None  # `minrl sweep --until-decided` compares at equal steps
-            asked = f"--until-decided {claim.id} --max-seeds {source.looks[-1]}{self._claims(source)}"
-            return f"`minrl sweep {_file(source)} {asked}`"
+            asked = f"--until-decided {claim.id} --max-seeds {source.looks[-1]}"
+            return f"`minrl sweep {_file(source)} {asked}{claims_option(self._file, [source.sweep])}`"
         more = 4 if needed is None else needed[0] if looked else needed[0] - there
         if not 0 < more <= MOST_SEEDS:
             return None
@@ -124,14 +123,8 @@ class Advice:
 
     def _options(self, source: Runs) -> str:
         """The options that repeat a test of these claims."""
-        return self._claims(source) + ("" if self._budget is XAxis.step else f" --budget {self._budget}")
-
-    def _claims(self, source: Runs) -> str:
-        """The `--claims` option, if the command would not find this claims file without it."""
-        if self._file is None or self._file == find_claims(None, [source.sweep]):
-            return ""
-        built_in = self._file in of_other_papers().values()
-        return f" --claims {self._file.stem if built_in else quote(str(self._file))}"
+        budget = "" if self._budget is XAxis.step else f" --budget {self._budget}"
+        return claims_option(self._file, [source.sweep]) + budget
 
     def _labels(self, claim: Claim) -> set[str]:
         return {self._roles[role] for role in claim.roles}

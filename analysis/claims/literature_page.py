@@ -8,7 +8,7 @@ from html import escape
 from analysis.claims.decision import label
 from analysis.claims.literature import Judged, Statement, disagreements
 from analysis.claims.page import PAGE_STYLE, STYLE, badge, count_verdicts, prose
-from analysis.claims.reading import find_claims
+from analysis.claims.reading import claims_option
 from analysis.claims.verdicts import all_of, heading
 from analysis.runs.tuning import TUNED
 
@@ -75,10 +75,9 @@ def _commands(judged: Judged) -> list[str]:
     """The commands that reproduce these results: one line without tuning, then those of the tuned verdicts."""
     runs = [f"minrl sweep {sweep}" for sweep in judged.sweeps]
     lines = [" && ".join([*runs, f"minrl claims {' '.join(judged.sweeps)}"])]
-    file = judged.catalogue.file
     for sweeps in dict.fromkeys(verdict.sweeps for verdict in judged.verdicts if verdict.tuned):
         runs = [f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml" for sweep in sweeps]
-        claims = "" if file is None or file == find_claims(None, sweeps) else f" --claims {file.stem}"
+        claims = claims_option(judged.catalogue.file, sweeps)
         lines.append(" && ".join([*runs, f"minrl claims {' '.join(sweeps)}{claims}"]))
     return lines
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
@@ -48,6 +49,13 @@ def find_claims(given: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     if str(given) not in shipped:
         raise ConfigError(f"no claims file {given}{nearest(str(given), [*shipped])}; built-in: {', '.join(shipped)}")
     return shipped[str(given)]
+
+
+def claims_option(file: Path | None, sweeps: Sequence[str]) -> str:
+    """The `--claims` option after a space, or "" if a command on these sweeps finds the file without it."""
+    if file is None or file == find_claims(None, sweeps):
+        return ""
+    return f" --claims {file.stem if file in of_other_papers().values() else quote(str(file))}"
 
 
 def of_other_papers() -> dict[str, Path]:
