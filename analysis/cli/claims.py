@@ -104,13 +104,12 @@ def claims_command(
         raise ConfigError(f"{out} is a file: give a folder to write to")
     if about is not None and about not in list(About):
         raise ConfigError(f"--about {about!r} is neither bases nor recipe")
-    catalogue = load_claims(find_claims(claims))
+    given = None if claims is None else load_claims(find_claims(claims))
     with progress_bar("reading runs") as progress:
-        metrics = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *catalogue.metrics)
+        metrics = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(given.metrics if given else ()))
         found = open_sources(sweeps, runs_dir, tracking_uri, metrics, progress)
-    if claims is None:  # an archive or a sweep file knows its sweep's name; built-in claims need no other metrics
-        catalogue = load_claims(find_claims(None, [runs.sweep for runs in found]))
-    catalogue = catalogue.at_budget(budget)
+    # The default file depends on the sweep's name, which an archive or a sweep file contains.
+    catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
     chosen, scope = with_seeds(found, only_seeds), None if about is None else About(about)
     judged = judge(chosen, catalogue, accept_differences, scope, COMPARED, by_value=True)
     verdicts = with_next_steps(judged, chosen, catalogue)

@@ -11,7 +11,9 @@ import yaml
 
 from analysis.claims.catalogue import Kind
 from analysis.claims.reading import CLAIMS_FILE, OTHERS, find_claims, load_claims
+from analysis.measures.endpoints import KEY_PATTERNS
 from analysis.runs.untrained import UNTRAINED
+from analysis.stores.points import matches
 from sweeps.spec import SPECS_DIR, load_spec
 from trainer.config.preset_files import presets
 from trainer.errors import ConfigError
@@ -161,3 +163,8 @@ def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path)
     assert find_claims(None, ["paper_ablation"]) == find_claims(None, ["a", "negative_samples"]) == CLAIMS_FILE
     with pytest.raises(ConfigError, match=r"no claims file negative \(did you mean 'negative_samples'"):
         find_claims("negative")
+
+
+@pytest.mark.parametrize("file", [CLAIMS_FILE, *sorted(OTHERS.glob("*.yaml"))], ids=lambda file: file.stem)
+def test_built_in_claims_need_only_metrics_that_commands_read_before_they_know_the_file(file: Path) -> None:
+    assert [key for key in load_claims(file).metrics if not matches(key, KEY_PATTERNS)] == []
