@@ -41,7 +41,8 @@ def tuned_settings(sources: Sequence[Runs]) -> tuple[str, ...]:
 def tuned(runs: Runs) -> str | None:
     """Which settings were tuned for each variant, over which values, and the chosen ones; None if there are none."""
     told = [
-        f"{key} from {', '.join(map(written, values))} ({_chosen(runs, key)})" for key, values in _tried(runs).items()
+        f"{key} from {', '.join(map(written, values))}" + (f" ({_chosen(runs, key)})" if key in runs.runs else "")
+        for key, values in _tried(runs).items()
     ]
     return f"Tuned for each variant: {' and '.join(told)}." if told else None
 

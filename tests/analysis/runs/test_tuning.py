@@ -35,6 +35,11 @@ def test_the_chosen_values_are_listed_with_the_most_common_one_last(planted: Pla
     assert tuned(as_tuned(runs)).endswith("(1 for all).")
 
 
+def test_a_tuned_choice_of_presets_is_named_although_runs_do_not_record_it(planted: Planted) -> None:
+    runs = replace(planted({"a": {}}, range(2)), plan={"tuned": {"over": {"algorithm": ["grpo", "raft"]}}})
+    assert tuned(runs) == "Tuned for each variant: algorithm from grpo, raft."
+
+
 def test_variants_may_differ_in_tuned_settings_that_their_claim_does_not_name(planted: Planted) -> None:
     runs = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}), raftpp=3.0)
     (verdict,) = judge([runs], only=[4])
