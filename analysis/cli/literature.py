@@ -26,7 +26,8 @@ def literature_command(
     [bold]minrl literature paper_ablation positive_only no_ratio minimal_recipe[/]
 
     Each paper's claims are tested as in `minrl claims`. Claims that disagree
-    with each other are listed together.
+    with each other are listed together. If you also give tuned sweeps, such as
+    ranking_tuned, their verdicts replace the untuned ones.
     """
     from analysis.claims.literature import judge_literature
     from analysis.claims.literature_page import literature_html, literature_markdown

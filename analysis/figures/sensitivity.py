@@ -17,7 +17,7 @@ from analysis.runs.slices import averaged_axes
 from analysis.statistics.intervals import t_interval
 
 _APART = 0.012  # distance between the variants' intervals at one value, as a share of the panel
-_WIDEST = 0.25  # of all intervals at one value together, as a share of the distance to the next value
+_WIDEST = 0.25  # largest width of the intervals at one value, as a share of the distance between values
 
 
 def sensitivity(runs: Runs) -> Drawing:

@@ -34,7 +34,7 @@ def in_question(settings: pd.DataFrame, runs: Runs) -> pd.DataFrame:
 
 
 def tuned_settings(sources: Sequence[Runs]) -> tuple[str, ...]:
-    """The settings that were tuned in all of these sweeps. A tuned and an untuned variant are no fair comparison."""
+    """The settings that were tuned in all of these sweeps. Comparing a tuned with an untuned variant is unfair."""
     return tuple(key for key in _tried(sources[0]) if all(key in _tried(other) for other in sources))
 
 
