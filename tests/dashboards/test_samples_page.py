@@ -10,7 +10,7 @@ import pytest
 from benchmarks.copied_store import fill_store
 from benchmarks.copies import write_sweep
 from dashboards.documents.shown import Shown
-from tests.dashboards.browsing import look_at, opened, until
+from tests.dashboards.browsing import look_at, opened
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
@@ -28,9 +28,9 @@ def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, bro
         assert page.get_by_text("Responses to 8 of the 96 held-out problems were recorded.").is_visible()
         field = page.get_by_label("search")
         field.press_sequentially("3 + 17")  # the prompts are "0 + 17 =" to "7 + 17 ="
-        until(page, "document.querySelectorAll('.problems [role=option]').length === 1")
+        page.get_by_text("1 of 8 problems contain “3 + 17”.").wait_for()  # "3 + 1" already leaves one problem
         assert (field.input_value(), page.locator("mark").first.text_content()) == ("3 + 17", "3 + 17")
-        assert page.get_by_text("1 of 8 problems contain “3 + 17”.").is_visible()
+        assert page.locator(".problems [role=option]").count() == 1
 
 
 def test_a_phone_shows_every_seed_and_every_variant(tmp_path: Path, browser: Browser, serve: Serve) -> None:
