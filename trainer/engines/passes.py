@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import islice
 from typing import Any
 
 import torch
@@ -84,7 +83,7 @@ class Passes:
         for rows in ([row for row in range(len(rollouts)) if row not in taken], sorted(taken)):
             for micro in self._share(policy, [rollouts[row] for row in rows]):
                 asked = [rows[place] for place in micro.rows]
-                batch = self._collate(policy, [rollouts[row] for row in asked], micro)
+                batch = self._collate(policy, [rollouts[row] for row in asked])
                 lines: list[tuple[dict[int, Tensor], Tensor]] = []
                 with self._autocast:
                     if asked[0] not in taken:
@@ -151,11 +150,10 @@ class Passes:
         lengths = [num_tokens(rollout) for rollout in rollouts]
         return deal(lengths, budget, self._ranks, padded=not takes_packed(policy))[self._rank]
 
-    def _collate(self, policy: PreTrainedModel, rollouts: Sequence[Rollout], micro: MicroBatch) -> TokenBatch:
-        if micro.shared is None:
-            return collate(rollouts, self._device, takes_packed(policy))
-        following = iter(rollouts)
-        return collate_shared([list(islice(following, size)) for size in micro.shared], self._device)
+    def _collate(self, policy: PreTrainedModel, rollouts: Sequence[Rollout]) -> TokenBatch:
+        if takes_shared(policy):
+            return collate_shared(rollouts, self._device)
+        return collate(rollouts, self._device, takes_packed(policy))
 
     def _loss(
         self,
@@ -169,7 +167,7 @@ class Passes:
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """One micro-batch's share of the mini-batch's loss and sums."""
         samples = [mini.samples[row] for row in micro.rows]
-        batch = self._collate(policy, [sample.rollout for sample in samples], micro)
+        batch = self._collate(policy, [sample.rollout for sample in samples])
         with self._autocast:
             logprobs, entropies = self._forward(
                 policy, batch, self._config.logit_chunk_tokens, entropy_grad=algorithm.entropy_coeff > 0
@@ -229,7 +227,7 @@ class Passes:
         """
         own: dict[int, Tensor] = {}
         for micro in self.share(policy, mini, algorithm):
-            batch = self._collate(policy, [mini.samples[row].rollout for row in micro.rows], micro)
+            batch = self._collate(policy, [mini.samples[row].rollout for row in micro.rows])
             with self._autocast:
                 logprobs, _ = self._forward(policy, batch, self._config.logit_chunk_tokens)
             if micro.counts:

@@ -1,9 +1,9 @@
 """The built-in sampler, for decoders of the Llama family. It does not use `generate`.
 
-Each prompt goes through the network only once for all of its responses. When a response ends, a waiting one takes its
-row. Each response has its own random numbers, so other responses in the batch change it only by rounding. In float32
-that almost never changes a token, in bfloat16 it sometimes does. In contrast, `generate`
-(`trainer.generators.transformers_generator`) computes every row until the last one has ended.
+Responses to one prompt share a row until their tokens differ, so the network computes common text only once. When a
+response ends, a waiting one takes its place. Each response has its own random numbers, so other responses in the batch
+change it only by rounding. In float32 that almost never changes a token, in bfloat16 it sometimes does. In contrast,
+`generate` (`trainer.generators.transformers_generator`) computes every row until the last one has ended.
 """
 
 from __future__ import annotations

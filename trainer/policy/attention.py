@@ -1,11 +1,11 @@
-"""Chooses a model's attention, and with it the layout of sequences in a pass: padded, packed, or with shared prompts.
+"""Chooses a model's attention, and with it the layout of sequences in a pass: padded, packed, or as a prefix tree.
 
 - flash: flash-attn's variable-length kernel, on a CUDA device in bfloat16. Sequences are concatenated in one row [1, N]
   without padding, and the kernel gets their boundaries. Not run on a GPU yet: packing is tested on a CPU, with an
   attention that takes the same arguments.
-- sdpa: torch's own fused attention, on any device. Qwen2 and Llama models get responses concatenated, with one copy of
-  the prompt for all responses to it, and attention copies them to rows (`policy.rows`). For other models, sequences are
-  sorted by length and padded on the right to [B, L].
+- sdpa: torch's own fused attention, on any device. Qwen2 and Llama models get a prefix tree, in which common beginnings
+  appear once, and attention copies its tokens to rows (`policy.rows`). For other models, sequences are sorted by length
+  and padded on the right to [B, L].
 """
 
 from __future__ import annotations
@@ -29,8 +29,13 @@ SHARING = ("llama", "qwen2")  # model types that use the given positions, and pa
 
 
 def compute_dtype(config: EngineConfig, device: torch.device) -> torch.dtype:
-    """The dtype that `engine.dtype` means on this device. Auto is bfloat16 on a GPU and float32 on a CPU."""
-    bf16 = config.dtype is Dtype.bfloat16 or (config.dtype is Dtype.auto and device.type == "cuda")
+    """The dtype that `engine.dtype` means on this device."""
+    return resolved(config.dtype, device)
+
+
+def resolved(dtype: Dtype, device: torch.device) -> torch.dtype:
+    """Auto is bfloat16 on a GPU and float32 on a CPU."""
+    bf16 = dtype is Dtype.bfloat16 or (dtype is Dtype.auto and device.type == "cuda")
     return torch.bfloat16 if bf16 else torch.float32
 
 
@@ -60,7 +65,7 @@ def attend_by(model: PreTrainedModel, config: EngineConfig, device: torch.device
 
 
 def takes_shared(model: PreTrainedModel) -> bool:
-    """Whether several responses may share one copy of their prompt in a pass."""
+    """Whether sequences may share their common beginnings in a pass."""
     return bool(model.config._attn_implementation == ROWS)
 
 

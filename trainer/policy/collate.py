@@ -1,14 +1,16 @@
-"""Turns sampled responses into the tensors of one pass: padded, packed, or packed with shared prompts."""
+"""Turns sampled responses into the tensors of one pass: padded, packed, or as a prefix tree."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+import numpy as np
 import torch
 from torch import Tensor
 
-from trainer.policy.rows import Rows, Segment, rows_of
+from trainer.policy.rows import Rows, rows_of
+from trainer.policy.tree import Numbers, tree_of
 from trainer.rollout import Rollout
 
 
@@ -30,16 +32,16 @@ class Packing:
 
 @dataclass(frozen=True, slots=True)
 class Sharing:
-    """Concatenated prompts, each followed by all of its responses. Attention sees each response after its prompt.
+    """The nodes of a prefix tree, in one row (`trainer.policy.tree`).
 
-    - position_ids: [1, N]; each response continues from its prompt's last position
-    - rows: which tokens attention copies to which row
-
-    A prompt of 2 tokens with responses of 2 and 1 has position_ids [[0, 1, 2, 3, 2]] and rows (0, 1, 2, 3), (0, 1, 4).
+    - position_ids: [1, N], the position of each node in its sequences
+    - rows: which nodes attention copies to which row
+    - picks: for the response tokens of all responses in order, which of the batch's `targets` each one is
     """
 
     position_ids: Tensor
     rows: Rows
+    picks: Tensor
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +49,11 @@ class TokenBatch:
     """B responses with their prompts, in one of three layouts.
 
     Padded: on the right, so that causal attention alone hides the padding. Packed: concatenated, each with its own
-    prompt. Shared: concatenated, several responses after one prompt.
+    prompt. Shared: concatenated, with common beginnings only once.
 
     - input_ids: [B, L] prompt, response, padding; [1, N] if packed or shared
     - mask: bool [B, T], true on response tokens, where T is the longest response
-    - targets: [R], the response tokens of all responses in order
+    - targets: [R], the response tokens of all responses in order; if shared, once for equal tokens after equal text
     - positions: [R], for each of them the index of the state that predicts it, in the flattened hidden states
     """
 
@@ -63,44 +65,19 @@ class TokenBatch:
     sharing: Sharing | None = None
 
 
-def collate_shared(parts: Sequence[Sequence[Rollout]], device: torch.device) -> TokenBatch:
-    """The batch of responses that share prompts.
+def collate_shared(rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
+    """The batch of responses as a prefix tree. A response's last token predicts nothing, so it is no input."""
+    tree = tree_of([(r.prompt_ids + r.response_ids)[:-1] for r in rollouts])
+    before = np.concatenate([path[len(r.prompt_ids) - 1 :] for r, path in zip(rollouts, tree.paths, strict=True)])
+    tokens = np.concatenate([r.response_ids for r in rollouts])
+    _, first, picks = np.unique(before * (tokens.max() + 1) + tokens, return_index=True, return_inverse=True)
 
-    Each of `parts` holds responses to one prompt (`trainer.policy.sharing`).
-    """
-    tokens, lengths, origins, segments = list[int](), list[int](), list[int](), list[Segment]()
-    for part in parts:
-        prompt = part[0].prompt_ids
-        prompt_at = len(tokens)
-        tokens += prompt
-        lengths.append(len(prompt))
-        origins.append(prompt_at)
-        for number, rollout in enumerate(part):
-            at = len(tokens)
-            segments.append(Segment(prompt_at, len(prompt), at, len(rollout.response_ids), number))
-            tokens += rollout.response_ids
-            lengths.append(len(rollout.response_ids))
-            origins.append(at - len(prompt))
-    rollouts = [rollout for part in parts for rollout in part]
-    position_ids = torch.arange(len(tokens)) - torch.tensor(origins).repeat_interleave(torch.tensor(lengths))
-    rows = rows_of(segments, len(tokens), device)
-    return TokenBatch(
-        torch.tensor(tokens)[None].to(device),
-        _mask(rollouts).to(device),
-        torch.tensor([token for rollout in rollouts for token in rollout.response_ids]).to(device),
-        _predicting(segments).to(device),
-        sharing=Sharing(position_ids[None].to(device), rows),
-    )
+    def sent(numbers: Numbers) -> Tensor:
+        return torch.from_numpy(numbers).to(device)
 
-
-def _predicting(segments: Sequence[Segment]) -> Tensor:
-    """[R]: the index of the token before each response token. For the first one, that is the prompt's last token."""
-    lengths = torch.tensor([segment.length for segment in segments])
-    begins = lengths.cumsum(0) - lengths
-    before = torch.tensor([segment.at - 1 for segment in segments])
-    found = torch.arange(int(lengths.sum())) + (before - begins).repeat_interleave(lengths)
-    found[begins] = torch.tensor([segment.prompt_at + segment.prompt - 1 for segment in segments])
-    return found
+    sharing = Sharing(sent(tree.depths[None]), rows_of(tree, device), sent(picks))
+    mask = _mask(rollouts).to(device)
+    return TokenBatch(sent(tree.tokens[None]), mask, sent(tokens[first]), sent(before[first]), sharing=sharing)
 
 
 def collate(rollouts: Sequence[Rollout], device: torch.device, packed: bool = False) -> TokenBatch:

@@ -56,7 +56,7 @@ def logprobs_and_entropies(
         else _head_chunk(head, h, t, entropy_grad, temperature)
         for h, t in zip(hidden.split(cut), batch.targets.split(cut), strict=True)
     ]
-    return to_rows([p[0] for p in parts], batch.mask), to_rows([p[1] for p in parts], batch.mask)
+    return to_rows([p[0] for p in parts], batch), to_rows([p[1] for p in parts], batch)
 
 
 @torch.no_grad()
@@ -68,11 +68,11 @@ def logprobs_alone(model: PreTrainedModel, batch: TokenBatch, chunk_tokens: int,
     chunks = zip(response_states(model, batch).split(chunk_tokens), batch.targets.split(chunk_tokens), strict=True)
     head = model.get_output_embeddings()
     found = [target_logprobs(_logits(head, hidden, temperature), targets) for hidden, targets in chunks]
-    return to_rows(found, batch.mask)
+    return to_rows(found, batch)
 
 
 def response_states(model: PreTrainedModel, batch: TokenBatch) -> Tensor:
-    """[R, hidden size]: the last layer's state at the position before each response token."""
+    """[R, hidden size]: the last layer's state at the position before each of `batch.targets`."""
     arguments: dict[str, Tensor | Rows | int] = {}
     if batch.packing is not None:
         packing = batch.packing
@@ -91,15 +91,17 @@ def response_states(model: PreTrainedModel, batch: TokenBatch) -> Tensor:
         }
     with recomputed(model):
         hidden: Tensor = model.base_model(input_ids=batch.input_ids, use_cache=False, **arguments).last_hidden_state
-    # This uses an embedding, not an index: a prompt's last state may be taken several times, and the gradients of an
+    # This uses an embedding, not an index: a shared state may be taken several times, and the gradients of an
     # index are summed in a random order of threads.
     return torch.nn.functional.embedding(batch.positions, hidden.flatten(0, 1))
 
 
-def to_rows(parts: Sequence[Tensor], mask: Tensor) -> Tensor:
-    """One value per response token, given in chunks, as float32 [B, T]; zero outside the mask."""
-    rows = torch.zeros(mask.shape, dtype=torch.float32, device=mask.device)
-    return rows.masked_scatter(mask, torch.cat(list(parts)).float())
+def to_rows(parts: Sequence[Tensor], batch: TokenBatch) -> Tensor:
+    """One value per target, given in chunks, as float32 [B, T]; zero outside the mask."""
+    values = torch.cat(list(parts)).float()
+    if batch.sharing is not None:  # an embedding for the same reason as in `response_states`
+        values = torch.nn.functional.embedding(batch.sharing.picks, values[:, None])
+    return values.new_zeros(batch.mask.shape).masked_scatter(batch.mask, values.flatten())
 
 
 def _head_chunk(

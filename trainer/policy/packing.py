@@ -51,13 +51,11 @@ def pack_pairs(lengths: Sequence[int], token_budget: int, padded: bool = True) -
 class MicroBatch:
     """Positions of the sequences of one pass.
 
-    If `counts` is false, a rank repeats a row only so that all ranks take equally many passes. If prompts are shared,
-    `shared` is the number of consecutive `rows` that follow each prompt.
+    If `counts` is false, a rank repeats a row only so that all ranks take equally many passes.
     """
 
     rows: tuple[int, ...]
     counts: bool = True
-    shared: tuple[int, ...] | None = None
 
 
 def deal(lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = True) -> list[list[MicroBatch]]:

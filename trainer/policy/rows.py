@@ -1,9 +1,12 @@
-"""Attention over concatenated responses, without padding and with each prompt only once.
+"""Attention over the nodes of a prefix tree (`trainer.policy.tree`), without padding and with common tokens only once.
 
-Most of a layer's work treats each token separately, so here it is done once per token and never for padding. Only
-attention needs a response together with its prompt. It copies queries, keys and values to rows, one per response with
-its prompt first, and copies the results back. Rows of similar length form a block, so blocks contain little padding.
-torch's fused kernels process a block directly, with causal attention and no mask.
+Most of a layer's work treats each token separately, so here it is done once per node and never for padding. Only
+attention needs a token together with those before it. It copies queries, keys and values to rows, one per leaf of the
+tree, and copies the results back. Rows of similar length form a block, so blocks contain little padding. torch's fused
+kernels process a block directly, with causal attention and no mask.
+
+Rows repeat the work for common tokens. So on a CPU, a small tree with much in common is attended to directly, with a
+mask of each node's ancestors.
 
 `set_attn_implementation(ROWS)` makes a model use this. Called without `rows=...`, it is plain sdpa.
 """
@@ -12,91 +15,85 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
+import numpy as np
 import torch
 from torch import Tensor
 from torch.autograd.function import once_differentiable
-from torch.nn.functional import scaled_dot_product_attention
+from torch.nn.functional import embedding_bag, scaled_dot_product_attention
 from transformers import AttentionInterface, AttentionMaskInterface
 from transformers.integrations.sdpa_attention import sdpa_attention_forward
 from transformers.masking_utils import sdpa_mask
 
+from trainer.policy.tree import Numbers, Tree
+
 ROWS = "minrl_rows"  # its name in transformers
 SHORTEST = 0.75  # shortest row of a block, relative to its longest
-
-
-@dataclass(frozen=True, slots=True)
-class Segment:
-    """One response: where its prompt and the response begin among the tokens, and how many tokens each has.
-
-    `number` counts the responses that share the same copy of the prompt.
-    """
-
-    prompt_at: int
-    prompt: int
-    at: int
-    length: int
-    number: int
-
-    @property
-    def tokens(self) -> int:
-        return self.prompt + self.length
+MOST_MASKED = 1024  # nodes; each layer keeps a copy of the mask for the backward pass
 
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """Which of N tokens are in which row. All blocks together have S places, one block after the other.
+    """Which of N nodes are in which row. All blocks together have S places, one block after the other.
 
     - shapes: number of rows and width of each block
-    - tokens: [S], the token at each place. After the end of a row its last token is repeated, and its results are not
+    - tokens: [S], the node at each place. After the end of a row its last node is repeated, and its results are not
       used.
-    - home: [N], the place where each token's own state is computed; for a prompt, in the row of its first response
-    - again: for the second, third ... response to each prompt, the prompt's tokens and their places
+    - places: all other places, sorted by their node
+    - starts: [N], where the places of each node begin in `places`
+    - home: [N], the first place of each node, where its own state is computed
+    - ancestors: bool [N, N], the nodes that each node attends to; None if rows are faster
     """
 
     shapes: tuple[tuple[int, int], ...]
     tokens: Tensor
+    places: Tensor
+    starts: Tensor
     home: Tensor
-    again: tuple[tuple[Tensor, Tensor], ...]
+    ancestors: Tensor | None
 
 
-def rows_of(segments: Sequence[Segment], count: int, device: torch.device) -> Rows:
-    """The rows for responses among `count` concatenated tokens."""
-    blocks = _blocks(segments)
-    tokens, places, numbers = list[Tensor](), list[Tensor](), list[Tensor]()
-    begins = 0
+def rows_of(tree: Tree, device: torch.device) -> Rows:
+    blocks = _blocks(tree.leaves)
+    nodes, real = list[Numbers](), []
     for block in blocks:
-        prompt_at, prompt, at, length, number = torch.tensor(
-            [[s.prompt_at, s.prompt, s.at, s.length, s.number] for s in block]
-        ).T[..., None]
-        width = block[0].tokens
-        place = torch.arange(width).expand(len(block), width)
-        own = torch.minimum(place - prompt, length - 1) + at
-        in_prompt = place < prompt
-        taken = torch.where(in_prompt, prompt_at + place, own)
-        tokens.append(taken.flatten())
-        kept = place < prompt + length
-        numbers.append(torch.where(in_prompt, number, 0)[kept])
-        places.append(torch.stack((taken, begins + torch.arange(taken.numel()).view_as(taken)))[:, kept])
-        begins += taken.numel()
-    (token, place), number = torch.cat(places, 1), torch.cat(numbers)
-    home = torch.empty(count, dtype=torch.long)
-    home[token[number == 0]] = place[number == 0]
-    again = tuple(
-        (token[number == k].to(device), place[number == k].to(device)) for k in range(1, int(number.max()) + 1)
-    )
-    shapes = tuple((len(block), block[0].tokens) for block in blocks)
-    return Rows(shapes, torch.cat(tokens).to(device), home.to(device), again)
+        columns = np.arange(len(block[0]))
+        nodes += [path.take(columns, mode="clip") for path in block]
+        real += [columns < len(path) for path in block]
+    tokens, places = np.concatenate(nodes), np.flatnonzero(np.concatenate(real))
+    places = places[tokens[places].argsort(kind="stable")]
+    starts = tokens[places].searchsorted(np.arange(len(tree.tokens)))
+    shapes = tuple((len(block), len(block[0])) for block in blocks)
+    ancestors = _ancestors(tree) if device.type == "cpu" and _mask_pays(tree) else None
+
+    def sent(numbers: Numbers) -> Tensor:
+        return torch.from_numpy(numbers).to(device)
+
+    return Rows(shapes, sent(tokens), sent(places), sent(starts), sent(places[starts]), ancestors)
 
 
-def _blocks(segments: Sequence[Segment]) -> list[list[Segment]]:
-    blocks: list[list[Segment]] = []
-    for segment in sorted(segments, key=lambda s: -s.tokens):
-        if blocks and segment.tokens >= SHORTEST * blocks[-1][0].tokens:
-            blocks[-1].append(segment)
+def _mask_pays(tree: Tree) -> bool:
+    """A mask compares all pairs of nodes. Rows compare fewer pairs, but each takes about twice as long."""
+    nodes, lengths = len(tree.tokens), np.array([len(path) for path in tree.leaves])
+    return bool(nodes <= min(MOST_MASKED, lengths.sum() / 2) and nodes**2 <= 2 * (lengths**2).sum())
+
+
+def _ancestors(tree: Tree) -> Tensor:
+    together = np.zeros((len(tree.tokens),) * 2, bool)
+    for path in tree.leaves:
+        together[np.ix_(path, path)] = True
+    return torch.from_numpy(together).tril()  # ancestors have lower numbers
+
+
+def _blocks(paths: Sequence[Numbers]) -> list[list[Numbers]]:
+    blocks: list[list[Numbers]] = []
+    for path in sorted(paths, key=len, reverse=True):
+        if blocks and len(path) >= SHORTEST * len(blocks[-1][0]):
+            blocks[-1].append(path)
         else:
-            blocks.append([segment])
+            blocks.append([path])
     return blocks
 
 
@@ -111,10 +108,7 @@ class _Spread(torch.autograd.Function):
     @staticmethod
     @once_differentiable
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, None]:
-        found = gradient.index_select(0, ctx.rows.home)
-        for tokens, places in ctx.rows.again:
-            found[tokens] += gradient[places]
-        return found, None
+        return embedding_bag(ctx.rows.places, gradient.contiguous(), ctx.rows.starts, mode="sum"), None
 
 
 class _Collect(torch.autograd.Function):
@@ -153,25 +147,30 @@ def attend_in_rows(
             module, query, key, value, attention_mask, scaling=scaling, dropout=dropout, **further
         )
         return padded
+    query, key, value = (each[0].transpose(0, 1) for each in (query, key, value))
+    return attend_to_ancestors(query, key, value, rows, scaling, dropout)[None], None
+
+
+def attend_to_ancestors(
+    query: Tensor, key: Tensor, value: Tensor, rows: Rows, scale: float | None, dropout: float = 0.0
+) -> Tensor:
+    """[N, Hq, d]: each node attends to itself and its ancestors. query: [N, Hq, d], key and value: [N, Hkv, d]."""
+    attend = partial(scaled_dot_product_attention, dropout_p=dropout, scale=scale, enable_gqa=query.shape != key.shape)
+    if rows.ancestors is not None:
+        query, key, value = (each.transpose(0, 1)[None] for each in (query, key, value))
+        return attend(query, key, value, rows.ancestors)[0].transpose(0, 1)
     head = query.shape[-1]
     spread = [
-        _Spread.apply(each[0].transpose(0, 1).flatten(1), rows).unflatten(1, (-1, head))  # type: ignore[no-untyped-call]
+        _Spread.apply(each.flatten(1), rows).unflatten(1, (-1, head))  # type: ignore[no-untyped-call]
         for each in (query, key, value)
     ]
     sizes = [count * length for count, length in rows.shapes]
     found = []
     for shape, *block in zip(rows.shapes, *(each.split(sizes) for each in spread), strict=True):
-        queries, keys, values = (each.unflatten(0, shape).transpose(1, 2) for each in block)
-        states = scaled_dot_product_attention(
-            *(queries, keys, values),
-            dropout_p=dropout,
-            is_causal=True,
-            scale=scaling,
-            enable_gqa=queries.shape[1] != keys.shape[1],
-        )
+        states = attend(*(each.unflatten(0, shape).transpose(1, 2) for each in block), is_causal=True)
         found.append(states.transpose(1, 2).flatten(2).flatten(0, 1))
     own: Tensor = _Collect.apply(found[0] if len(found) == 1 else torch.cat(found), rows)  # type: ignore[no-untyped-call]
-    return own.view(1, query.shape[2], -1, head), None
+    return own.view(query.shape)
 
 
 AttentionInterface.register(ROWS, attend_in_rows)

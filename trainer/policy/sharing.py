@@ -11,16 +11,17 @@ from trainer.rollout import Rollout
 def deal_shared(rollouts: Sequence[Rollout], token_budget: int, ranks: int) -> list[list[MicroBatch]]:
     """`deal` for responses that share prompts. The tokens of a shared prompt count once.
 
+    Whatever else the responses have in common makes a pass smaller than its budget.
+
     No group has more than one rank's share of all tokens, so that no rank idles while another has too much.
     """
     part = -(-sum(shared_tokens(rollouts, [number]) for number in range(len(rollouts))) // ranks)
     parts = share_prompts(rollouts, min(token_budget, part))
     hands = deal([shared_tokens(rollouts, each) for each in parts], token_budget, ranks, padded=False)
-    return [[_micro_batch([parts[number] for number in micro.rows], micro.counts) for micro in hand] for hand in hands]
-
-
-def _micro_batch(parts: Sequence[tuple[int, ...]], counts: bool) -> MicroBatch:
-    return MicroBatch(tuple(position for part in parts for position in part), counts, tuple(map(len, parts)))
+    return [
+        [MicroBatch(tuple(row for number in micro.rows for row in parts[number]), micro.counts) for micro in hand]
+        for hand in hands
+    ]
 
 
 def share_prompts(rollouts: Sequence[Rollout], token_budget: int) -> list[tuple[int, ...]]:

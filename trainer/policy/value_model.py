@@ -29,4 +29,4 @@ class Critic(nn.Module):
         states = response_states(self.backbone, batch)
         with torch.autocast(states.device.type, enabled=False):  # values differ by less than bfloat16 can represent
             values = self.head(states.float()).squeeze(-1)
-        return to_rows([values], batch.mask)
+        return to_rows([values], batch)

@@ -190,7 +190,7 @@ def test_a_token_is_worth_what_its_response_is_where_only_others_have_advantages
 
 def test_a_pair_stays_together_and_in_its_order(models: tuple[PreTrainedModel, PreTrainedModel]) -> None:
     found = passes().share(models[0], mini_batch(), AlgorithmConfig(objective=Objective.dpo, dpo_beta=0.1))
-    assert all(micro.counts and micro.shared is None for micro in found)
+    assert all(micro.counts for micro in found)
     rows = [micro.rows for micro in found]
     assert sorted(row for each in rows for row in each) == list(range(8))
     assert all(second == first + 1 for each in rows for first, second in zip(each[::2], each[1::2], strict=True))

@@ -130,7 +130,11 @@ def test_activations_of_shared_prompts_take_the_bytes_that_are_estimated(bfloat1
     attend_by(model, EngineConfig(), CPU)
 
     def kept(problems: int) -> int:
-        rows = [[replace(each, prompt_ids=(1,) * 60, response_ids=(2,) * 16) for each in batch_of(256)]] * problems
+        rows = [
+            replace(each, prompt_ids=(problem,) * 60, response_ids=(number,) * 16)
+            for problem in range(problems)
+            for number, each in enumerate(batch_of(256))
+        ]
         return kept_bytes(model, collate_shared(rows, CPU), bfloat16)
 
     dtype = "bfloat16" if bfloat16 else "float32"

@@ -12,7 +12,7 @@ from transformers import PreTrainedModel
 
 from trainer.config import ModelConfig
 from trainer.config.choices import Architecture
-from trainer.policy.collate import collate
+from trainer.policy.collate import TokenBatch, collate
 from trainer.policy.logprob import logprobs_alone, logprobs_and_entropies, to_rows
 from trainer.policy.model import build_model, character_tokenizer
 from trainer.rollout import Problem, Rollout
@@ -146,7 +146,8 @@ def test_of_a_model_in_bfloat16_the_softmax_is_one_of_float32(
 
 def test_rows_of_values_are_float32_and_zero_elsewhere() -> None:
     parts = [torch.tensor([1.5, 2.0], dtype=torch.bfloat16), torch.tensor([3.0], dtype=torch.bfloat16)]
-    found = to_rows(parts, torch.tensor([[True, False], [True, True]]))
+    unused = torch.empty(0)
+    found = to_rows(parts, TokenBatch(unused, torch.tensor([[True, False], [True, True]]), unused, unused))
     assert found.dtype is torch.float32
     assert found.tolist() == [[1.5, 0.0], [2.0, 3.0]]
 

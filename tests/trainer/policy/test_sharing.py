@@ -1,4 +1,4 @@
-"""Several responses behind one copy of their prompt, end to end: the numbers of padded rows by themselves."""
+"""Responses as a prefix tree give the same numbers as padded rows."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ from trainer.policy.collate import TokenBatch, collate, collate_shared
 from trainer.policy.logprob import logprobs_and_entropies
 from trainer.policy.model import build_model, character_tokenizer
 from trainer.policy.recompute import enable_recompute
-from trainer.policy.rows import Segment, rows_of
+from trainer.policy.rows import rows_of
 from trainer.policy.sharing import deal_shared, share_prompts, shared_tokens
+from trainer.policy.tree import tree_of
 from trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
@@ -40,7 +41,17 @@ def rollouts_of(*groups: tuple[int, Sequence[int]]) -> list[Rollout]:
 
 
 ROLLOUTS = rollouts_of((5, (3, 1, 8)), (1, (1, 2)), (9, (4,)), (2, (1, 1, 1, 6)))
-PARTS = [(0, 1, 2), (4, 3), (5,), (6, 9), (7, 8)]
+ALIKE = [
+    Rollout(PROBLEM, 0, prompt, response, "", "stop")
+    for prompt, response in [
+        ((5, 6, 7), (8, 9, 10)),
+        ((5, 6, 11), (8, 9)),  # the prompt begins alike
+        ((5, 6, 7), (8, 9, 10)),  # equal
+        ((5, 6, 7), (8, 12, 10, 13)),  # the response begins alike
+        ((5, 6, 7), (8, 9)),  # the beginning of another
+        ((5, 6), (7, 8, 14)),  # its response is the prompt of others
+    ]
+]
 
 
 def values_and_gradient(
@@ -61,21 +72,21 @@ def values_and_gradient(
     return [*logprobs[batch.mask].tolist(), *entropies[batch.mask].tolist()], gradient
 
 
+@pytest.mark.parametrize("masked", [False, True])
 @pytest.mark.parametrize("recompute", [False, True])
 @pytest.mark.parametrize("architecture", list(Architecture))
-def test_values_and_gradients_are_those_of_rows_by_themselves(architecture: Architecture, recompute: bool) -> None:
-    ordered = [ROLLOUTS[i] for part in PARTS for i in part]
-    shared = collate_shared([[ROLLOUTS[i] for i in part] for part in PARTS], CPU)
-    assert shared.input_ids.shape == (1, (5 + 3 + 1 + 8) + (1 + 1 + 2) + (9 + 4) + (2 + 1 + 6) + (2 + 1 + 1))
-    found, gradient = values_and_gradient(shared, architecture, recompute)
-    wanted, expected = values_and_gradient(collate(ordered, CPU), architecture)
+def test_values_and_gradients_are_those_of_rows_by_themselves(
+    architecture: Architecture, recompute: bool, masked: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("trainer.policy.rows._mask_pays", lambda tree: masked)
+    found, gradient = values_and_gradient(collate_shared(ROLLOUTS + ALIKE, CPU), architecture, recompute)
+    wanted, expected = values_and_gradient(collate(ROLLOUTS + ALIKE, CPU), architecture)
     torch.testing.assert_close(found, wanted, rtol=0, atol=1e-5)
     torch.testing.assert_close(gradient, expected, rtol=1e-4, atol=1e-5)
 
 
 def test_in_bfloat16_values_are_as_near_as_those_of_rows_by_themselves() -> None:
-    ordered = [ROLLOUTS[i] for part in PARTS for i in part]
-    shared, alone = collate_shared([[ROLLOUTS[i] for i in part] for part in PARTS], CPU), collate(ordered, CPU)
+    shared, alone = collate_shared(ROLLOUTS + ALIKE, CPU), collate(ROLLOUTS + ALIKE, CPU)
     exact, _ = values_and_gradient(alone, Architecture.qwen2)
     with torch.autocast("cpu", dtype=torch.bfloat16):
         (found, _), (usual, _) = (values_and_gradient(batch, Architecture.qwen2) for batch in (shared, alone))
@@ -86,7 +97,7 @@ def test_in_bfloat16_values_are_as_near_as_those_of_rows_by_themselves() -> None
 @pytest.mark.long
 def test_gradients_are_the_same_bits_whatever_the_threads_do() -> None:
     """All responses take the prompt's last state. Large enough for torch to share the sum out over threads."""
-    batch = collate_shared([rollouts_of((4, (2,) * 640))], CPU)
+    batch = collate_shared(rollouts_of((4, (3,) * 640)), CPU)
     threads = torch.get_num_threads()
     torch.set_num_threads(4)
     try:
@@ -96,40 +107,50 @@ def test_gradients_are_the_same_bits_whatever_the_threads_do() -> None:
     assert all(torch.equal(gradients[0], each) for each in gradients[1:])
 
 
-def test_where_tokens_lie_and_in_which_row_by_hand() -> None:
-    """A prompt of 2 with responses of 2 and 1: tokens 0 to 4, and the shorter row repeats its last token."""
-    batch = collate_shared([rollouts_of((2, (2, 1)))], CPU)
+def test_common_beginnings_are_computed_once() -> None:
+    batch = collate_shared(ALIKE, CPU)
     assert batch.sharing is not None
-    assert batch.sharing.position_ids.tolist() == [[0, 1, 2, 3, 2]]
-    assert batch.positions.tolist() == [1, 2, 1]
-    rows = batch.sharing.rows
+    assert batch.input_ids.tolist() == [[5, 6, 7, 8, 9, 12, 10, 11, 8]]
+    assert batch.sharing.position_ids.tolist() == [[0, 1, 2, 3, 4, 4, 5, 2, 3]]
+    assert len(batch.targets) == 10, "of 17 response tokens"
+    assert batch.targets[batch.sharing.picks].tolist() == [token for each in ALIKE for token in each.response_ids]
+
+
+def test_which_node_is_in_which_row_by_hand() -> None:
+    """The shorter row repeats its last node."""
+    rows = rows_of(tree_of([(5, 6, 7, 8), (5, 6, 9)]), CPU)
     assert rows.shapes == ((2, 4),)
     assert rows.tokens.tolist() == [0, 1, 2, 3, 0, 1, 4, 4]
+    assert (rows.places.tolist(), rows.starts.tolist()) == ([0, 4, 1, 5, 2, 3, 6], [0, 2, 4, 5, 6])
     assert rows.home.tolist() == [0, 1, 2, 3, 6]
-    assert [[each.tolist() for each in pair] for pair in rows.again] == [[[0, 1], [4, 5]]]
+
+
+def test_a_mask_is_for_small_trees_with_much_in_common() -> None:
+    def ancestors(common: int, own: int, count: int) -> torch.Tensor | None:
+        return rows_of(tree_of([(1,) * common + (2 + i,) * own for i in range(count)]), CPU).ancestors
+
+    found = ancestors(3, 1, 3)
+    assert found is not None
+    assert found[2:].int().tolist() == [[1, 1, 1, 0, 0, 0], [1, 1, 1, 1, 0, 0], [1, 1, 1, 0, 1, 0], [1, 1, 1, 0, 0, 1]]
+    assert ancestors(3, 30, 3) is None
+    assert ancestors(2000, 1, 3) is None
 
 
 def test_rows_of_one_block_are_of_about_one_length() -> None:
     """Of 20, 15 and 14 tokens: 15 is three quarters of 20, and 14 is not."""
-    segments = [Segment(0, 10, 10, 4, 0), Segment(14, 10, 24, 10, 0), Segment(34, 10, 44, 5, 0)]
-    assert rows_of(segments, 49, CPU).shapes == ((2, 20), (1, 14))
+    assert rows_of(tree_of([(1,) * 14, (2,) * 20, (3,) * 15]), CPU).shapes == ((2, 20), (1, 14))
 
 
 def test_every_tensor_of_a_batch_is_on_the_device() -> None:
     meta = torch.device("meta")
-    batches = collate(ROLLOUTS, meta), collate(ROLLOUTS, meta, packed=True), collate_shared([ROLLOUTS[:3]], meta)
+    batches = collate(ROLLOUTS, meta), collate(ROLLOUTS, meta, packed=True), collate_shared(ROLLOUTS, meta)
     for batch in batches:
         parts = [batch.input_ids, batch.mask, batch.targets, batch.positions]
         if batch.packing is not None:
             parts += [batch.packing.position_ids, batch.packing.boundaries]
         if batch.sharing is not None:
             rows = batch.sharing.rows
-            parts += [
-                batch.sharing.position_ids,
-                rows.tokens,
-                rows.home,
-                *(each for pair in rows.again for each in pair),
-            ]
+            parts += [batch.sharing.position_ids, batch.sharing.picks, rows.tokens, rows.places, rows.starts, rows.home]
         assert {part.device for part in parts} == {meta}
 
 
@@ -156,16 +177,13 @@ def test_every_response_counts_on_one_rank_and_ranks_take_equally_many_passes() 
     assert len({len(hand) for hand in hands}) == 1
     counted = [row for hand in hands for micro in hand if micro.counts for row in micro.rows]
     assert sorted(counted) == list(range(len(ROLLOUTS)))
-    for micro in (micro for hand in hands for micro in hand):
-        assert micro.shared is not None
-        assert sum(micro.shared) == len(micro.rows)
 
 
 def test_parts_count_as_what_they_are_without_padding() -> None:
     """Parts of 17 and of 5 tokens fill 22 end to end; as rows they would be 34."""
     rollouts = rollouts_of((5, (3, 1, 8)), (2, (1, 2)))
     [hand] = deal_shared(rollouts, token_budget=22, ranks=1)
-    assert [micro.shared for micro in hand] == [(3, 2)]
+    assert [len(micro.rows) for micro in hand] == [5]
 
 
 def test_no_rank_is_left_without_work_for_the_sake_of_a_prompt() -> None:

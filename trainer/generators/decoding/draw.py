@@ -1,4 +1,4 @@
-"""Samples one token per row, with a random number that depends only on the response and the position."""
+"""Samples the next token of each response, with a random number that depends only on the response and the position."""
 
 from __future__ import annotations
 
@@ -40,19 +40,19 @@ def shaped(logits: Tensor, sampling: Sampling) -> Tensor:
 
 
 def draw(logits: Tensor, uniform: Tensor, entropies: bool, greedy: bool = False) -> tuple[Tensor, ...]:
-    """Samples tokens [R] by inverting the cumulative probabilities, and returns their log-probabilities.
+    """Samples tokens [R, K] by inverting the cumulative probabilities, and returns their log-probabilities.
 
-    logits: [R, V], float32. uniform: [R]. With `entropies`, it also returns these, in nats. Both results are float32
-    [R]. Sums are float64, because over a large vocabulary float32 would lose rare tokens. Tokens with probability zero
-    are never sampled. `greedy` takes the most likely token instead.
+    logits: [R, V], float32. uniform: [R, K], for K responses that share a row. With `entropies`, it also returns these,
+    in nats. Both results are float32 [R, K]. Sums are float64, because over a large vocabulary float32 would lose rare
+    tokens. Tokens with probability zero are never sampled. `greedy` takes the most likely token instead.
     """
     logprobs = torch.log_softmax(logits, -1)
     probabilities = logprobs.exp()
     if greedy:
-        tokens = logprobs.argmax(-1, keepdim=True)
+        tokens = logprobs.argmax(-1, keepdim=True).expand_as(uniform)
     else:
         cumulated = probabilities.cumsum(-1, dtype=torch.float64)
-        target = uniform[:, None] * cumulated[:, -1:]
+        target = uniform * cumulated[:, -1:]
         tokens = torch.searchsorted(cumulated, target, right=True).clamp_(max=logits.shape[-1] - 1)
-    found = tokens[:, 0], logprobs.gather(-1, tokens)[:, 0]
-    return (*found, -(probabilities * logprobs).sum(-1)) if entropies else found
+    found = tokens, logprobs.gather(-1, tokens)
+    return (*found, -(probabilities * logprobs).sum(-1, keepdim=True).expand_as(tokens)) if entropies else found

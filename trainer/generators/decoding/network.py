@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import numpy as np
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
@@ -19,6 +20,8 @@ from transformers import PreTrainedModel
 from trainer.generators.decoding.cache import Cache
 from trainer.policy.attention import slides
 from trainer.policy.lora import is_adapted, merged
+from trainer.policy.rows import attend_to_ancestors, rows_of
+from trainer.policy.tree import tree_of
 
 FAMILIES = ("llama", "qwen2")
 ROPES = ("default", "linear", "llama3", "yarn")  # types whose frequencies do not depend on the length of the text
@@ -89,34 +92,24 @@ class Network:
         self._scales = torch.ones(self.heads + self.kv_heads, 1, device=self.head.device)
         self._scales[: self.heads] = self.head_dim**-0.5  # scales the attention scores, by scaling the queries
 
-    def prefill(self, prompts: Sequence[Sequence[int]], cache: Cache, rows: Sequence[Tensor]) -> Tensor:
-        """[P, H]: the last state of each prompt.
+    def prefill(self, prompts: Sequence[tuple[int, ...]], cache: Cache, rows: Tensor) -> Tensor:
+        """[P, H]: the last state of each prompt. Common beginnings, such as a system text, are computed once.
 
-        Writes the keys and values of prompt p to the cache's rows `rows[p]`.
+        Writes the keys and values of prompt p to the cache's row `rows[p]`.
         """
-        device = self.head.device
-        lengths = torch.tensor([len(prompt) for prompt in prompts], device=device)
-        tokens = nn.utils.rnn.pad_sequence([torch.tensor(prompt) for prompt in prompts], batch_first=True).to(device)
-        longest = tokens.shape[1]
-        owners = torch.repeat_interleave(
-            torch.arange(len(prompts), device=device), torch.tensor([len(own) for own in rows], device=device)
-        )
-        slots = torch.cat(list(rows))
+        device, tree = self.head.device, tree_of(prompts)
+        layout, columns = rows_of(tree, device), np.arange(max(map(len, prompts)))
+        padded = np.stack([path.take(columns, mode="clip") for path in tree.paths])  # `step` hides the padding
+        tokens, depths, nodes = (torch.from_numpy(each).to(device) for each in (tree.tokens, tree.depths, padded))
 
         def attend(number: int, queries: Tensor, both: Tensor) -> Tensor:
-            cache.fill(number, slots, both[owners])
-            queries, keys, values = (each.transpose(1, 2) for each in (queries, *both.chunk(2, 2)))
-            grouped = self.heads != self.kv_heads
-            if grouped and keys.is_cuda and keys.dtype is torch.float32:  # no kernel has groups in float32
+            cache.fill(number, rows, both[nodes])
+            keys, values = both.chunk(2, 1)
+            if keys.is_cuda and keys.dtype is torch.float32:  # no kernel has groups in float32
                 keys, values = (each.repeat_interleave(self.heads // self.kv_heads, 1) for each in (keys, values))
-                grouped = False
-            found = functional.scaled_dot_product_attention(
-                queries, keys, values, is_causal=True, scale=1.0, enable_gqa=grouped
-            )
-            return found.transpose(1, 2)
+            return attend_to_ancestors(queries, keys, values, layout, scale=1.0)
 
-        states = self._forward(tokens, self._turns[:longest], attend)  # causal attention ignores the padding
-        return states[torch.arange(len(prompts), device=device), lengths - 1]
+        return self._forward(tokens, self._turns[depths], attend)[nodes[:, -1]]
 
     def step(self, tokens: Tensor, places: Tensor, cache: Cache, reach: int) -> Tensor:
         """[R, H]: the states after one more token per row.
@@ -144,9 +137,9 @@ class Network:
         return functional.linear(states.to(self.dtype), self.head, self.head_bias).float()
 
     def _forward(self, tokens: Tensor, turns: Tensor, attend: Callable[[int, Tensor, Tensor], Tensor]) -> Tensor:
-        """States [..., H] of `tokens` [...], whose positions are rotated by `turns` [L or R, d / 2].
+        """States [N, H] of `tokens` [N], whose positions are rotated by `turns` [N, d / 2].
 
-        `attend` gets queries [..., Hq, d], and keys and values together as [..., 2 Hkv, d].
+        `attend` gets queries [N, Hq, d], and keys and values together as [N, 2 Hkv, d].
         """
         states = functional.embedding(tokens, self.embedding).float()
         turns = turns[:, None] * self._scales

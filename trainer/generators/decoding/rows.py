@@ -1,10 +1,12 @@
-"""Schedules responses: they start when there is a free row, and leave it when they end."""
+"""Schedules responses: they start when there is room, share a row while they are equal, and leave when they end."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
+import numpy as np
 import torch
 from torch import Tensor
 
@@ -20,7 +22,7 @@ LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
 
 @dataclass(slots=True)
 class Response:
-    """One response that is being sampled: number `index` of its problem."""
+    """One response that is being sampled: number `index` of its problem. `slot` holds its random numbers."""
 
     index: int
     prompt: tuple[int, ...]
@@ -28,10 +30,14 @@ class Response:
     tokens: list[int] = field(default_factory=list)
     logprobs: list[float] = field(default_factory=list)
     entropies: list[float] = field(default_factory=list)
+    slot: int = 0
+
+
+Row = Sequence[Response]  # responses with the same prompt and the same tokens so far
 
 
 class Decoding:
-    """Samples with at most `at_once` rows of `positions` tokens. Active rows are always the first ones, without gaps.
+    """Samples at most `at_once` responses of `positions` tokens at once. Active rows are the first ones, without gaps.
 
     Entropies are calculated only on request, because with a large vocabulary they need two more passes over the logits.
     """
@@ -48,7 +54,7 @@ class Decoding:
         sampling: Sampling = PLAIN,
     ) -> None:
         self._network = network
-        self._ends = torch.tensor(ends, device=device)
+        self._ends = frozenset(ends)
         self._at_once, self._length = at_once, length
         self._device = device
         self._entropies, self._sampling = entropies, sampling
@@ -57,14 +63,11 @@ class Decoding:
             dtype=network.dtype,
             device=device,
         )
-        self._rows: list[Response] = []
-        # For each row: the last sampled token, its position, and the number of sampled tokens.
-        self._last, self._places, self._drawn = torch.zeros(3, at_once, dtype=torch.long, device=device)
+        self._rows: list[Row] = []
         self._uniforms = torch.zeros(at_once, length, dtype=torch.float64, device=device)
-        self._tokens = torch.zeros(at_once, length, dtype=torch.long, device=device)
-        self._told = torch.zeros(2 if entropies else 1, at_once, length, device=device)
+        self._free = list(range(at_once))  # slots of `_uniforms`
 
-    def run(self, groups: Sequence[Sequence[Response]]) -> None:
+    def run(self, groups: Sequence[Row]) -> None:
         """Samples the tokens of all responses. Those of a group share a prompt, and start together if possible."""
         size = self._at_once
         waiting = [group[i : i + size] for group in groups for i in range(0, len(group), size)][::-1]
@@ -72,93 +75,93 @@ class Decoding:
             if waiting and self._room_for(waiting):
                 self._admit(waiting)
             else:
-                last, places = self._last[: len(self._rows)], self._places[: len(self._rows)]
-                states = self._network.step(last, places, self._cache, self._reach())
-                places += 1
-                self._take(states, 0)
+                last = self._tensor([row[0].tokens[-1] for row in self._rows])
+                lengths = [_length(row) for row in self._rows]
+                self._take(self._network.step(last, self._tensor(lengths) - 1, self._cache, max(lengths)), 0)
 
-    def _room_for(self, waiting: Sequence[Sequence[Response]]) -> bool:
-        """Whether to start more responses: a quarter of the rows are free, or all that wait fit.
+    def _room_for(self, waiting: Sequence[Row]) -> bool:
+        """Whether to start more responses: a quarter of the slots are free, or all that wait fit.
 
         One prompt per pass is slow.
         """
-        free = self._at_once - len(self._rows)
-        wanted = min(sum(map(len, waiting)), max(len(waiting[-1]), self._at_once // 4))
-        return free >= wanted
+        return len(self._free) >= min(sum(map(len, waiting)), max(len(waiting[-1]), self._at_once // 4))
 
-    def _admit(self, waiting: list[Sequence[Response]]) -> None:
+    def _admit(self, waiting: list[Row]) -> None:
         """Runs prompts through the network, and samples the first token of each of their responses."""
-        old, groups = len(self._rows), list[Sequence[Response]]()
-        while waiting and len(self._rows) + len(waiting[-1]) <= self._at_once:
-            groups.append(waiting.pop())
-            self._rows.extend(groups[-1])
-        slots = torch.arange(old, len(self._rows), device=self._device).split([len(group) for group in groups])
-        prompts = [group[0].prompt for group in groups]
-        sizes = torch.tensor([len(group) for group in groups], device=self._device)
-        states = self._prefill(prompts, slots).repeat_interleave(sizes, 0)
-        fresh, rows = self._rows[old:], slice(old, len(self._rows))
-        self._places[rows] = torch.tensor([len(response.prompt) for response in fresh])
-        self._drawn[rows] = 0
-        self._uniforms[rows] = uniforms([response.seed for response in fresh], self._length)
-        self._take(states, old)
+        old = len(self._rows)
+        while waiting and len(waiting[-1]) <= len(self._free):
+            self._rows.append(waiting.pop())
+            for response in self._rows[-1]:
+                response.slot = self._free.pop()
+        fresh = [response for row in self._rows[old:] for response in row]
+        numbers = uniforms([response.seed for response in fresh], self._length)
+        self._uniforms[self._tensor([response.slot for response in fresh])] = numbers.to(self._device)
+        self._take(self._prefill(old), old)
 
-    def _prefill(self, prompts: Sequence[tuple[int, ...]], slots: Sequence[Tensor]) -> Tensor:
-        """[P, H]: the last state of each prompt. The passes are small enough for the memory of their activations."""
+    def _prefill(self, first: int) -> Tensor:
+        """[P, H]: the last state of the prompt of each row from `first` on, in passes that fit in memory."""
+        prompts = [row[0].prompt for row in self._rows[first:]]
         passes = pack([len(prompt) for prompt in prompts], PREFILL_TOKENS)
         states = [
-            self._network.prefill([prompts[i] for i in places], self._cache, [slots[i] for i in places])
+            self._network.prefill([prompts[i] for i in places], self._cache, first + self._tensor(places))
             for places in passes
         ]
-        order = torch.tensor([place for places in passes for place in places], device=self._device)
-        return torch.cat(states)[order.argsort()]
+        return torch.cat(states)[self._tensor([place for places in passes for place in places]).argsort()]
 
     def _take(self, states: Tensor, first: int) -> None:
-        """Samples a token for each row from `first` on, and removes the rows that have ended."""
-        rows = torch.arange(first, len(self._rows), device=self._device)
-        drawn = self._drawn[first : len(self._rows)]
-        uniform = self._uniforms[rows, drawn]
+        """Samples a token for each response in the rows from `first` on. Rows split where their tokens differ."""
+        rows = self._rows[first:]
+        following = list(enumerate(self._rows[:first]))
+        drawn = zip(rows, *self._draw(states, rows), strict=True)
+        for number, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
+            by_token: dict[int, list[Response]] = {}
+            for response, token, logprob in zip(row, tokens, logprobs, strict=False):  # shorter rows are padded
+                response.tokens.append(token)
+                response.logprobs.append(logprob)
+                if entropies:
+                    response.entropies.append(entropies[0][0])
+                if token in self._ends or len(response.tokens) == self._length:
+                    self._free.append(response.slot)
+                else:
+                    by_token.setdefault(token, []).append(response)
+            following += [(number, each) for each in by_token.values()]
+        self._arrange(following)
+
+    def _draw(self, states: Tensor, rows: Sequence[Row]) -> list[list[list[Any]]]:
+        """The results of `draw` as lists. Each line is as long as the largest row."""
+        widest = max(map(len, rows))
+        slots = self._tensor([[response.slot for response in row] + [0] * (widest - len(row)) for row in rows])
+        uniform = self._uniforms[slots, self._tensor([len(row[0].tokens) for row in rows])[:, None]]
         together = max(1, LOGITS // len(self._network.head))
         parts = [
             draw(shaped(self._network.logits(some), self._sampling), numbers, self._entropies, self._sampling.is_greedy)
             for some, numbers in zip(states.split(together), uniform.split(together), strict=True)
         ]
-        tokens, *told = parts[0] if len(parts) == 1 else (torch.cat(each) for each in zip(*parts, strict=True))
-        self._last[first : len(self._rows)] = self._tokens[rows, drawn] = tokens
-        for into, values in zip(self._told, told, strict=True):
-            into[rows, drawn] = values
-        drawn += 1
-        ended = torch.isin(tokens, self._ends) | (drawn == self._length)
-        if gone := ended.nonzero()[:, 0].tolist():
-            self._leave([first + place for place in gone])
+        return [torch.cat(each).tolist() for each in zip(*parts, strict=True)]
 
-    def _leave(self, ended: Sequence[int]) -> None:
-        """Frees the rows in `ended`. Rows from the end replace them, so that active rows stay without gaps."""
-        self._tell(ended)
-        gone = set(ended)
-        left = len(self._rows) - len(gone)
-        targets = [row for row in ended if row < left]
-        sources = [row for row in range(left, len(self._rows)) if row not in gone]
-        if sources:
-            there, here = torch.tensor([sources, targets], device=self._device)
-            self._cache.move(there, here, self._reach())
-            for each in (self._last, self._places, self._drawn, self._uniforms, self._tokens, *self._told):
-                each[here] = each[there]
-            for source, target in zip(sources, targets, strict=True):
-                self._rows[target] = self._rows[source]
-        del self._rows[left:]
+    def _arrange(self, following: Sequence[tuple[int, Row]]) -> None:
+        """Makes `following` the active rows. Each comes with the row that has its keys and values.
 
-    def _tell(self, ended: Sequence[int]) -> None:
-        """Stores the sampled tokens and their values in the responses of the rows in `ended`."""
-        rows = torch.tensor(ended, device=self._device)
-        lengths = self._drawn[rows].tolist()
-        drawn = self._tokens[rows, : max(lengths)].tolist()
-        told = self._told[:, rows, : max(lengths)].tolist()
-        for row, length, tokens, *values in zip(ended, lengths, drawn, *told, strict=True):
-            response = self._rows[row]
-            response.tokens = tokens[:length]
-            response.logprobs, *entropies = (each[:length] for each in values)
-            response.entropies = entropies[0] if entropies else []
+        A row stays where it is if it can. The others are copied to the gaps.
+        """
+        placed: dict[int, Row] = {}
+        moving = []
+        for source, row in following:
+            if source < len(following) and source not in placed:
+                placed[source] = row
+            else:
+                moving.append((source, row))
+        if moving:
+            gaps = [number for number in range(len(following)) if number not in placed]
+            sources, rows = zip(*moving, strict=True)
+            self._cache.move(self._tensor(sources), self._tensor(gaps), max(map(_length, rows)))
+            placed.update(zip(gaps, rows, strict=True))
+        self._rows = [placed[number] for number in range(len(following))]
 
-    def _reach(self) -> int:
-        """The number of positions that any active row uses, after its last token has been processed."""
-        return int(self._places[: len(self._rows)].max()) + 1
+    def _tensor(self, numbers: Sequence[int] | Sequence[Sequence[int]]) -> Tensor:
+        return torch.from_numpy(np.array(numbers, np.int64)).to(self._device)  # several times faster than torch.tensor
+
+
+def _length(row: Row) -> int:
+    """The number of positions that a row uses, after its last token has been processed."""
+    return len(row[0].prompt) + len(row[0].tokens)

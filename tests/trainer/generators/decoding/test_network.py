@@ -69,16 +69,14 @@ def cache_of(network: Network, rows: int, positions: int = 16) -> Cache:
 
 
 @torch.no_grad()
-def decoded(network: Network, copies: int = 1) -> torch.Tensor:
-    """Logits [P, 1 + steps, V] of all prompts and of ANSWERS after them; of each prompt's last copy."""
-    cache = cache_of(network, copies * len(PROMPTS))
-    rows = [torch.arange(copies) + copies * i for i in range(len(PROMPTS))]
-    logits = [network.logits(network.prefill(PROMPTS, cache, rows))]
-    places = torch.tensor([len(prompt) for prompt in PROMPTS]).repeat_interleave(copies)
+def decoded(network: Network) -> torch.Tensor:
+    """Logits [P, 1 + steps, V] of all prompts and of ANSWERS after them."""
+    cache = cache_of(network, len(PROMPTS))
+    logits = [network.logits(network.prefill(PROMPTS, cache, torch.arange(len(PROMPTS))))]
+    places = torch.tensor([len(prompt) for prompt in PROMPTS])
     for step in range(3):
-        tokens = torch.tensor([answer[step] for answer in ANSWERS]).repeat_interleave(copies)
-        states = network.step(tokens, places, cache, int(places.max()) + 1)
-        logits.append(network.logits(states)[copies - 1 :: copies])
+        tokens = torch.tensor([answer[step] for answer in ANSWERS])
+        logits.append(network.logits(network.step(tokens, places, cache, int(places.max()) + 1)))
         places = places + 1
     return torch.stack(logits, 1)
 
@@ -122,9 +120,15 @@ def test_it_holds_weights_without_gradients_and_its_logits_are_float32(dtype: to
     assert network.logits(torch.ones(1, 24)).dtype is torch.float32
 
 
-def test_the_copies_of_a_prompt_go_on_by_themselves() -> None:
-    network = Network(random_model(KINDS["qwen2"]()), torch.float32, positions=16)
-    torch.testing.assert_close(decoded(network, copies=3), decoded(network), rtol=1e-5, atol=2e-5)
+@torch.no_grad()
+def test_prompts_that_begin_alike_continue_as_they_would_alone() -> None:
+    model = random_model(KINDS["qwen2"]())
+    network, prompts = Network(model, torch.float32, positions=16), [(4, 5, 6, 7), (4, 5), (4, 9, 6), (4, 5)]
+    cache = cache_of(network, rows=4)
+    first = network.prefill(prompts, cache, torch.arange(4))
+    second = network.step(torch.full((4,), 3), torch.tensor([4, 2, 3, 2]), cache, reach=5)
+    wanted = torch.stack([model(input_ids=torch.tensor([[*prompt, 3]])).logits[0, -2:] for prompt in prompts])
+    torch.testing.assert_close(network.logits(torch.stack((first, second), 1)), wanted, rtol=1e-5, atol=2e-5)
 
 
 def test_a_moved_row_goes_on_where_it_was() -> None:
@@ -132,7 +136,7 @@ def test_a_moved_row_goes_on_where_it_was() -> None:
     network = Network(model, torch.float32, positions=16)
     cache = cache_of(network, rows=3)
     with torch.no_grad():
-        network.prefill(PROMPTS, cache, [torch.tensor([i]) for i in range(3)])
+        network.prefill(PROMPTS, cache, torch.arange(3))
         cache.move(torch.tensor([2]), torch.tensor([0]), reach=5)
         states = network.step(torch.tensor([7]), torch.tensor([3]), cache, reach=4)
         found = network.logits(states)[0]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 
 import pytest
 import torch
@@ -44,7 +45,7 @@ class Watched(Network):
         self.sizes: list[int] = []
         self.order: list[str] = []
 
-    def prefill(self, prompts: Sequence[Sequence[int]], cache: Cache, rows: Sequence[Tensor]) -> Tensor:
+    def prefill(self, prompts: Sequence[tuple[int, ...]], cache: Cache, rows: Tensor) -> Tensor:
         self.order.append(f"prefill {len(prompts)}")
         self.prefills.append([len(prompt) for prompt in prompts])
         return super().prefill(prompts, cache, rows)
@@ -74,7 +75,7 @@ def test_each_prompt_goes_through_once_and_its_responses_follow_it_token_by_toke
     network, groups = decoded(model, (2, 5, 3), n=2, at_once=6, length=3)
     assert network.order == ["prefill 3", "step 6", "step 6"]
     assert sorted(network.prefills[0]) == [2, 3, 5]
-    assert network.steps == [([2, 2, 5, 5, 3, 3], 6), ([3, 3, 6, 6, 4, 4], 7)]
+    assert network.steps == [([2, 5, 3] * 2, 6), ([3, 6, 4] * 2, 7)]
     assert all(len(response.tokens) == len(response.logprobs) == 3 for group in groups for response in group)
 
 
@@ -121,9 +122,23 @@ def test_logits_and_prompts_go_in_parts_of_a_bounded_size(
     monkeypatch.setattr(rows, "PREFILL_TOKENS", 10)
     network, _ = decoded(model, (5, 4, 5, 2), n=3, at_once=12, length=2)
     assert network.prefills == [[5, 5], [4, 2]]
-    assert network.sizes == [5, 5, 2] * 2
+    assert network.sizes == [4, 5, 5, len(network.steps[0][0]) - 10]
     monkeypatch.setattr(rows, "LOGITS", 1)
-    assert decoded(model, (2,), n=3, at_once=3, length=1)[0].sizes == [1, 1, 1]
+    assert decoded(model, (2,), n=3, at_once=3, length=1)[0].sizes == [1]
+
+
+def test_responses_share_a_row_until_they_differ(model: PreTrainedModel) -> None:
+    network, [group] = decoded(model, (2,), n=32, at_once=32, length=3)
+    different = [len({tuple(response.tokens[:length]) for response in group}) for length in (1, 2)]
+    assert different[0] < different[1] <= 32
+    assert network.order == ["prefill 1", *(f"step {count}" for count in different)]
+
+
+def test_shared_rows_give_each_response_what_it_gets_alone(model: PreTrainedModel) -> None:
+    together, alone = (decoded(model, (2, 5, 3), 24, at_once, length=6, ends=range(4))[1] for at_once in (50, 1))
+    for found, wanted in zip(chain(*together), chain(*alone), strict=True):
+        assert found.tokens == wanted.tokens
+        assert found.logprobs == pytest.approx(wanted.logprobs, abs=1e-5)
 
 
 def test_the_usual_bounds() -> None:

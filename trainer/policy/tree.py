@@ -1,0 +1,60 @@
+"""Finds the tokens that sequences have in common from their start, so that the network computes them only once.
+
+The state of a token depends only on the tokens before it. Responses to one problem share their prompt, prompts share a
+system text, and short responses often begin alike or are equal. No torch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+Numbers = NDArray[np.int64]
+
+
+@dataclass(frozen=True, slots=True)
+class Tree:
+    """A prefix tree with N nodes.
+
+    - tokens: [N], the token of each node
+    - depths: [N], its position in its sequences
+    - paths: the nodes of each sequence
+    - leaves: the paths that are not the beginning of another one, each once. Together they contain all nodes.
+
+    The sequences (7, 8, 9), (7, 8) and (7, 5) have tokens [7, 5, 8, 9], and paths [0, 2, 3], [0, 2] and [0, 1].
+    """
+
+    tokens: Numbers
+    depths: Numbers
+    paths: list[Numbers]
+    leaves: list[Numbers]
+
+
+def tree_of(sequences: Sequence[tuple[int, ...]]) -> Tree:
+    """The tree of non-empty sequences. Its nodes do not depend on their order."""
+    tokens, depths, leaves = list[Numbers](), list[Numbers](), list[Numbers]()
+    paths: dict[tuple[int, ...], Numbers] = {}
+    previous = path = np.empty(0, np.int64)
+    count = 0
+    for sequence in sorted(set(sequences)):  # no earlier sequence has more in common with it than the previous one
+        current = np.array(sequence, np.int64)
+        common = _common(previous, current)
+        new = len(current) - common
+        if leaves and common == len(previous):
+            leaves.pop()
+        path = paths[sequence] = np.concatenate((path[:common], np.arange(count, count + new)))
+        leaves.append(path)
+        tokens.append(current[common:])
+        depths.append(np.arange(common, len(current)))
+        previous, count = current, count + new
+    return Tree(np.concatenate(tokens), np.concatenate(depths), [paths[each] for each in sequences], leaves)
+
+
+def _common(first: Numbers, second: Numbers) -> int:
+    """The length of the common beginning."""
+    shorter = min(len(first), len(second))
+    [different] = (first[:shorter] != second[:shorter]).nonzero()
+    return int(different[0]) if len(different) else shorter
