@@ -14,12 +14,13 @@ from trainer.bases.kept import made_once
 from trainer.bases.report import Report, base_report
 from trainer.bases.sft import examples, fine_tune
 from trainer.bases.supervise import OnStep, train_toy_base
-from trainer.config import TrialConfig, is_trained_first
+from trainer.config import EngineConfig, TrialConfig, is_trained_first
+from trainer.config.choices import Attention
 from trainer.config.device import pick_device
 from trainer.errors import ConfigError
 from trainer.files import as_made_here, disk_errors, write_json
 from trainer.generators.transformers_generator import sampling_settings
-from trainer.policy.model import load_policy, load_tokenizer
+from trainer.policy.model import load_tokenizer, load_trained
 from trainer.policy.saving import copy_settings, save_model
 from trainer.record.identity import base_hash
 from trainer.tasks import DemonstratedTask, Task, load_task
@@ -85,7 +86,8 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
 def _fine_tune(config: TrialConfig, given: Path, task: Task, folder: Path, on_step: OnStep) -> Report:
     """Fine-tunes a given model. Its settings, tokenizer and chat template are copied unchanged."""
     shown = examples(task, config.task.name, config.model.base_seed)
-    model, tokenizer = load_policy(given, torch.float32).to(pick_device(config)), load_tokenizer(given)
+    device, tokenizer = pick_device(config), load_tokenizer(given)
+    model = load_trained(given, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
     fine_tune(model, tokenizer, shown, config.model.sft, on_step)
     report = base_report(model, tokenizer, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
     save_model(model, folder)

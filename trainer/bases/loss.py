@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from trainer.policy.collate import collate
+from trainer.policy.attention import takes_shared
+from trainer.policy.collate import collate, collate_shared
 from trainer.policy.logprob import logprobs_and_entropies
 from trainer.policy.prompts import encode_prompts
 from trainer.rollout import Problem, Rollout
@@ -29,7 +31,12 @@ def lengths(batch: Sequence[Rollout]) -> list[int]:
     return [len(rollout.prompt_ids) + len(rollout.response_ids) for rollout in batch]
 
 
-def differentiate(model: PreTrainedModel, batch: Sequence[Rollout], passes: Sequence[Sequence[int]]) -> float:
+def differentiate(
+    model: PreTrainedModel,
+    batch: Sequence[Rollout],
+    passes: Sequence[Sequence[int]],
+    dtype: torch.dtype = torch.float32,
+) -> float:
     """Adds the gradient of the mean loss over the batch's response tokens, and returns that loss, in nats.
 
     The rows of `batch` are processed in `passes`, which changes results only by rounding.
@@ -37,8 +44,9 @@ def differentiate(model: PreTrainedModel, batch: Sequence[Rollout], passes: Sequ
     tokens = sum(len(rollout.response_ids) for rollout in batch)
     total = 0.0
     for rows in passes:
-        micro = collate([batch[row] for row in rows], model.device)
-        logprobs, _ = logprobs_and_entropies(model, micro, LOGIT_CHUNK_TOKENS)
+        micro = (collate_shared if takes_shared(model) else collate)([batch[row] for row in rows], model.device)
+        with torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16):
+            logprobs, _ = logprobs_and_entropies(model, micro, LOGIT_CHUNK_TOKENS)
         loss = -logprobs.sum() / tokens
         loss.backward()
         total += loss.item()

@@ -13,6 +13,7 @@ from trainer.generators import Generator
 from trainer.generators.decoding.network import refusal
 from trainer.generators.native_generator import NativeGenerator
 from trainer.generators.transformers_generator import TransformersGenerator
+from trainer.policy.attention import resolved
 from trainer.rollout import Group, Problem
 from trainer.seeds import derive
 from trainer.tasks import Task
@@ -48,7 +49,8 @@ def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, confi
     """The faster of the samplers that run everywhere. So the report does not depend on how trials sample."""
     rollout = replace(config.rollout, temperature=1.0)
     if refusal(model) is None:
-        return NativeGenerator(model, tokenizer, rollout, torch.float32)
+        dtype = resolved(config.model.sft.dtype, model.device) if config.model.sft.steps else torch.float32
+        return NativeGenerator(model, tokenizer, rollout, dtype)
     return TransformersGenerator(model, tokenizer, rollout)
 
 

@@ -16,6 +16,7 @@ from trainer.bases.loss import differentiate, encode, lengths
 from trainer.bases.supervise import OnStep
 from trainer.config import SftRecipe
 from trainer.errors import ConfigError
+from trainer.policy.attention import resolved
 from trainer.policy.packing import pack
 from trainer.rollout import Problem
 from trainer.seeds import derive
@@ -43,14 +44,16 @@ def fine_tune(
 ) -> None:
     """Trains with AdamW, linear warm-up and linear decay. The loss is the mean over a batch's response tokens.
 
-    It runs in float32 and in evaluation mode, because dropout would use a random state that no seed holds.
+    The weights stay in float32. It runs in evaluation mode, because dropout would use a random state that no seed
+    holds.
     """
     optimizer = torch.optim.AdamW(model.parameters(), lr=recipe.lr, betas=(0.9, 0.95), weight_decay=0.01, fused=True)
     model.eval()
+    dtype = resolved(recipe.dtype, model.device)
     for step in range(recipe.steps):
         batch = encode(tokenizer, list(itertools.islice(shown, recipe.batch_size)))
         optimizer.zero_grad(set_to_none=True)
-        loss = differentiate(model, batch, pack(lengths(batch), recipe.micro_batch_tokens))
+        loss = differentiate(model, batch, pack(lengths(batch), recipe.micro_batch_tokens), dtype)
         torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
         for group in optimizer.param_groups:
             group["lr"] = recipe.lr * min(1.0, (step + 1) / recipe.warmup_steps) * max(0.05, 1 - step / recipe.steps)

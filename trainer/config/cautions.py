@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from trainer.config.choices import Dtype
 from trainer.config.machine import slow_arithmetic
 from trainer.config.model import LORA_LR
 from trainer.config.schema import TrialConfig, is_given
@@ -13,7 +14,8 @@ def cautions(config: TrialConfig) -> list[str]:
     """One line per warning. A custom trainer gets none, because it has its own settings."""
     if config.program.command is not None:
         return []
-    return [line for line in (slow_arithmetic(config), _learning_rate(config)) if line is not None]
+    lines = (slow_arithmetic(config), _learning_rate(config), _rounded_fine_tuning(config))
+    return [line for line in lines if line is not None]
 
 
 def _learning_rate(config: TrialConfig) -> str | None:
@@ -22,3 +24,11 @@ def _learning_rate(config: TrialConfig) -> str | None:
     if not is_given(config.model) or rate < times * HIGH_LEARNING_RATE:
         return None
     return f"a learning rate of {rate:g} is high for a pretrained model: most published runs use optim.lr={usual}"
+
+
+def _rounded_fine_tuning(config: TrialConfig) -> str | None:
+    """Most models are published in bfloat16, so rounding returns a weight that has moved little to its old value."""
+    narrow = (Dtype.bfloat16, Dtype.auto) if config.resources.gpus > 0 else (Dtype.bfloat16,)
+    if not config.model.sft.steps or config.engine.dtype not in narrow or config.model.sft.dtype in narrow:
+        return None
+    return "trials use bfloat16, which can undo much of a fine-tuning in float32: set model.sft.dtype=bfloat16"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from trainer.config.choices import OPERATIONAL, Architecture
+from trainer.config.choices import OPERATIONAL, Architecture, Dtype
 
 # Factor for LoRA on a preset's learning rate, which is for full training: "LoRA Without Regret", Schulman and Thinking
 # Machines Lab, 2025.
@@ -51,6 +51,8 @@ class SftRecipe:
     """Steps over which the learning rate rises from 0."""
     micro_batch_tokens: int = 2048
     """Most tokens in one forward and backward pass. Lower it to save memory."""
+    dtype: Dtype = Dtype.float32
+    """Precision. Use that of `engine.dtype`: bfloat16 rounds away much of what was learned in float32."""
     threads: int = 2
     """CPU threads."""
 

@@ -17,7 +17,7 @@ from trainer.bases.ensure import ensure_base
 from trainer.bases.loss import encode
 from trainer.bases.sft import examples, fine_tune
 from trainer.config import AlgorithmConfig, BaseRecipe, ModelConfig, SftRecipe, TrialConfig
-from trainer.config.choices import Architecture
+from trainer.config.choices import Architecture, Dtype
 from trainer.config.compose import compose
 from trainer.errors import ConfigError
 from trainer.policy.collate import collate
@@ -109,6 +109,26 @@ def test_form_and_end_are_learned(task: Task, given: Path) -> None:
     assert logprobs[0, -1] > math.log(0.5), "here it would end"
 
 
+def test_only_fine_tuning_in_bfloat16_sees_the_loss_that_trials_in_bfloat16_get(task: Task, given: Path) -> None:
+    """Steps too small to change a weight in bfloat16 lower the loss in float32 all the same."""
+    tokenizer, example = load_tokenizer(given), next(examples(task, "math", 0))
+
+    def fall(dtype: Dtype) -> float:
+        model = load_policy(given, torch.float32)
+        with torch.no_grad():
+            for weight in model.parameters():
+                weight.copy_(torch.where(weight.abs() < 0.05, 0.05, weight).bfloat16())
+        for name, weight in model.named_parameters():
+            weight.requires_grad_("_proj" in name)  # embeddings and norms are not rounded
+        losses: list[float] = []
+        recipe = SftRecipe(steps=3, batch_size=1, lr=2e-5, warmup_steps=1, dtype=dtype)
+        fine_tune(model, tokenizer, itertools.repeat(example), recipe, lambda step, steps, loss: losses.append(loss))
+        return losses[0] - losses[-1]
+
+    assert fall(Dtype.float32) > 1e-3
+    assert fall(Dtype.bfloat16) == 0
+
+
 def test_it_is_kept_by_what_shapes_it_with_the_settings_of_its_source(
     configure: Configure, given: Path, tmp_path: Path
 ) -> None:
@@ -149,7 +169,8 @@ def test_its_hash_is_of_all_that_shapes_it_and_of_nothing_else(
     asked_otherwise = replace(config.task, params={**config.task.params, "system": "Sum."})
     different = {
         hashed(),
-        *(hashed(sft=replace(recipe, **{name: getattr(recipe, name) + 1})) for name in vars(recipe)),
+        *(hashed(sft=replace(recipe, **{name: value + 1})) for name, value in vars(recipe).items() if name != "dtype"),
+        hashed(sft=replace(recipe, dtype=Dtype.bfloat16)),
         hashed(base_seed=1),
         hashed(path=str(other)),
         base_hash(replace(config, task=asked_otherwise)),

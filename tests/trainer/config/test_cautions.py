@@ -16,3 +16,23 @@ def test_usual_settings_give_no_warning(overrides: list[str]) -> None:
 def test_the_toys_learning_rate_is_high_for_a_pretrained_model() -> None:
     (line,) = cautions(compose(["model.path=gpt2", "optim.lr_scale=3"]))
     assert line == ("a learning rate of 0.0003 is high for a pretrained model: most published runs use optim.lr=1e-6")
+
+
+@pytest.mark.parametrize(
+    ("overrides", "warned"),
+    [
+        ([], False),
+        (["engine.dtype=bfloat16"], True),
+        (["resources.gpus=1"], True),
+        (["resources.gpus=1", "engine.dtype=float32"], False),
+        (["resources.gpus=1", "model.sft.dtype=auto"], False),
+        (["engine.dtype=bfloat16", "model.sft.dtype=auto"], True),
+        (["engine.dtype=bfloat16", "model.sft.dtype=bfloat16"], False),
+        (["engine.dtype=bfloat16", "model.sft.steps=0"], False),
+    ],
+)
+def test_fine_tuning_in_float32_for_trials_in_bfloat16(overrides: list[str], warned: bool) -> None:
+    if "model.sft.steps=0" not in overrides:
+        overrides = [*overrides, "model.sft.steps=5"]
+    lines = cautions(compose(["scale=smollm2_135m", *overrides]))
+    assert any("model.sft.dtype=bfloat16" in line for line in lines) == warned
