@@ -66,12 +66,16 @@ TEMPLATES = (
 
 @dataclass(frozen=True)
 class WordProblemsTask:
-    """Word problems about whole numbers up to `largest`. `seed` determines the problems; the trial's seed does not."""
+    """Word problems about whole numbers up to `largest`. `seed` determines the problems; the trial's seed does not.
+
+    Without `final_sentence`, solutions end after their last equation, which saves a third of their tokens.
+    """
 
     train_problems: int
     heldout_problems: int
     largest: int = 50
     seed: int = 0
+    final_sentence: bool = True
 
     heldout_is_mixed: ClassVar[bool] = True
 
@@ -84,6 +88,8 @@ class WordProblemsTask:
             value = getattr(self, name)
             if type(value) is not int or not least <= value <= most:
                 raise ValueError(f"{name}={value} must be a whole number from {least} to {most:,}")
+        if type(self.final_sentence) is not bool:
+            raise ValueError(f"final_sentence={self.final_sentence} must be true or false")
 
     def train(self) -> Sequence[Problem]:
         return self._first("train", self.train_problems, held_out=False)
@@ -130,10 +136,8 @@ class WordProblemsTask:
             if is_held_out(prompt) == held_out:
                 difficulty = "one_step" if len(steps) == 1 else "two_steps"
                 answer = steps[-1].rpartition(" ")[2]
-                yield (
-                    Problem(prompt, prompt, answer, "generated", difficulty, chat=True),
-                    f"{'. '.join(steps)}. The answer is {answer}.",
-                )
+                sentences = [*steps, f"The answer is {answer}"] if self.final_sentence else steps
+                yield Problem(prompt, prompt, answer, "generated", difficulty, chat=True), f"{'. '.join(sentences)}."
 
 
 def _numbers(rng: random.Random, formula: str, largest: int) -> tuple[dict[str, int], list[str]]:

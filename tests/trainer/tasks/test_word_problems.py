@@ -45,6 +45,14 @@ def test_solutions_use_the_numbers_of_the_problem_and_are_right() -> None:
     assert len(kinds) > len(TEMPLATES) / 2
 
 
+def test_solutions_may_end_after_their_last_equation() -> None:
+    brief = task(final_sentence=False)
+    pairs = zip(task().supervision(0), brief.supervision(0), strict=True)
+    for (problem, usual), (same, response) in itertools.islice(pairs, 50):
+        assert (same, usual) == (problem, f"{response} The answer is {problem.answer}.")
+        assert brief.verify(problem, response) is Verdict.correct
+
+
 def test_no_problem_is_in_two_places() -> None:
     """Neither with the same seed nor with another, so that a model can be evaluated on the problems of any seed."""
     train, heldout = ({p.prompt for p in problems} for problems in (task().train(), task(seed=1).heldout()))
