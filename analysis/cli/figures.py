@@ -96,6 +96,8 @@ def figures_command(
     learning_curves, seed_curves: accuracy, held-out accuracy, entropy and KL, as
     mean and range over seeds, or with every seed.
 
+    seed_spread: their standard deviation between seeds, step by step.
+
     ablation, overlay: all variants, smoothed; accuracy with entropy or KL.
 
     group_composition: shares of groups that are all wrong, mixed and all correct.

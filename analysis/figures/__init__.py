@@ -27,6 +27,7 @@ from analysis.figures.paper_figure_4 import paper_figure_4
 from analysis.figures.passk import pass_at_k, unsolved
 from analysis.figures.sensitivity import no_axis, sensitivity
 from analysis.figures.spaghetti import spaghetti
+from analysis.figures.spread import seed_spread, too_few
 from analysis.figures.trajectories import trajectories
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
@@ -53,6 +54,7 @@ FIGURES: Mapping[str, Figure] = {
     "overlay": Figure(overlay, too_many),
     "group_composition": Figure(composition, Needs(("group/*",))),
     "seed_curves": Figure(spaghetti, Needs((keys.REWARD_ACCURACY,))),
+    "seed_spread": Figure(seed_spread, too_few),
     "paper_figure_1": Figure(paper_figure_1, Needs((_HELD_OUT,), ("raft", "raftpp", "grpo"), axes=False)),
     "paper_figure_2": Figure(paper_figure_2, Needs(_ALL_THREE[:2], FIGURE_2, least=3, axes=False)),
     "paper_figure_3": Figure(paper_figure_3, Needs(_ALL_THREE, PAPER_PAIR, axes=False)),

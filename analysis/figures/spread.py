@@ -1,0 +1,76 @@
+"""Draws how much the runs of one variant differ from each other during training."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pandas as pd
+import plotly.graph_objects as go
+
+from analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from analysis.figures.caption import caption
+from analysis.figures.findings import by_variant, when_ended
+from analysis.figures.panels import Panel, compared, drawn_looks, held_out
+from analysis.figures.ranges import by_point
+from analysis.measures.curves import run_curves
+from analysis.measures.outcomes import final_by_run
+from analysis.measures.x_axis import XAxis
+from analysis.runs import Runs
+
+FEWEST = 3  # runs
+NOTE = (
+    "Lines: standard deviation between the runs of a variant. It includes the noise of sampling, and in training that "
+    "of the step's problems. With ten runs, its 95% interval is 0.7 to 1.8 times its value"
+)
+
+
+def too_few(runs: Runs) -> str | None:
+    """Why there is no spread to draw; None if there is."""
+    if not compared(runs):
+        return "no run has logged accuracy, entropy or KL"
+    return None if runs.runs.groupby("point").size().max() >= FEWEST else f"it needs {FEWEST} seeds of a variant"
+
+
+def seed_spread(runs: Runs, x: XAxis) -> Drawing:
+    """One panel per metric, one line per point."""
+    drawn, panels = drawn_looks(runs), compared(runs)
+    text, heading = caption(runs, NOTE, band=False, paired=True), Heading("Spread between seeds", _finding(runs))
+    figure = sheet([panel.title for panel in panels], 2, 270, [look.name for look in drawn.values()], text, heading)
+    data = spreads(runs, panels, x)
+    for place, panel in enumerate(panels):
+        cell = {"row": place // 2 + 1, "col": place % 2 + 1}
+        for point, part in by_point(data[data["key"] == panel.key]).items():
+            if (look := drawn.get(point)) is not None:
+                line = go.Scatter(
+                    x=part["x"],
+                    y=part["sd"],
+                    customdata=part["seeds"],
+                    mode="lines+markers" if panel.markers else "lines",
+                    line={"color": look.colour, "dash": look.dash, "width": 1.9},
+                    name=look.name,
+                    legendgroup=point,
+                    showlegend=False,
+                    hovertemplate="%{y:.4f}  (seeds: %{customdata})",
+                )
+                figure.add_trace(line, **cell)
+        figure.update_yaxes(title_text=panel.unit, rangemode="tozero", **cell)
+    finish_x(figure, data, len(panels), 2, x.label)
+    add_legend(figure, drawn)
+    return Drawing("seed_spread", figure, data)
+
+
+def spreads(runs: Runs, panels: Sequence[Panel], x: XAxis) -> pd.DataFrame:
+    """Columns point, key, x, mean, sd and seeds, wherever at least `FEWEST` runs have a value."""
+    single = pd.concat(run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
+    found = single.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
+    return found[found["seeds"] >= FEWEST].reset_index().sort_values("x", kind="stable", ignore_index=True)
+
+
+@when_ended
+def _finding(runs: Runs) -> str:
+    evaluated = held_out(runs)
+    if evaluated is None:
+        return ""
+    ends = final_by_run(runs, evaluated.key).groupby(runs.runs["point"].to_numpy())
+    spread = ends.std()[ends.count() >= FEWEST]
+    return "" if spread.empty else f"Standard deviation of held-out accuracy at the end: {by_variant(runs, spread)}"
