@@ -25,6 +25,7 @@ TRIALS = {  # variants x axis values x seeds
     "table1": 7 * 1 * 10,
     "families": 5 * 2 * 10,
     "real_model": 5 * 1 * 2,
+    "word_problems": 5 * 1 * 10,
     "lora": 2 * 1 * 3,
     "no_ratio": 3 * 1 * 10,
     "minimal_recipe": 3 * 1 * 10,
@@ -37,11 +38,12 @@ TRIALS = {  # variants x axis values x seeds
     "uniform_groups": 4 * 1 * 10,
     "staleness": 8 * 1 * 10,
     "trl_normalization": 2 * 3,
+    "trl_parity": 5,
     "verl_advantages": 3 * 5,
     "minimal_rl": 5 * 3,
 }
-OTHER_TRAINERS = ("trl_normalization", "verl_advantages", "minimal_rl")
-FOR_ONE_SCALE = ("quickstart", "group_size", "lora", *OTHER_TRAINERS)
+OTHER_TRAINERS = ("trl_normalization", "trl_parity", "verl_advantages", "minimal_rl")
+FOR_ONE_SCALE = ("quickstart", "group_size", "lora", "word_problems", *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null"}
 
 

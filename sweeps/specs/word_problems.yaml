@@ -1,0 +1,29 @@
+# Five methods with ten seeds each on SmolLM2-135M-Instruct, after a short fine-tuning on solutions of word problems.
+# Needs a processor with bfloat16 instructions, or a GPU. `minrl tune word_problems` finds each method's learning rate.
+name: word_problems
+scale: smollm2_135m
+overrides:
+  - task=word_problems
+  - task.params.largest=20
+  - task.params.final_sentence=false
+  # 160 solutions teach the form of an answer, but hardly which operation a problem needs
+  - model.sft.steps=10
+  - model.sft.warmup_steps=3
+  - model.sft.lr=1e-4
+  - model.sft.dtype=bfloat16
+  - engine.dtype=bfloat16
+  - engine.micro_batch_tokens=4096
+  - rollout.prompts_per_step=16
+  - trainer.steps=40
+  - trainer.checkpoint_every=20
+  - trainer.keep_state=false  # 1.6 GB for each trial
+  - evaluation.problems=96
+  - evaluation.score_problems=8
+  - evaluation.final_k=8
+variants:
+  raftpp: [algorithm=raftpp]
+  grpo: [algorithm=grpo]
+  reinforce: [algorithm=reinforce]
+  reinforce_rej: [algorithm=reinforce_rej]
+  reinforce_remove_all_wrong: [algorithm=reinforce_remove_all_wrong]
+seeds: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]
