@@ -104,7 +104,7 @@ test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a faili
 chaos: $(DEVELOP) ## 440 runs stopped, killed and damaged at random moments: docs/reliability.md (40 minutes)
 	OMP_NUM_THREADS=1 $(BIN)/python -m tests.chaos --page docs/reliability.md
 
-bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/benchmarks.md (15 minutes)
+bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/benchmarks.md (25 minutes)
 	$(BIN)/python -m benchmarks.bench --runs-dir $(RUNS)
 
 docs: $(DEVELOP) ## Rewrite the references in docs/ from the code

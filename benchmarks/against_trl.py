@@ -6,8 +6,9 @@
 programs do the same work, and a check shows that one update gives the same result. `real` is the work of scale tiny on
 its trained base model, with early ends and rejected samples: GRPO, RAFT++ and Reinforce-Rej, each compared with TRL's
 GRPO. `smollm2` is GRPO on word problems with SmolLM2-135M-Instruct, and is skipped if the model cannot be downloaded.
-All cases use float32. `middle` and `smollm2` also run in bfloat16 if the processor supports it. TRL comes from
-`benchmarks.peer.environment`.
+These cases use float32. `middle` and `smollm2` also run in bfloat16 if the processor supports it. `study` is the first
+step of the sweep word_problems, with both programs in bfloat16 if the processor supports it. Its update is checked in
+float32. TRL comes from `benchmarks.peer.environment`.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ from benchmarks.peer.ours import fixed_length
 from benchmarks.peer.turns import Answer, rounds, sides
 from benchmarks.peer.work import MIDDLE, SMALL, Work
 from benchmarks.results import PEAK, PROCESSOR, WALL, Writer, ratios, read, summary, values
+from sweeps.plan import expand
+from sweeps.spec import find_spec, load_spec
 from trainer.bases.ensure import ensure_base
 from trainer.bases.given import fetch
 from trainer.config import ModelConfig
@@ -45,7 +48,8 @@ class Case:
     """Work to compare with TRL.
 
     algorithms: the methods that minrl runs. in_bfloat16: also run GRPO in bfloat16. fixed: responses have a fixed
-    length, so both programs must process the same number of tokens in each round.
+    length, so both programs must process the same number of tokens in each round. checked: work on which one
+    update must be equal in both programs.
     """
 
     name: str
@@ -53,6 +57,7 @@ class Case:
     algorithms: tuple[str, ...] = ("grpo",)
     fixed: bool = False
     in_bfloat16: bool = False
+    checked: Work | None = None
 
     @property
     def sides(self) -> tuple[str, ...]:
@@ -62,7 +67,7 @@ class Case:
 
 def fixed(name: str, shape: ModelConfig, prompts: int, folder: Path, tiny: bool) -> Case:
     work = fixed_length(shape, *((4, 8) if tiny else (prompts, 48)), updates=4, folder=folder)
-    return Case(name, work, fixed=True, in_bfloat16=shape is MIDDLE and multiplies_bfloat16())
+    return Case(name, work, fixed=True, in_bfloat16=shape is MIDDLE and multiplies_bfloat16(), checked=work)
 
 
 def real(tiny: bool) -> Case:
@@ -94,6 +99,24 @@ def smollm2(runs_dir: Path) -> Case | None:
     return Case("smollm2", work, in_bfloat16=multiplies_bfloat16())
 
 
+def study(runs_dir: Path) -> Case | None:
+    """None if the model cannot be downloaded. It is fine-tuned once, and stored in the runs folder."""
+    try:
+        config = expand(load_spec(find_spec("word_problems")), runs_dir=runs_dir)[0].config
+        base = ensure_base(config, runs_dir / ".bases")
+    except ConfigError:
+        return None
+    rollout = config.rollout
+    work = Work(
+        *(str(base.absolute()), "trainer.tasks.word_problems:WordProblemsTask"),
+        *(rollout.prompts_per_step, rollout.n, rollout.max_response_length, config.trainer.updates_per_step),
+        params=dict(config.task.params),
+        lr=1e-6,
+        dtype="bfloat16" if multiplies_bfloat16() else "float32",
+    )
+    return Case("study", work, checked=replace(work, prompts=4, dtype="float32"))
+
+
 def chosen(name: str, folder: Path, runs_dir: Path, tiny: bool) -> Case | None:
     """The work for a case. None if its model cannot be downloaded. Models with random weights go to `folder`."""
     match name:
@@ -103,6 +126,8 @@ def chosen(name: str, folder: Path, runs_dir: Path, tiny: bool) -> Case | None:
             return fixed(name, MIDDLE, 16, folder, tiny)
         case "real":
             return real(tiny)
+        case "study":
+            return study(runs_dir)
         case _:
             return smollm2(runs_dir)
 
@@ -169,7 +194,7 @@ def show(file: Path, case: Case) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("case", choices=["small", "middle", "real", "smollm2"])
+    parser.add_argument("case", choices=["small", "middle", "real", "smollm2", "study"])
     parser.add_argument("--csv", type=Path, default=Path("against_trl.csv"))
     parser.add_argument("--seconds", type=float, default=120)
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
@@ -182,8 +207,8 @@ def main() -> None:
             print(f"{LEFT_OUT}the model cannot be downloaded (minrl model fetch smollm2_135m)")
             return
         write, peer = Writer(given.csv, PART), trl_python()
-        if case.fixed:
-            same = same_update(case.work, peer, folder)
+        if case.checked is not None:
+            same = same_update(case.checked, peer, folder)
             write.add(case.name, "grpo", "loss against TRL's", "", same.loss)
             write.add(case.name, "grpo", "first gradient's norm against TRL's", "", same.norm)
             print(same)

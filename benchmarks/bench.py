@@ -48,6 +48,7 @@ PARTS = {
     "trl_middle": Part(("benchmarks.against_trl", "middle"), 100, peer=True),
     "trl_real": Part(("benchmarks.against_trl", "real"), 140, peer=True),
     "trl_smollm2": Part(("benchmarks.against_trl", "smollm2"), 120, peer=True),
+    "trl_study": Part(("benchmarks.against_trl", "study"), 240, peer=True, fixed=300),
     "sampling": Part(("benchmarks.generation", "--fixed", "--repeats", "20"), 60),
     "memory": Part(("benchmarks.memory",), 30),
 }
@@ -88,7 +89,7 @@ def _run(name: str, given: argparse.Namespace, lacking: str) -> Outcome:
         return Outcome(name, State.left_out, 0.0, lacking)
     seconds = part.seconds * given.seconds
     command = [sys.executable, "-m", *part.command, "--csv", str(csv), "--seconds", f"{seconds:g}"]
-    if name == "trl_smollm2":
+    if name in ("trl_smollm2", "trl_study"):
         command += ["--runs-dir", str(given.runs_dir)]
     if given.tiny:
         command.append("--tiny")

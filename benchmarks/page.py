@@ -17,6 +17,7 @@ PEER = {
     "trl_middle": ("middle", "GRPO, 4.2 M parameters, 16 x 4 responses of exactly 48 tokens, 4 updates"),
     "trl_real": ("real", "scale tiny on its trained base: early ends, rejected samples"),
     "trl_smollm2": ("smollm2", "SmolLM2-135M, word problems, 4 x 4 responses of up to 24 tokens, 2 updates"),
+    "trl_study": ("study", "sweep word_problems at its start: SmolLM2-135M, 16 x 4 responses, 2 updates, bfloat16"),
 }
 PHASES = ("sampling", "scoring", "updating", "verifying")
 
@@ -72,7 +73,7 @@ def found_in(folder: Path) -> Found:
 def measured(folder: Path, page_folder: Path) -> str:
     found = found_in(folder)
     head = [
-        "`make bench` measures this (15 minutes on an idle machine). Values are medians, with the lowest and highest "
+        "`make bench` measures this (25 minutes on an idle machine). Values are medians, with the lowest and highest "
         "round in brackets. Programs alternate, and each ratio compares runs from the same round. Each process uses "
         "one thread.",
         _places(found.outcomes),
@@ -129,7 +130,7 @@ def _peer(found: Found) -> list[str]:
         if same := found.of("against_trl", case, "grpo", "loss against TRL's"):
             norm = found.of("against_trl", case, "grpo", "first gradient's norm against TRL's")
             notes.append(
-                f"{says}: both use the same tokens and updates. On identical responses, losses match TRL's to "
+                f"{says}: on identical responses in float32, losses match TRL's to "
                 f"{max(same.values()):.0e} over three updates, and the first gradient norm to {max(norm.values()):.0e}."
             )
     if not ratio_lines:
