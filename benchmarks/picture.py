@@ -38,7 +38,7 @@ def draw(folder: Path, figures: Path) -> None:
 
 def figure(found: Found) -> go.Figure:
     titles = ["A step compared with TRL's", "Where the time goes"]
-    drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.13, left=150)
+    drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.17, left=200)
     _ratios(drawn, found)
     _phases(drawn, found)
     drawn.update_layout(barmode="stack", hovermode="closest", legend_traceorder="normal")
@@ -53,7 +53,7 @@ def _ratios(drawn: go.Figure, found: Found) -> None:
         if side == "TRL" or not each:
             continue
         held = summary(each)
-        names.append(f"{case}<br>{side}")
+        names.append(f"{case}, {side}")
         middles.append(held.middle)
         lows.append(held.middle - held.low)
         highs.append(held.high - held.middle)
@@ -79,7 +79,7 @@ def _phases(drawn: go.Figure, found: Found) -> None:
         drawn.add_trace(
             go.Bar(
                 x=shares,
-                y=[f"{case}<br>{'TRL' if side == 'TRL' else 'ours'}" for case, side in bars],
+                y=[f"{case}, {'TRL' if side == 'TRL' else 'ours'}" for case, side in bars],
                 orientation="h",
                 marker_color=COLOURS[phase],
                 name=phase,
