@@ -63,7 +63,8 @@ def spreads(runs: Runs, panels: Sequence[Panel], x: XAxis) -> pd.DataFrame:
     """Columns point, key, x, mean, sd and seeds, wherever at least `FEWEST` runs have a value."""
     single = pd.concat(run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
     found = single.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
-    return found[found["seeds"] >= FEWEST].reset_index().sort_values("x", kind="stable", ignore_index=True)
+    enough: pd.DataFrame = found[found["seeds"] >= FEWEST]
+    return enough.reset_index().sort_values("x", kind="stable", ignore_index=True)
 
 
 @when_ended

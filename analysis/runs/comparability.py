@@ -97,7 +97,7 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
     first, other = text.iloc[0], text.ne(text.iloc[0]).sum(axis=1).to_numpy().argmax()
     second = text.iloc[other]
     found = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
-    if _COMMAND in columns and table[_COMMAND].iloc[[0, other]].isna().sum() == 1:
+    if _COMMAND in columns and table[_COMMAND].iloc[[0, int(other)]].isna().sum() == 1:
         found = [each for each in found if each.key == _COMMAND]  # the settings of a custom trainer are unknown
     two = [table.iloc[0], table.iloc[other]]
     of = [model_and_task(row) for row in two]

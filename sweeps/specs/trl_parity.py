@@ -115,7 +115,7 @@ class Trial(TrainerCallback):  # type: ignore[misc]  # transformers ships no typ
 
     def _evaluations(self, step: int) -> dict[str, float]:
         """The evaluations that minrl's trial has at this step, with the same problems and random numbers."""
-        config, found = self._config, {}
+        config, found = self._config, dict[str, float]()
         evaluation, last = config.evaluation, step == config.trainer.steps
         if step % evaluation.every == 0 or last:
             problems = evaluated_in_training(self._task, evaluation.problems)
