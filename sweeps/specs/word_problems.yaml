@@ -5,7 +5,7 @@ scale: smollm2_135m
 overrides:
   - task=word_problems
   - task.params.largest=20
-  - task.params.final_sentence=false
+  - ++task.params.final_sentence=false
   # 160 solutions teach the form of an answer, but hardly which operation a problem needs
   - model.sft.steps=10
   - model.sft.warmup_steps=3
