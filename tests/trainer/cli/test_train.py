@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 import shutil
@@ -70,7 +71,8 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     held_out = [held_out_accuracy(line.metrics) for line in record.metric_lines()]
     assert reached[0].split()[2:] == [f"{accuracy:.3f}" for accuracy in (held_out[0], held_out[-1])]
     assert spent.endswith("evaluations included")
-    assert following == f"next: {program()} evaluate {place} --show 4"
+    with contextlib.chdir(tmp_path):  # the path of the program depends on the folder that it runs in
+        assert following == f"next: {program()} evaluate {place} --show 4"
 
     again = minrl("train", "algorithm=grpo", *quick)
     assert again.returncode == 0
