@@ -26,6 +26,7 @@ from trainer.appraisal.final import final_seed
 from trainer.bases.ensure import ensure_base
 from trainer.config import TrialConfig
 from trainer.config.device import pick_device
+from trainer.generators.evaluating import evaluating
 from trainer.generators.native_generator import NativeGenerator
 from trainer.policy.attention import compute_dtype
 from trainer.policy.model import load_policy, load_tokenizer
@@ -130,7 +131,8 @@ class Trial(TrainerCallback):  # type: ignore[misc]  # transformers ships no typ
 
     def _evaluate(self, problems: Sequence[Problem], k: int, seed: int) -> dict[str, float]:
         dtype = compute_dtype(self._config.engine, self._model.device)
-        sampled = NativeGenerator(self._model, self._tokenizer, self._config.rollout, dtype).sample(problems, k, seed)
+        generator = NativeGenerator(self._model, self._tokenizer, self._config.rollout, dtype)
+        sampled = evaluating(generator, self._config).sample(problems, k, seed)
         return accuracy(verify(self._task, sampled, self._config.task), k)
 
     def _write(self, step: int, metrics: Mapping[str, Any]) -> None:
