@@ -7,8 +7,7 @@ from collections.abc import Sequence
 import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from trainer.policy.attention import takes_shared
-from trainer.policy.collate import collate, collate_shared
+from trainer.policy.collate import collate_for
 from trainer.policy.logprob import logprobs_and_entropies
 from trainer.policy.prompts import encode_prompts
 from trainer.rollout import Problem, Rollout
@@ -44,7 +43,7 @@ def differentiate(
     tokens = sum(len(rollout.response_ids) for rollout in batch)
     total = 0.0
     for rows in passes:
-        micro = (collate_shared if takes_shared(model) else collate)([batch[row] for row in rows], model.device)
+        micro = collate_for(model, [batch[row] for row in rows], model.device)
         with torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16):
             logprobs, _ = logprobs_and_entropies(model, micro, LOGIT_CHUNK_TOKENS)
         loss = -logprobs.sum() / tokens

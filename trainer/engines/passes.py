@@ -21,7 +21,7 @@ from trainer.config.device import same_bits_backward
 from trainer.engines.totals import joined
 from trainer.engines.whole_loss import WholeLoss, is_whole, whole_loss
 from trainer.policy.attention import compute_dtype, takes_packed, takes_shared
-from trainer.policy.collate import TokenBatch, collate, collate_shared
+from trainer.policy.collate import TokenBatch, collate_for
 from trainer.policy.logprob import logprobs_alone, logprobs_and_entropies
 from trainer.policy.lora import adapters_off
 from trainer.policy.packing import MicroBatch, deal, pack_pairs
@@ -83,7 +83,7 @@ class Passes:
         for rows in ([row for row in range(len(rollouts)) if row not in taken], sorted(taken)):
             for micro in self._share(policy, [rollouts[row] for row in rows]):
                 asked = [rows[place] for place in micro.rows]
-                batch = self._collate(policy, [rollouts[row] for row in asked])
+                batch = collate_for(policy, [rollouts[row] for row in asked], self._device)
                 lines: list[tuple[dict[int, Tensor], Tensor]] = []
                 with self._autocast:
                     if asked[0] not in taken:
@@ -150,11 +150,6 @@ class Passes:
         lengths = [num_tokens(rollout) for rollout in rollouts]
         return deal(lengths, budget, self._ranks, padded=not takes_packed(policy))[self._rank]
 
-    def _collate(self, policy: PreTrainedModel, rollouts: Sequence[Rollout]) -> TokenBatch:
-        if takes_shared(policy):
-            return collate_shared(rollouts, self._device)
-        return collate(rollouts, self._device, takes_packed(policy))
-
     def _loss(
         self,
         policy: PreTrainedModel,
@@ -167,7 +162,7 @@ class Passes:
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """One micro-batch's share of the mini-batch's loss and sums."""
         samples = [mini.samples[row] for row in micro.rows]
-        batch = self._collate(policy, [sample.rollout for sample in samples])
+        batch = collate_for(policy, [sample.rollout for sample in samples], self._device)
         with self._autocast:
             logprobs, entropies = self._forward(
                 policy, batch, self._config.logit_chunk_tokens, entropy_grad=algorithm.entropy_coeff > 0
@@ -227,7 +222,7 @@ class Passes:
         """
         own: dict[int, Tensor] = {}
         for micro in self.share(policy, mini, algorithm):
-            batch = self._collate(policy, [mini.samples[row].rollout for row in micro.rows])
+            batch = collate_for(policy, [mini.samples[row].rollout for row in micro.rows], self._device)
             with self._autocast:
                 logprobs, _ = self._forward(policy, batch, self._config.logit_chunk_tokens)
             if micro.counts:

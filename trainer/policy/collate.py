@@ -8,7 +8,9 @@ from dataclasses import dataclass
 import numpy as np
 import torch
 from torch import Tensor
+from transformers import PreTrainedModel
 
+from trainer.policy.attention import takes_packed, takes_shared
 from trainer.policy.rows import Rows, rows_of
 from trainer.policy.tree import Numbers, tree_of
 from trainer.rollout import Rollout
@@ -63,6 +65,11 @@ class TokenBatch:
     positions: Tensor
     packing: Packing | None = None
     sharing: Sharing | None = None
+
+
+def collate_for(model: PreTrainedModel, rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
+    """The batch in the layout that the model's attention takes."""
+    return collate_shared(rollouts, device) if takes_shared(model) else collate(rollouts, device, takes_packed(model))
 
 
 def collate_shared(rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
