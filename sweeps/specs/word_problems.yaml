@@ -5,6 +5,7 @@ scale: smollm2_135m
 overrides:
   - task=word_problems
   - task.params.largest=20
+  - ++task.params.most_steps=1
   - ++task.params.final_sentence=false
   # 160 solutions teach the form of an answer, but hardly which operation a problem needs
   - model.sft.steps=10
@@ -14,8 +15,10 @@ overrides:
   - engine.dtype=bfloat16
   - engine.micro_batch_tokens=4096
   - rollout.prompts_per_step=16
-  - trainer.steps=40
-  - trainer.checkpoint_every=20
+  - rollout.max_response_length=16  # a solution has at most 13 tokens
+  - optim.lr=1e-5
+  - trainer.steps=50
+  - trainer.checkpoint_every=25
   - trainer.keep_state=false  # 1.6 GB for each trial
   - evaluation.problems=96
   - evaluation.score_problems=8

@@ -69,6 +69,7 @@ class WordProblemsTask:
     """Word problems about whole numbers up to `largest`. `seed` determines the problems; the trial's seed does not.
 
     Without `final_sentence`, solutions end after their last equation, which saves a third of their tokens.
+    With `most_steps` = 1, all problems need only one operation.
     """
 
     train_problems: int
@@ -76,6 +77,7 @@ class WordProblemsTask:
     largest: int = 50
     seed: int = 0
     final_sentence: bool = True
+    most_steps: int = 2
 
     heldout_is_mixed: ClassVar[bool] = True
 
@@ -84,6 +86,7 @@ class WordProblemsTask:
             ("train_problems", 1, MOST_PROBLEMS),
             ("heldout_problems", 1, MOST_PROBLEMS // HELD_OUT_ONE_IN),
             ("largest", 10, LARGEST_RESULT),
+            ("most_steps", 1, 2),
         ):
             value = getattr(self, name)
             if type(value) is not int or not least <= value <= most:
@@ -128,8 +131,9 @@ class WordProblemsTask:
     def _problems(self, seed: int, held_out: bool) -> Iterator[tuple[Problem, str]]:
         """An endless stream of problems with their solutions."""
         rng = random.Random(seed)
+        templates = [(formula, text) for formula, text in TEMPLATES if _steps(formula) <= self.most_steps]
         while True:
-            formula, text = rng.choice(TEMPLATES)
+            formula, text = rng.choice(templates)
             numbers, steps = _numbers(rng, formula, self.largest)
             name, other = rng.sample(NAMES, 2)
             prompt = text.format(name=name, other=other, things=rng.choice(THINGS), **numbers)
@@ -138,6 +142,10 @@ class WordProblemsTask:
                 answer = steps[-1].rpartition(" ")[2]
                 sentences = [*steps, f"The answer is {answer}"] if self.final_sentence else steps
                 yield Problem(prompt, prompt, answer, "generated", difficulty, chat=True), f"{'. '.join(sentences)}."
+
+
+def _steps(formula: str) -> int:
+    return sum(part in OPERATIONS for part in formula.split())
 
 
 def _numbers(rng: random.Random, formula: str, largest: int) -> tuple[dict[str, int], list[str]]:
