@@ -53,6 +53,13 @@ def test_solutions_may_end_after_their_last_equation() -> None:
         assert brief.verify(problem, response) is Verdict.correct
 
 
+def test_problems_can_be_limited_to_one_step() -> None:
+    simple = task(most_steps=1)
+    solutions = [solution for _, solution in itertools.islice(simple.supervision(0), 200)]
+    assert {solution.count("=") for solution in solutions} == {1}
+    assert {problem.difficulty for problem in (*simple.train(), *simple.heldout())} == {"one_step"}
+
+
 def test_no_problem_is_in_two_places() -> None:
     """Neither with the same seed nor with another, so that a model can be evaluated on the problems of any seed."""
     train, heldout = ({p.prompt for p in problems} for problems in (task().train(), task(seed=1).heldout()))
@@ -83,7 +90,9 @@ def test_the_last_number_counts(response: str, verdict: Verdict) -> None:
     assert task().verify(EXAMPLE, response) is verdict
 
 
-@pytest.mark.parametrize("wrong", [{"train_problems": 0}, {"heldout_problems": 10**7}, {"largest": 101}])
+@pytest.mark.parametrize(
+    "wrong", [{"train_problems": 0}, {"heldout_problems": 10**7}, {"largest": 101}, {"most_steps": 3}]
+)
 def test_impossible_numbers_are_named(wrong: dict[str, int]) -> None:
     (name,) = wrong
     with pytest.raises(ValueError, match=f"{name}={wrong[name]} must be a whole number from"):
