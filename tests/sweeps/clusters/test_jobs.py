@@ -93,7 +93,7 @@ def test_a_sweep_goes_on_without_the_machine_that_sent_it(
     results.write_text(results.read_text().replace(code_hash(), "sent"))
     submit[1] = str(tmp_path / "small.yaml")
     sender = start_python(submit, changed)
-    wait(lambda: (found := row()) is not None and found.step >= 2)
+    wait(lambda: sender.poll() is not None or ((found := row()) is not None and found.step >= 2))
     sender.send_signal(signal.SIGINT)
     said, _ = sender.communicate()
     assert (sender.returncode, "it continues there" in said) == (0, True), said
