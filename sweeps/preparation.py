@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
@@ -28,6 +28,9 @@ from trainer.record.results import code_hash, computed_otherwise
 from trainer.tracking.parent import ensure_parent
 from trainer.tracking.store import Tracking
 
+if TYPE_CHECKING:
+    from sweeps.reuse import Archived
+
 PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 
 
@@ -39,6 +42,7 @@ class Submission:
     looks: the numbers of seeds at which an interim analysis decides whether the sweep continues.
     notify: a web address or a command (`sweeps.progress.notice`).
     storage: shared by the nodes of a cluster or the workers, if they do not share the runs folder.
+    reuse: archives whose finished trials are not trained again.
     """
 
     spec: SweepSpec
@@ -51,6 +55,7 @@ class Submission:
     looks: tuple[int, ...] = ()
     notify: str | None = None
     storage: Storage | None = None
+    reuse: tuple[str, ...] = ()
 
     @property
     def sweep_dir(self) -> Path:
@@ -69,6 +74,14 @@ class Submission:
     def rows(self, trials: Sequence[Trial]) -> list[Row]:
         """The current state of the trials (`fold`)."""
         return fold(self.sweep_dir, entries(trials))
+
+    def archived(self, trials: Sequence[Trial]) -> Mapping[str, Archived]:
+        """Which of the trials are finished in the archives of `reuse`, by trial id."""
+        if not self.reuse:
+            return {}
+        from sweeps.reuse import archived_trials  # only here, because pandas takes a second to import
+
+        return archived_trials(self.reuse, trials)
 
     def seconds(self, trials: Sequence[Trial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""

@@ -22,7 +22,7 @@ from trainer.appraisal.size import Size
 from trainer.config import TrialConfig
 from trainer.custom_code import looked_beside
 from trainer.errors import ConfigError
-from trainer.record.directory import FINAL, TrialRecord
+from trainer.record.directory import FINAL, RESTORED, TrialRecord
 from trainer.record.reevaluation import FILE, asked
 from trainer.tasks import load_task
 from trainer.tasks.verify import close
@@ -77,6 +77,11 @@ def reevaluate(
                 raise ConfigError(f"{sweep} has a custom trainer: run `minrl evaluate` on a model that it saved")
             if first.config().evaluation.tuning:
                 raise ConfigError(f"{sweep} was trained by `minrl tune`: evaluate the trials of the tuned sweep")
+            ended = [row for row in ended if not _is_from_archive(row)]
+            if not ended:
+                raise ConfigError(
+                    f"no trial of {sweep} has a saved model: train them in another folder without --reuse"
+                )
             _check(size, first, allowed_code)
             left = [row for row in ended if asked(TrialRecord(row.path)) != size.plain()]
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
@@ -95,6 +100,11 @@ def reevaluate(
 
 def _stopped_with_policy(row: Row) -> bool:
     return row.standing is Standing.stopped and (row.path / "policy").is_dir()
+
+
+def _is_from_archive(row: Row) -> bool:
+    """Whether the trial was restored by --reuse, and so has no model."""
+    return bool(TrialRecord(row.path).environment().get(RESTORED))
 
 
 def _check(size: Size, record: TrialRecord, allowed_code: Sequence[str]) -> None:

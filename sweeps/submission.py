@@ -5,16 +5,17 @@ from __future__ import annotations
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
 from sweeps.clusters.checks import check_cluster
 from sweeps.outcome import outcome
 from sweeps.plan import Trial, argument, bases_of, entries, first_wanted, of_what
-from sweeps.preparation import Submission, announce, check_machine, check_trainer, job_of, settle_changed
+from sweeps.preparation import PLAIN, Submission, announce, check_machine, check_trainer, job_of, settle_changed
 from sweeps.progress.conclusion import end_run, print_end, with_error
 from sweeps.progress.gpu_sharing import gpus_to_reserve
 from sweeps.progress.ledger import FINISHED, CachedLedger, Row
@@ -35,6 +36,9 @@ from trainer.signals import unheard
 from trainer.tracking.store import Tracking, prepare_store
 from trainer.values import plural
 
+if TYPE_CHECKING:
+    from sweeps.reuse import Archived
+
 
 def submit(submission: Submission, console: Console) -> int:
     """Runs the unfinished trials of the sweep. Returns 0, 1 if a trial failed, or 130 or 143 if stopped.
@@ -49,6 +53,7 @@ def submit(submission: Submission, console: Console) -> int:
     check_machine(submission, trials)
     if missing:
         raise ConfigError(f"{submission.spec.source}: {missing[0]}")
+    archived = submission.archived(trials)
     if submission.address is not None:
         with console.status("asking the cluster's nodes"):
             check_cluster(submission.address, submission.runs_dir, trials, submission.storage)
@@ -61,12 +66,13 @@ def submit(submission: Submission, console: Console) -> int:
         with ExitStack() as ray_runs:
             # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
             with unheard(), console.status("starting Ray"):
-                ray_runs.enter_context(_ray_ahead(submission, trials, stop))
+                to_train = [trial for trial in trials if trial.identity.trial_id not in archived]
+                ray_runs.enter_context(_ray_ahead(submission, to_train, stop))
             if submission.uri is not None:
                 with console.status("opening MLflow's store"):  # a new store takes seconds to create
                     prepare_store(submission.uri)
             with locked(submission.sweep_dir), stop.cleared():
-                return _submit_locked(submission, trials, stop, console)
+                return _submit_locked(submission, trials, archived, stop, console)
     except KeyboardInterrupt:
         if stop.exit_code is None:
             raise
@@ -88,7 +94,9 @@ def _ray_ahead(submission: Submission, trials: Sequence[Trial], stop: StopReques
     return connected(None, stop, to_run, submission.concurrency or submission.spec.concurrency)
 
 
-def _submit_locked(submission: Submission, trials: list[Trial], stop: StopRequest, console: Console) -> int:
+def _submit_locked(
+    submission: Submission, trials: list[Trial], archived: Mapping[str, Archived], stop: StopRequest, console: Console
+) -> int:
     gathering = None
     if submission.storage is not None:
         gathering = Gathering(submission.storage, submission.sweep_dir)
@@ -112,9 +120,7 @@ def _submit_locked(submission: Submission, trials: list[Trial], stop: StopReques
     for line in what_was_left([row for row in left if not (row.other_code and submission.rerun_changed)]):
         console.print(line, highlight=False, markup=False, soft_wrap=True)
     settle_changed(left, submission, console)
-    taken = take_over(to_run, submission.sweep_dir)
-    for sweep, number in Counter(taken.values()).items():
-        console.print(f"{number} of them are done in {sweep}, and are taken over from there", highlight=False)
+    taken = _take_finished(submission, to_run, archived, console)
     shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
     to_run = [trial for trial in to_run if trial.identity.trial_id not in taken]
     to_run = first_wanted(submission.spec, to_run)
@@ -131,6 +137,22 @@ def _submit_locked(submission: Submission, trials: list[Trial], stop: StopReques
             raise
     rows = [with_error(row, errors.get(row.trial_id)) for row in submission.rows(trials)]
     return conclude(submission, trials, rows, of, tracking, stop, console)
+
+
+def _take_finished(
+    submission: Submission, to_run: Sequence[Trial], archived: Mapping[str, Archived], console: Console
+) -> Collection[str]:
+    """Copies the trials that other sweeps or archives have finished, and returns their ids."""
+    taken = take_over(to_run, submission.sweep_dir)
+    if archived:
+        from sweeps.reuse import restore  # only here, because pandas takes a second to import
+
+        taken |= restore(archived, to_run, submission.sweep_dir)
+    elif submission.reuse:
+        console.print(f"no finished trial in {' or '.join(submission.reuse)} has the settings of this sweep", **PLAIN)
+    for source, number in Counter(taken.values()).items():
+        console.print(f"{number} of them are done in {source}, and are taken over from there", **PLAIN)
+    return taken.keys()
 
 
 def conclude(

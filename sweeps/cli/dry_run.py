@@ -39,7 +39,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     for line in filter(None, (of, bases)):
         console.print(line, highlight=False, markup=False, soft_wrap=True)
     left = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
-    shared = finished(left, submission.runs_dir, but=submission.spec.name)
+    shared = {*finished(left, submission.runs_dir, but=submission.spec.name), *submission.archived(left)}
     to_run = [trial for trial in left if trial.identity.trial_id not in shared]
     done = f"{len(rows) - len(left)} done" + (f", {len(shared)} done in other sweeps" if shared else "")
     console.print(f"{len(to_run)} to run, {done}; nothing was written", highlight=False)

@@ -72,6 +72,7 @@ def sweep_command(
     notify: Notify = None,
     allow_code: AllowCode = None,
     allow_command: AllowCommand = False,
+    reuse: options.Reuse = None,
 ) -> None:
     """Train every variant of a sweep file with every seed.
 
@@ -117,6 +118,7 @@ def sweep_command(
         rerun_changed=rerun_changed,
         notify=notify or spec.notify,
         storage=Storage(storage) if storage else None,
+        reuse=tuple(reuse or ()),
     )
     if dry_run:
         from sweeps.cli.dry_run import print_plan

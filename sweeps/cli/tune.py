@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from trainer.cli.options import AllowCode, RunsDir, TrackingUri
+from trainer.cli.options import AllowCode, Reuse, RunsDir, TrackingUri
 
 
 def tune_command(
@@ -33,6 +33,7 @@ def tune_command(
     runs_dir: RunsDir = Path("runs"),
     tracking_uri: TrackingUri = None,
     allow_code: AllowCode = None,
+    reuse: Reuse = None,
 ) -> None:
     """Find the best learning rate for each variant of a sweep file.
 
@@ -67,6 +68,7 @@ def tune_command(
         address=address,
         concurrency=concurrency,
         notify=spec.notify,
+        reuse=tuple(reuse or ()),
     )
     grid, chosen = first_grid(submission, read_over(over) if over else LEARNING_RATE), parse_seeds(seeds)
     if dry_run:

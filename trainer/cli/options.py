@@ -71,6 +71,14 @@ StoredSweep = Annotated[
 AllowCommand = Annotated[
     bool, typer.Option("--allow-command", help="Run the command that the sweep file names without asking.")
 ]
+Reuse = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="ARCHIVE",
+        help="Take finished trials from this archive of `minrl export` instead of training them; repeatable.",
+        show_default=False,
+    ),
+]
 Notify = Annotated[
     str | None,
     typer.Option(

@@ -48,6 +48,7 @@ POLICIES = "policies"  # the folder of the policies that `trainer.keep_policy_ev
 FINAL = "final"  # the folder that shows which problems the final evaluation solved
 DIED = "died"  # in environment.json: how often a process of the trial died without reporting an error
 PROGRAM = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
+RESTORED = "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
 HELDOUT = "heldout_problems"  # in environment.json, after a trial's first evaluation: the number of held-out problems
 # The C versions, if PyYAML has them.
 _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)

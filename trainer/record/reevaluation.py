@@ -35,6 +35,11 @@ def write(record: TrialRecord, line: MetricLine, asked: Mapping[str, Any], group
         (record.path / MIRROR).unlink(missing_ok=True)
     (record.path / FINAL).mkdir(exist_ok=True)
     write_solved(record.path / FINAL / f"step_{line.step}.parquet", groups)
+    write_metrics(record, line, asked)
+
+
+def write_metrics(record: TrialRecord, line: MetricLine, asked: Mapping[str, Any]) -> None:
+    """Writes the metrics and settings of the evaluation, after the file of its problems."""
     content = {"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)}
     write_sealed(record.path / FILE, {**content, "asked": dict(asked)})
 
