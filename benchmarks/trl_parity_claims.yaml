@@ -4,7 +4,7 @@
 title: GRPO in minrl and in TRL
 
 relevant:
-  score_auc: {difference: 0.05, because: about a sixth of what training gains on the tuning problems}
+  score_auc: {difference: 0.05, because: about an eighth of what training gains on the tuning problems}
   accuracy_auc: {difference: 0.05, because: as for score_auc}
   end_score: {difference: 0.05, because: as for score_auc}
 
