@@ -92,6 +92,7 @@ def test_the_engines_that_are_installed_run(tmp_path: Path, monkeypatch: pytest.
     assert f"| vllm{': the second step' if find_spec('vllm') else ''} |" in page
 
 
+@pytest.mark.skipif(find_spec("trl") is not None, reason="TRL is installed")
 @pytest.mark.usefixtures("in_process")
 def test_the_trainer_beside_trl_is_left_out_where_there_is_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
