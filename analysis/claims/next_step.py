@@ -22,9 +22,9 @@ from analysis.claims.cost import Cost
 from analysis.claims.decision import Status
 from analysis.claims.needed import Noise, units_to_plan
 from analysis.claims.verdicts import Finding, Verdict
-from analysis.claims.width import RESPONSES, Widths, is_custom
+from analysis.claims.width import RESPONSES, Widths
 from analysis.measures.ends import END
-from analysis.runs import Runs
+from analysis.runs import Runs, is_custom
 from trainer import keys
 
 OFFERED = (4, 16, RESPONSES, 256)  # responses to each problem

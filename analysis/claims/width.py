@@ -10,7 +10,7 @@ import numpy as np
 
 from analysis.claims.pairs import Differences
 from analysis.measures.evaluations import RECORDED, ByProblem, Drawn, Evaluations, by_problem
-from analysis.runs import Runs, is_imported
+from analysis.runs import Runs, is_custom, is_imported
 from analysis.runs.archive import ENDING
 from analysis.statistics.components import Components, components
 from analysis.statistics.means import About, subject
@@ -126,8 +126,3 @@ class Widths:
         if any(source.source.endswith(ENDING) or is_imported(source) or is_custom(source) for source in sources):
             return f"{RESPONSES} responses to each problem"
         return " and ".join(f"`minrl reevaluate {source.sweep}`" for source in sources)
-
-
-def is_custom(source: Runs) -> bool:
-    """Whether a custom trainer made the runs, whose models minrl cannot load."""
-    return "program.command" in source.runs and bool(source.runs["program.command"].notna().any())

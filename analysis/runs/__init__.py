@@ -114,6 +114,11 @@ class Runs:
         return [point for point in self.points if point in present]
 
 
+def is_custom(runs: Runs) -> bool:
+    """Whether a command trained the runs instead of minrl."""
+    return "program.command" in runs.runs and bool(runs.runs["program.command"].notna().any())
+
+
 def is_imported(runs: Runs) -> bool:
     """Whether another tool logged the runs."""
     return runs.plan is not None and IMPORTED in runs.plan

@@ -22,7 +22,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from analysis.runs import ALL_KEYS, Runs
+from analysis.runs import ALL_KEYS, Runs, is_custom
 from analysis.runs.archive import AXES
 from analysis.runs.manifest import FORMAT, MANIFEST
 from analysis.runs.recorded import recorded_table
@@ -39,6 +39,7 @@ PACKAGES = ("minrl", "mlflow", "numpy", "pandas", "pyarrow")
 _LEVEL = 19  # zstd level: slow, but an archive is written only once
 _FAST = 3  # for studies that are written run by run: they are large
 _RUNS_AT_ONCE = 50
+_FOLDER = "program.folder"
 _EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest date that a zip file can hold
 
 
@@ -122,8 +123,22 @@ def _described(runs: Runs, points: int, recorded: Collection[str]) -> dict[str, 
         "git_dirty": bool(table["git_dirty"].any()),
         "code_hashes": sorted(set(table["code_hash"].dropna())),
         "environments": [dict(each) for each in runs.environments],
-        "plan": runs.plan,
+        "plan": _without_folders(runs.plan),
     }
+
+
+def _without_folders(content: Any) -> Any:
+    """A plan with only the name of each custom trainer's folder. Its path is of no use on other machines."""
+    if not isinstance(content, Mapping):
+        return content
+    shorter = {key: _without_folders(value) for key, value in content.items()}
+    if isinstance(program := shorter.get("program"), dict) and program.get("folder"):
+        program["folder"] = _last_part(program["folder"])
+    return shorter
+
+
+def _last_part(path: str) -> str:
+    return Path(path).name
 
 
 def _streamed(parts: Iterator[Points]) -> tuple[bytes, int]:
@@ -170,10 +185,10 @@ def _is_kept(name: str, metric_keys: Sequence[str] | None) -> bool:
 def _runs_table(runs: Runs) -> pa.Table:
     values = runs.runs[list(runs.axes)].to_dict("records") if runs.axes else [{}] * len(runs.runs)
     written = [json.dumps({name: _plain(value) for name, value in row.items()}) for row in values]
-    return pa.Table.from_pandas(
-        runs.runs.drop(columns=list(runs.axes)).assign(**{AXES: pd.array(written, dtype="string")}),
-        preserve_index=False,
-    ).replace_schema_metadata(None)
+    table = runs.runs.drop(columns=list(runs.axes)).assign(**{AXES: pd.array(written, dtype="string")})
+    if is_custom(runs) and _FOLDER in table:
+        table[_FOLDER] = table[_FOLDER].map(_last_part, na_action="ignore").astype("string")
+    return pa.Table.from_pandas(table, preserve_index=False).replace_schema_metadata(None)
 
 
 def _plain(value: Any) -> Any:

@@ -18,7 +18,7 @@ import numpy.typing as npt
 import pandas as pd
 from pandas.api.types import union_categoricals
 
-from analysis.runs import IMPORTED, Runs, is_imported
+from analysis.runs import IMPORTED, Runs, is_custom, is_imported
 from analysis.runs.frames import metric_table, point_names
 from analysis.runs.replicates import BASE_SEED, numbered_apart
 from analysis.stores.points import Points
@@ -90,7 +90,8 @@ def _bases_as_replicates(source: Runs) -> Runs:
 
 
 def _check_scales(sources: Sequence[Runs]) -> None:
-    scale_of = {source.sweep: " and ".join(sorted(set(source.runs["scale"].dropna()))) for source in sources}
+    scaled = [source for source in sources if not is_custom(source)]  # their recorded scale is only a default
+    scale_of = {source.sweep: " and ".join(sorted(set(source.runs["scale"].dropna()))) for source in scaled}
     if len(set(scale_of.values())) > 1:
         told = ", ".join(f"{sweep} is {scale or 'of no recorded scale'}" for sweep, scale in scale_of.items())
         raise ConfigError(f"sweeps of different scales cannot be pooled ({told}): give sweeps of one scale")

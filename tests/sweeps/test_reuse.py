@@ -102,6 +102,8 @@ def test_trials_of_a_custom_trainer_are_reused(run, tmp_path, trained_here):
     )
     run("sweep", spec, "--allow-command")
     run("export", "mine", "kept.zip")
+    (kept,) = read_archive(tmp_path / "kept.zip")
+    assert str(tmp_path) not in f"{kept.plan} {kept.runs.to_dict()}"
     assert "1 of them are done in kept.zip" in run(
         "sweep", spec, "--allow-command", "--reuse", "kept.zip", "--runs-dir", "other", "--offline"
     )

@@ -132,6 +132,12 @@ def test_different_scales_are_refused() -> None:
         pool([sweep("a", trials("grpo", range(1))), small])
 
 
+def test_a_custom_trainer_is_pooled_with_any_scale() -> None:
+    small = sweep("a", trials("grpo", range(1), scale="small"))
+    custom = sweep("b", trials("trl", range(1), **{"program.command": "python train.py"}))
+    assert pool([small, custom]).points == ("grpo", "trl")
+
+
 def test_different_trials_of_one_cell_are_refused_and_the_difference_is_named() -> None:
     first = sweep("a", trials("grpo", range(1), **{"optim.lr": 1e-4}))
     second = sweep("b", trials("grpo", range(1), trial_id="other", **{"optim.lr": 2e-4}))
