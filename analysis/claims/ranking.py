@@ -54,18 +54,23 @@ def told(ranked: Sequence[Ranked], names: Mapping[str, str]) -> str:
         if float(distance) == 0:
             size = f"{names[largest.of]} and {against} are equal to three digits"
         return f"In {endpoint}, {size}. Fewer than {LEAST} pairs of runs cannot show whether this is chance."
-    clear = [each for each in ranked if each.is_clear]
+    tested = [each for each in ranked if each.difference.is_tested]
+    few = len(ranked) - len(tested)
+    untested = f"; {few} more {'has' if few == 1 else 'have'} too few runs for a test" if few else ""
+    clear = [each for each in tested if each.is_clear]
     if not clear:
-        several = f"none of {len(ranked)} variants is" if len(ranked) > 1 else f"{names[first.of]} is not"
-        return f"In {endpoint}, {several} clearly different from {against}."
+        several = (
+            f"none of {len(tested)} variants is" if len(tested) > 1 else f"{names[tested[0].difference.of]} is not"
+        )
+        return f"In {endpoint}, {several} clearly different from {against}{untested}."
     sides = {
         "above": [each for each in clear if each.difference.effect > 0],
         "below": [each for each in clear if each.difference.effect < 0],
     }
     parts = [f"{_named(found, names)} {_are(found)} {side} {against}" for side, found in sides.items() if found]
-    rest = len(ranked) - len(clear)
+    rest = len(tested) - len(clear)
     others = f"; {rest} more {'is' if rest == 1 else 'are'} not clearly different" if rest else ""
-    return f"In {endpoint}, {', and '.join(parts)}{others}."
+    return f"In {endpoint}, {', and '.join(parts)}{others}{untested}."
 
 
 def _named(found: Sequence[Ranked], names: Mapping[str, str]) -> str:

@@ -56,6 +56,14 @@ def test_of_few_runs_the_largest_difference_is_named_with_its_doubt() -> None:
     assert told([equal], NAMES) == f"In late accuracy, RAFT and GRPO are equal to three digits. {doubt}"
 
 
+def test_a_variant_with_too_few_runs_is_not_called_similar() -> None:
+    few = ranked("c", 0.3, 1.0)
+    few = replace(few, difference=replace(few.difference, low=-inf, high=inf))
+    rest = "GRPO; 1 more has too few runs for a test."
+    assert told([few, ranked("a", 0.02, 0.01)], NAMES) == f"In late accuracy, RAFT (+0.020) is above {rest}"
+    assert told([few, ranked("a", 0.02, 0.4)], NAMES) == f"In late accuracy, RAFT is not clearly different from {rest}"
+
+
 def test_a_table_that_is_split_keeps_the_order_of_its_rows() -> None:
     first = Column("late accuracy", 0.3, [ranked("a", 0.02, 0.01), ranked("b", 0.01, 0.01)])
     second = Column("late entropy", 0.1, [ranked("b", 0.4, 0.01), ranked("a", 0.2, 0.01)])
