@@ -96,7 +96,7 @@ def figures_command(
     learning_curves, seed_curves: accuracy, held-out accuracy, entropy and KL, as
     mean and range over seeds, or with every seed.
 
-    seed_spread: their standard deviation between seeds, step by step.
+    seed_spread: their standard deviation between seeds, step by step. Also a table.
 
     ablation, overlay: all variants, smoothed; accuracy with entropy or KL.
 
@@ -157,7 +157,8 @@ def _tell(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
     if said := next(filter(None, written["findings"].values()), ""):
         typer.echo(f"{said}.")
     pictures = " and picture" if written["pictures"] else ""
-    typer.echo(f"{len(written['figures'])} figures, each as page, numbers{pictures}; 2 tables")
+    tables = sum(file.endswith(".md") for file in written["files"])
+    typer.echo(f"{len(written['figures'])} figures, each as page, numbers{pictures}; {tables} tables")
     typer.echo(f"look at {written['page']}")
     if asked_for_pictures and not written["pictures"]:
         typer.echo(NO_BROWSER)
@@ -199,6 +200,7 @@ def _write(
     from analysis.runs.names import name_columns
     from analysis.tables.final import final_markdown, final_table
     from analysis.tables.late import late_report
+    from analysis.tables.spread import spread_markdown
     from trainer.escapes import to_csv
     from trainer.files import write_atomically
 
@@ -212,6 +214,8 @@ def _write(
         "final.md": final_markdown(runs),
         "final.csv": to_csv(final_table(runs).assign(**of)),
     }
+    if spread := spread_markdown(runs):
+        tables["seed_spread.md"] = spread
     for name, content in tables.items():
         write_atomically(folder / name, content.encode())
     page = write_index(folder, runs.sweep, [*FIGURES, *SUMMARIES])

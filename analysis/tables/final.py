@@ -69,12 +69,14 @@ def final_markdown(runs: Runs, paper: bool = True) -> str:
     # The last row of a set belongs to a variant. The base model may have another k, that of evaluations during
     # training.
     sets = {name: f"{name.replace('_', ' ')}, average@{k}" for name, k in table[["set", "k"]].itertuples(index=False)}
-    lines = [f"# {runs.sweep}: held-out accuracy at the end", "", *_of(runs), _row(["method", *sets.values(), "runs"])]
+    lines = [*heading_lines(runs, "held-out accuracy at the end"), markdown_row(["method", *sets.values(), "runs"])]
     lines.append("|---" * (len(sets) + 2) + "|")
     for method, part in table.groupby("method", sort=False):
         cells = part.set_index("set").to_dict("index")
         lines.append(
-            _row([for_markdown(str(method)), *(with_interval(cells[name]) for name in sets), str(part["runs"].max())])
+            markdown_row(
+                [for_markdown(str(method)), *(with_interval(cells[name]) for name in sets), str(part["runs"].max())]
+            )
         )
     lines += ["", f"Share correct: {what_is_shown(table)}. Base: before the first step."]
     several = bases(runs)
@@ -85,17 +87,18 @@ def final_markdown(runs: Runs, paper: bool = True) -> str:
     return "\n".join(lines) + "\n" + (f"\n{paper_markdown()}" if paper else "")
 
 
-def _of(runs: Runs) -> list[str]:
+def heading_lines(runs: Runs, title: str) -> list[str]:
+    """The lines of Markdown above a table: its title, and the model and task of the runs."""
     of = described(runs.runs)
-    return [f"Runs of {of}.", ""] if of else []
+    return [f"# {runs.sweep}: {title}", "", *([f"Runs of {of}.", ""] if of else [])]
 
 
 def paper_markdown() -> str:
     """The paper's table 1 as shares. It has one run per method, so no intervals."""
     lines = [f"## The paper's table 1 ({ARXIV}): average@16, one run a method", ""]
-    lines += [_row(["model", "method", *TABLE_1_SETS.values()]), "|---" * (len(TABLE_1_SETS) + 2) + "|"]
+    lines += [markdown_row(["model", "method", *TABLE_1_SETS.values()]), "|---" * (len(TABLE_1_SETS) + 2) + "|"]
     for row in table_1().to_dict("records"):
-        lines.append(_row([row["model"], row["method"], *(f"{row[name]:.3f}" for name in TABLE_1_SETS)]))
+        lines.append(markdown_row([row["model"], row["method"], *(f"{row[name]:.3f}" for name in TABLE_1_SETS)]))
     return "\n".join(lines) + "\n"
 
 
@@ -111,5 +114,5 @@ def with_interval(row: Mapping[Hashable, Any]) -> str:
     return f"{row['mean']:.3f}" + ("" if math.isnan(row["high"]) else f" ± {row['high'] - row['mean']:.3f}")
 
 
-def _row(cells: list[str]) -> str:
+def markdown_row(cells: list[str]) -> str:
     return "| " + " | ".join(cells) + " |"

@@ -8,6 +8,8 @@ import pytest
 from analysis.figures import FIGURES, METRIC_KEYS
 from analysis.measures.x_axis import XAxis
 from analysis.runs.load import load
+from analysis.tables.spread import spread_markdown
+from tests.analysis.conftest import SCORE
 from trainer import keys
 
 
@@ -18,19 +20,24 @@ def pair(store):
 
 def test_two_seeds_are_too_few(pair):
     assert FIGURES["seed_spread"].missing(pair) == "it needs 3 seeds of a variant"
+    assert spread_markdown(pair) is None
 
 
-def test_the_standard_deviation_by_hand(pair):
+@pytest.fixture(scope="module")
+def three(pair):
     """GRPO's two runs are 0.1 below and above their mean. With a third at the mean, the deviation is 0.1."""
     grpo = pair.runs[pair.runs["variant"] == "grpo"]
     logged = pair.metrics[pair.metrics["run_id"].isin(grpo["run_id"])]
     third = logged.groupby(["key", "step"], as_index=False, observed=True)["value"].mean().assign(run_id="third")
-    runs = replace(
+    return replace(
         pair,
         runs=pd.concat([pair.runs, grpo.iloc[:1].assign(run_id="third", seed=2)], ignore_index=True),
         metrics=pd.concat([pair.metrics, third], ignore_index=True),
     )
-    drawing = FIGURES["seed_spread"](runs, XAxis.step)
+
+
+def test_the_standard_deviation_by_hand(three):
+    drawing = FIGURES["seed_spread"](three, XAxis.step)
     assert set(drawing.data["point"]) == {"grpo"}, "the other variant has two runs"
     accuracy = drawing.data[drawing.data["key"] == keys.REWARD_ACCURACY]
     assert accuracy["sd"].tolist() == pytest.approx([0.1] * 4)
@@ -39,3 +46,15 @@ def test_the_standard_deviation_by_hand(pair):
         place for line in drawing.figure.data if line.x[0] is not None for place in zip(line.x, line.y, strict=True)
     }
     assert shown == set(zip(drawing.data["x"], drawing.data["sd"], strict=True))
+
+
+def test_the_table_by_hand(planted):
+    """Seeds 0, 1 and 2 have an accuracy of seed * step / 100, so the deviation is step / 100. One run ends early."""
+    runs = planted({"grpo": {}, "raftpp": {}}, range(3))
+    logged = runs.metrics[runs.metrics["key"] == SCORE]
+    logged = logged.assign(value=logged["seed"] * logged["step"] / 100)
+    ended = (logged["variant"] == "grpo") & (logged["seed"] == 2) & (logged["step"] > 10)
+    lines = spread_markdown(replace(runs, metrics=logged[~ended])).splitlines()
+    assert "| method | step 0 | step 5 | step 10 | step 15 | step 20 | runs |" in lines
+    assert "| RAFT++ | 0.000 | 0.050 | 0.100 | 0.150 | 0.200 | 3 |" in lines
+    assert "| GRPO | 0.000 | 0.050 | 0.100 | - | - | 3 |" in lines
