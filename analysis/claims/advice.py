@@ -17,9 +17,11 @@ from analysis.claims.width import RESPONSES
 from analysis.measures.evaluation_time import problems_to_ask
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs, is_imported
+from analysis.runs.completeness import Standing, completeness
 from analysis.runs.names import Names, kinds, told
 
 MOST_SEEDS = 200  # a claim that needs more gets no command
+_UNFINISHED = (Standing.missing, Standing.running, Standing.interrupted)
 _SHIPPED_SCALE = "tiny"
 _REPLICATE = "model.base_seed="  # the same toy model with other initial weights
 
@@ -73,7 +75,7 @@ class Advice:
         needed: the range of units (4 if None).
         looked: whether the runs were already enough for a verdict. The new seeds are then tested alone, because a test
         of old and new seeds together would be wrong more often than 5% of the time. If the sweep has further planned
-        looks, the command resumes it instead.
+        looks or unfinished trials, the command resumes it instead.
         responses: to each problem, in another evaluation before the test; 0 without one.
 
         Returns None without a `source`.
@@ -87,6 +89,8 @@ class Advice:
                 return None  # `minrl sweep --until-decided` compares at equal steps
             asked = f"--until-decided {claim.id} --max-seeds {source.looks[-1]}"
             return f"`minrl sweep {_file(source)} {asked}{claims_option(self._file, [source.sweep])}`"
+        if self.is_unfinished(claim, pairs):
+            return _command(source)
         more = 4 if needed is None else needed[0] if looked else needed[0] - there
         if not 0 < more <= MOST_SEEDS:
             return None
@@ -101,6 +105,14 @@ class Advice:
             steps.append(f"`minrl reevaluate {source.sweep}{size}`{about(seconds)}")
         test = f", then `minrl claims {source.sweep} --only-seeds {seeds}{self._options(source)}`" if looked else ""
         return ", ".join(steps) + test
+
+    def is_unfinished(self, claim: Claim, pairs: Sequence[Differences]) -> bool:
+        """Whether the claim's sweep has planned trials of its variants that are still to be trained."""
+        source = self.source(claim, pairs)
+        if source is None or source.looks or "trials" not in (source.plan or {}):
+            return False
+        trials = completeness(source)
+        return bool((trials["variant"].isin(self._labels(claim)) & trials["standing"].isin(_UNFINISHED)).any())
 
     def source(self, claim: Claim, pairs: Sequence[Differences]) -> Runs | None:
         """The sweep that can add units to a claim.

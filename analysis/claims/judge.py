@@ -140,6 +140,7 @@ def _verdict(
         p_opposite=p_opposite,
         family=family,
         level=level,
+        unfinished=status is Status.undecided and advice.is_unfinished(claim, pairs),
     )
 
 

@@ -55,7 +55,7 @@ def with_next_steps(verdicts: Sequence[Verdict], sources: Sequence[Runs], catalo
 def _with_next_step(verdict: Verdict, widths: Widths, advice: Advice) -> Verdict:
     verdict = with_widths(verdict, widths)
     findings = verdict.findings
-    if verdict.status is not Status.undecided or verdict.needed is None or verdict.is_interim:
+    if verdict.status is not Status.undecided or verdict.needed is None or verdict.is_interim or verdict.unfinished:
         return verdict
     pairs = [each.pairs for each in findings]
     source = advice.source(verdict.claim, pairs)

@@ -35,7 +35,9 @@ def found(verdict: Verdict) -> str:
         weakest = verdict.status in (Status.supported, Status.undecided)
         which = f"{'weakest' if weakest else 'clearest'} of {len(verdict.findings)} tests: "
     parts = [f"{which}{fact(deciding)}{_needed(verdict)}."]
-    if _few_units(verdict):
+    if verdict.unfinished:
+        parts.append(f"Finish the planned trials first{f': {verdict.more_seeds}' if verdict.more_seeds else ''}.")
+    elif _few_units(verdict):
         parts.append(
             f"Too few runs to estimate the spread: add seeds{f', {verdict.more_seeds}' if verdict.more_seeds else ''}."
         )
@@ -116,7 +118,7 @@ def _relevance(finding: Finding) -> str:
 
 
 def _needed(verdict: Verdict) -> str:
-    if verdict.status is not Status.undecided or _few_units(verdict):
+    if verdict.status is not Status.undecided or verdict.unfinished or _few_units(verdict):
         return ""
     if verdict.needed is None:
         return "; no realistic number of seeds would decide it"
@@ -130,6 +132,8 @@ def _needed(verdict: Verdict) -> str:
 
 def next_step(verdict: Verdict) -> str:
     """What to run for an undecided claim that has `more_seeds`."""
+    if verdict.unfinished:
+        return f"next step, finish the planned trials: {verdict.more_seeds}"
     if _few_units(verdict):
         return f"next step, for a first test: {verdict.more_seeds}"
     if verdict.planned is None:

@@ -99,6 +99,7 @@ class Verdict:
     budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
     by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
     tuned: the settings that `minrl tune` has chosen for each variant.
+    unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
     """
 
     claim: Claim
@@ -123,6 +124,7 @@ class Verdict:
     budgets: Mapping[XAxis, Status] = field(default_factory=dict)
     by_value: Mapping[str, Mapping[str, Status]] = field(default_factory=dict)
     tuned: tuple[str, ...] = ()
+    unfinished: bool = False
 
     @property
     def corrected_interval(self) -> tuple[float, float]:

@@ -77,6 +77,8 @@ def of_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
     table = runs.runs[chosen].reset_index(drop=True)
     looked = sorted(map(int, runs.runs["seed"].unique()))[: max(runs.looks, default=0)]
     plan = runs.plan if runs.plan is None or set(looked) & set(seeds) else {**runs.plan, "looks": []}
+    if plan is not None and "trials" in plan:  # or those of other seeds would count as missing
+        plan = {**plan, "trials": [trial for trial in plan["trials"] if trial["seed"] in seeds]}
     return replace(runs, runs=table, metrics=metrics_of([runs], [table], table, runs.axes), plan=plan)
 
 

@@ -21,6 +21,7 @@ from analysis.claims.verdicts import Verdict
 from analysis.claims.width import Width, Widths
 from analysis.measures.evaluation_time import SAMPLING
 from analysis.runs import Runs
+from analysis.runs.slices import of_seeds
 from analysis.statistics.components import Components
 from analysis.statistics.power import units_expected
 from tests.analysis.conftest import SCORE
@@ -160,3 +161,25 @@ def test_a_claim_with_too_few_runs_for_a_test_has_no_p(runs: Runs) -> None:
     few = replace(runs, runs=runs.runs[runs.runs["seed"] < 2])
     assert corrected_p(decided(few)) == "-"
     assert corrected_p(decided(runs)) != "-"
+
+
+def with_planned_seeds(runs, seeds, variant="mine"):
+    """The runs, in a sweep that also plans these seeds of one variant."""
+    begun = runs.runs[["variant", "seed", "trial_id"]].to_dict("records")
+    left = [{"variant": variant, "seed": seed, "trial_id": f"left-{seed}"} for seed in seeds]
+    trials = [{**trial, "axes": {}, "steps": 20} for trial in (*begun, *left)]
+    return replace(runs, plan={**runs.plan, "trials": trials})
+
+
+@pytest.mark.parametrize("done", [2, 6])
+def test_an_unfinished_sweep_is_finished_before_seeds_are_added(runs, done):
+    verdict = decided(with_planned_seeds(of_seeds(runs, range(done)), range(done, 10)))
+    assert next_step(verdict) == "next step, finish the planned trials: `minrl sweep ours.yaml`"
+    assert sentence(verdict).endswith("Finish the planned trials first: `minrl sweep ours.yaml`.")
+    assert "add seeds" not in sentence(verdict)
+    assert "would decide" not in sentence(verdict)
+
+
+def test_trials_that_the_claim_does_not_use_need_not_be_finished(runs):
+    assert "--add-seeds 6-" in next_step(decided(with_planned_seeds(runs, range(6), variant="other")))
+    assert "--add-seeds" in next_step(decided(of_seeds(with_planned_seeds(runs, []), range(2, 6))))
