@@ -33,7 +33,7 @@ IGNORED = (
 FOLLOWING = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first
 MOST_LINES = 12
 _MODEL = "model.path"
-_COMMAND = "program.command"
+COMMAND = "program.command"
 _HELDOUT = "heldout"
 _FINAL_K = "evaluation.final_k"
 _FINAL_SIZE = (_FINAL_K, "evaluation.final_problems")
@@ -97,8 +97,8 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
     first, other = text.iloc[0], text.ne(text.iloc[0]).sum(axis=1).to_numpy().argmax()
     second = text.iloc[other]
     found = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
-    if _COMMAND in columns and table[_COMMAND].iloc[[0, int(other)]].isna().sum() == 1:
-        found = [each for each in found if each.key == _COMMAND]  # the settings of a custom trainer are unknown
+    if COMMAND in columns and table[COMMAND].iloc[[0, int(other)]].isna().sum() == 1:
+        found = [each for each in found if each.key == COMMAND]  # the settings of a custom trainer are unknown
     two = [table.iloc[0], table.iloc[other]]
     of = [model_and_task(row) for row in two]
     names = [_name(row) + (f" ({told})" if told and of[0] != of[1] else "") for row, told in zip(two, of, strict=True)]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import itertools
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -19,7 +19,7 @@ import pandas as pd
 from pandas.api.types import union_categoricals
 
 from analysis.runs import IMPORTED, Runs, is_custom, is_imported
-from analysis.runs.frames import metric_table, point_names
+from analysis.runs.frames import as_written, metric_table, point_names
 from analysis.runs.replicates import BASE_SEED, numbered_apart
 from analysis.stores.points import Points
 from trainer import keys
@@ -31,6 +31,8 @@ log = logging.getLogger(__name__)
 _NAMING = ("run_id", "trial_id", "sweep", "state", "finish_reason", "started", "git_commit", "git_dirty", "code_hash")
 
 _MACHINE = ("hardware", keys.PARAM_BASE_WEIGHTS)  # older versions do not record the latter
+_STEPS = "trainer.steps"
+_PROGRAM = ("program.", "resources.")  # the settings of a custom trainer
 
 
 def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
@@ -51,8 +53,8 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
         return sources[0]
     sources = [_bases_as_replicates(source) for source in sources]
     _check_scales(sources)
-    sources = _with_keys_of_all(sources)
     axes = tuple(dict.fromkeys(axis for source in sources for axis in source.axes))
+    sources = _with_keys_of_all(sources, axes)
     sources = [_on_axes(source, axes, sources) for source in sources]
     kept = _first_of_each_trial(sources)
     tables = [source.runs[chosen] for source, chosen in zip(sources, kept, strict=True)]
@@ -117,15 +119,31 @@ def _check_names(what: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...
         log.warning(text.replace("are not pooled", "are pooled").partition("): ")[0] + ")")
 
 
-def _with_keys_of_all(sources: Sequence[Runs]) -> list[Runs]:
+def _with_keys_of_all(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:
     """Adds the default of settings that did not exist yet when the runs were made."""
     default = defaults()
     known = {name for source in sources for name in source.runs.columns} & default.keys()
-    later = [sorted(known - set(source.runs.columns)) for source in sources]
-    return [
-        replace(source, runs=source.runs.assign(**{name: default[name] for name in names})) if names else source
-        for source, names in zip(sources, later, strict=True)
-    ]
+    filled = []
+    for source in sources:
+        added = {name: default[name] for name in sorted(known - set(source.runs.columns))}
+        if is_custom(source) or is_imported(source):
+            added = _of_other_trainer(source, added, axes)
+        filled.append(replace(source, runs=source.runs.assign(**added)) if added else source)
+    return filled
+
+
+def _of_other_trainer(source: Runs, default: Mapping[str, Any], axes: tuple[str, ...]) -> dict[str, Any]:
+    """minrl's defaults say nothing about another trainer, so its runs only get those that pairing needs.
+
+    Their number of steps decides which steps are early and late. It is that of the longest run, as without pooling.
+    """
+    added = {name: value for name, value in default.items() if name in (BASE_SEED, *axes) or name.startswith(_PROGRAM)}
+    if _STEPS in default:
+        added[_STEPS] = source.metrics["step"].max()
+    for axis in axes:
+        if axis in added:
+            log.warning("sweep %s does not record its %s: %s is assumed", source.sweep, axis, as_written(added[axis]))
+    return added
 
 
 def _on_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]) -> Runs:

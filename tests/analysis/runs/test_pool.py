@@ -11,10 +11,12 @@ import pytest
 
 from analysis.figures.caption import caption
 from analysis.measures.curves import curves
+from analysis.measures.histories import Histories
 from analysis.runs import Runs
 from analysis.runs.frames import point_name
 from analysis.runs.pool import pool
 from analysis.runs.replicates import bases
+from analysis.runs.settings import differing, studied_settings
 from analysis.tables.late import late_means
 from trainer import keys
 from trainer.errors import ConfigError
@@ -136,6 +138,30 @@ def test_a_custom_trainer_is_pooled_with_any_scale() -> None:
     small = sweep("a", trials("grpo", range(1), scale="small"))
     custom = sweep("b", trials("trl", range(1), **{"program.command": "python train.py"}))
     assert pool([small, custom]).points == ("grpo", "trl")
+
+
+def own_and_custom(**own):
+    """Two runs of 8 steps. minrl's default is 100."""
+    history = {step: step / 10 for step in range(1, 9)}
+    command = {"program.command": "python train.py", "finish_reason": "done"}
+    settings = {"trainer.steps": 8, "optim.lr": 1e-5, "rollout.n": 8}
+    return [
+        sweep("a", trials("grpo", range(1), **settings), history=history, **own),
+        sweep("b", trials("trl", range(1), **command), history=history),
+    ]
+
+
+def test_a_custom_trainer_does_not_get_the_default_settings() -> None:
+    both = pool(own_and_custom())
+    assert Histories(both).horizon.tolist() == [8, 8], "or its late steps would be 76 to 100"
+    assert both.runs["optim.lr"].isna().tolist() == [False, True]
+    assert [each.key for each in differing(studied_settings(both), "grpo", "trl")] == ["program.command"]
+
+
+def test_the_assumed_value_of_an_axis_is_reported(caplog) -> None:
+    with caplog.at_level(logging.WARNING):
+        pool(own_and_custom(axes=("rollout.n",)))
+    assert "sweep b does not record its rollout.n: 4 is assumed" in caplog.text
 
 
 def test_different_trials_of_one_cell_are_refused_and_the_difference_is_named() -> None:
