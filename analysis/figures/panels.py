@@ -111,8 +111,11 @@ def held_out(runs: Runs) -> Panel | None:
 
 
 def kl_panel(runs: Runs) -> Panel:
-    """KL as in comparisons and claims, or as it was logged."""
-    return KL_K1 if KL_K1.key in runs.logged else KL
+    """KL as in comparisons and claims (k1), unless more variants logged k3: TRL, for example, has no k1."""
+    if KL_K1.key not in runs.logged:
+        return KL
+    with_k1, with_k3 = (runs.metrics["point"][runs.metrics["key"] == each.key].nunique() for each in (KL_K1, KL))
+    return KL if with_k3 > with_k1 else KL_K1
 
 
 def other_kl(runs: Runs, panels: Sequence[Panel]) -> list[str]:
