@@ -33,7 +33,7 @@ IGNORED = (
 FOLLOWING = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first
 MOST_LINES = 12
 _MODEL = "model.path"
-COMMAND = "program.command"
+_COMMAND = "program.command"
 _HELDOUT = "heldout"
 _FINAL_K = "evaluation.final_k"
 _FINAL_SIZE = (_FINAL_K, "evaluation.final_problems")
@@ -97,12 +97,15 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
     first, other = text.iloc[0], text.ne(text.iloc[0]).sum(axis=1).to_numpy().argmax()
     second = text.iloc[other]
     found = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
-    if COMMAND in columns and table[COMMAND].iloc[[0, int(other)]].isna().sum() == 1:
-        found = [each for each in found if each.key == COMMAND]  # the settings of a custom trainer are unknown
     two = [table.iloc[0], table.iloc[other]]
     of = [model_and_task(row) for row in two]
     names = [_name(row) + (f" ({told})" if told and of[0] != of[1] else "") for row, told in zip(two, of, strict=True)]
-    return names[0], names[1], found
+    return names[0], names[1], known_differences(found)
+
+
+def known_differences(found: list[Difference]) -> list[Difference]:
+    """Between minrl's trainer and a custom one, only the command: the custom trainer's settings are unknown."""
+    return [each for each in found if each.key == _COMMAND and as_written(None) in (each.first, each.second)] or found
 
 
 def settings_as_written(settings: pd.DataFrame) -> pd.DataFrame:

@@ -9,8 +9,8 @@ from itertools import combinations
 import pandas as pd
 
 from analysis.runs import Runs
-from analysis.runs.comparability import COMMAND, IGNORED, Difference, settings_as_written
-from analysis.runs.frames import NOT_CONFIGURATION, as_written
+from analysis.runs.comparability import IGNORED, Difference, known_differences, settings_as_written
+from analysis.runs.frames import NOT_CONFIGURATION
 from analysis.runs.tuning import in_question
 from analysis.stores.points import matches
 from trainer.config import defaults
@@ -53,13 +53,9 @@ def studied_settings(runs: Runs) -> pd.DataFrame:
 
 
 def differing(settings: pd.DataFrame, first: str, second: str) -> list[Difference]:
-    """The settings in which two columns of `settings` differ, with both values.
-
-    Between minrl's trainer and a custom one, this is only the command: the other settings of the latter are unknown.
-    """
+    """The settings in which two columns of `settings` differ, with both values."""
     rows = zip(settings.index, settings[first], settings[second], strict=True)
-    found = [Difference(str(key), one, other) for key, one, other in rows if one != other]
-    return [each for each in found if each.key == COMMAND and as_written(None) in (each.first, each.second)] or found
+    return known_differences([Difference(str(key), one, other) for key, one, other in rows if one != other])
 
 
 def switches(runs: Runs) -> list[Switch]:
