@@ -33,6 +33,7 @@ class Advice:
         self._sources = sources
         self._roles, self._file, self._budget = catalogue.roles, catalogue.file, catalogue.budget
         self._costs: dict[int, Cost] = {}  # by the id of the source
+        self._unfinished: dict[int, set[str]] = {}  # variants with trials left, by the id of the source
 
     def runs_for(self, claim: Claim, pairs: Sequence[Differences]) -> str:
         """What to run for tests without runs: ``minrl sweep table1``, or the user's sweep with the missing variants.
@@ -111,8 +112,10 @@ class Advice:
         source = self.source(claim, pairs)
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
-        trials = completeness(source)
-        return bool((trials["variant"].isin(self._labels(claim)) & trials["standing"].isin(_UNFINISHED)).any())
+        if id(source) not in self._unfinished:  # `completeness` reads all metrics
+            trials = completeness(source)
+            self._unfinished[id(source)] = set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"])
+        return bool(self._unfinished[id(source)] & self._labels(claim))
 
     def source(self, claim: Claim, pairs: Sequence[Differences]) -> Runs | None:
         """The sweep that can add units to a claim.
