@@ -83,23 +83,33 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, Judged]:
     """All built-in claims files by name, with each claim tested on the sweeps that it names.
 
     Tuned runs of a claim's variants take precedence: those of its own sweeps, or else those of `RANKING`.
+    If no claim names any of `sources`, they are pooled, and every claim whose variants they have is tested on them.
 
     A verdict also lists the budgets that change it and, if the sweep `RATES` is given, the learning rates at which its
-    claim holds. Raises `ConfigError` if `sources` contains no sweep that a claim names.
+    claim holds. Raises `ConfigError` if `sources` can test no claim.
     """
-    found = {}
-    for name, path in {"claims": CLAIMS_FILE, **of_other_papers()}.items():
-        catalogue = load_claims(path)
-        untuned, tuned = _verdicts(catalogue, sources), _tuned_verdicts(catalogue, sources)
-        both = untuned | tuned
-        verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
-        replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}
-        found[name] = Judged(catalogue, _with_rates(verdicts, catalogue, sources), replaced)
-    if not any(judged.verdicts for judged in found.values()):
-        raise ConfigError(
-            f"no built-in claim is about {', '.join(source.sweep for source in sources)}: give other sweeps"
-        )
-    return found
+    catalogues = {name: load_claims(path) for name, path in {"claims": CLAIMS_FILE, **of_other_papers()}.items()}
+    for test in (_on_named_sweeps, _on_any_sweeps):
+        found = {name: test(catalogue, sources) for name, catalogue in catalogues.items()}
+        if any(judged.verdicts for judged in found.values()):
+            return found
+    raise ConfigError(
+        f"no built-in claim is about the variants of {', '.join(source.sweep for source in sources)}: "
+        "give sweeps with variants such as grpo and raftpp"
+    )
+
+
+def _on_named_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> Judged:
+    untuned, tuned = _verdicts(catalogue, sources), _tuned_verdicts(catalogue, sources)
+    both = untuned | tuned
+    verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
+    replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}
+    return Judged(catalogue, _with_rates(verdicts, catalogue, sources), replaced)
+
+
+def _on_any_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> Judged:
+    verdicts = judge(sources, catalogue, budgets=COMPARED)
+    return Judged(catalogue, [verdict for verdict in verdicts if verdict.status is not Status.not_tested])
 
 
 def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, Verdict]:

@@ -72,11 +72,13 @@ def _paper(judged: Judged) -> str:
 
 
 def _commands(judged: Judged) -> list[str]:
-    """The commands that reproduce these results: one line without tuning, then those of the tuned verdicts."""
+    """The commands that reproduce these results: a line for the built-in sweeps, then one for tuned or custom ones."""
     runs = [f"minrl sweep {sweep}" for sweep in judged.sweeps]
     lines = [" && ".join([*runs, f"minrl claims {' '.join(judged.sweeps)}"])]
-    for sweeps in dict.fromkeys(verdict.sweeps for verdict in judged.verdicts if verdict.tuned):
-        runs = [f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml" for sweep in sweeps]
+    others = (verdict for verdict in judged.verdicts if not set(verdict.sweeps) <= set(judged.sweeps))
+    for sweeps in dict.fromkeys(verdict.sweeps for verdict in others):
+        tuned = [sweep for sweep in sweeps if sweep.endswith(TUNED)]
+        runs = [f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml" for sweep in tuned]
         claims = claims_option(judged.catalogue.file, sweeps)
         lines.append(" && ".join([*runs, f"minrl claims {' '.join(sweeps)}{claims}"]))
     return lines

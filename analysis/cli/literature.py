@@ -27,7 +27,8 @@ def literature_command(
 
     Each paper's claims are tested as in `minrl claims`. Claims that disagree
     with each other are listed together. If you also give tuned sweeps, such as
-    ranking_tuned, their verdicts replace the untuned ones.
+    ranking_tuned, their verdicts replace the untuned ones. A custom sweep
+    tests all claims about its variants.
     """
     from analysis.claims.literature import judge_literature
     from analysis.claims.literature_page import literature_html, literature_markdown

@@ -55,9 +55,19 @@ def test_both_pages_say_the_same(judged: Mapping[str, Judged]) -> None:
     assert "`" not in html
 
 
-def test_runs_of_no_shipped_claim_are_refused() -> None:
-    with pytest.raises(ConfigError, match=r"no built-in claim is about real_model: give other sweeps"):
-        judge_literature(open_sources([str(SHIPPED / "real_model.zip")], SHIPPED))
+def test_runs_of_no_shipped_claim_are_refused(planted: Planted) -> None:
+    with pytest.raises(ConfigError, match=r"no built-in claim is about the variants of mine: give sweeps with"):
+        judge_literature([planted({"grpo": {}, "my_idea": {}}, sweep="mine")])
+
+
+def test_a_custom_sweep_tests_the_claims_of_all_papers_about_its_variants(planted: Planted) -> None:
+    variants = {"reinforce": {SCORE: -0.05}, "raftpp": {}, "grpo": {}, "lite_ppo": {SCORE: -0.05}}
+    judged = judge_literature([planted(variants, sweep="mine")])
+    assert judged["claims"].statements[4].status is Status.supported
+    with_grpo, with_dapo = judged["minimal_recipe"].statements.values()
+    assert with_grpo.status is Status.contradicted
+    assert with_dapo.said == "Not run: `minrl sweep minimal_recipe`."
+    assert "`minrl claims mine --claims minimal_recipe`" in literature_markdown(judged)
 
 
 def test_a_claim_is_tested_on_its_own_sweep_and_corrected_for_its_whole_question(planted: Planted) -> None:
