@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
+from shlex import quote
 from typing import TypeVar
 
 from analysis.imports import LoggedRun, lines, tensorboard, trainer_state, wandb_files
@@ -55,6 +56,11 @@ def read_source(given: str, options: Options) -> list[LoggedRun]:
         found = read_server(given, options.experiment)
     else:
         path = local_path(given, "SOURCE")
+        if path.suffix.lower() == ".zip" and not path.is_dir():
+            raise ConfigError(
+                f"{given} is a zip file: unpack it first. "
+                f"An archive from `minrl export` needs no import: `minrl compare {quote(given)}`"
+            )
         if not path.exists():
             raise ConfigError(f"{given} not found: give a file or a folder of logged runs, or the address of a server")
         found = _of_folder(path, options) if path.is_dir() else _of_file(path, options)

@@ -19,7 +19,7 @@ import typer
 from rich.console import Console
 
 from dashboards.ports import HOST, free_port
-from sweeps.progress.ledger import newest_sweep, sweep_names
+from sweeps.progress.ledger import newest_sweep, reject_archive, sweep_names
 from trainer.addresses import default_uri, public, sqlite_file
 from trainer.cli.options import RunsDir, TrackingUri
 from trainer.errors import ConfigError
@@ -54,6 +54,7 @@ def ui_command(
 
     Prints the address. Only this machine can open it. Ctrl-C stops the server.
     """
+    reject_archive(sweep or "")
     console = open_console()
     uri = tracking_uri or default_uri(runs_dir)
     if uri.startswith(("http://", "https://")):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -33,6 +34,22 @@ def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:
     """Prints a table of variants and seeds, or one line per trial with `trials`, and further details below."""
     rows, plan = read_ledger(sweep_dir), read_plan(sweep_dir) or {}
     print_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
+
+
+def print_archive(given: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
+    """Prints the sweeps of an archive, or an imported study, like `print_sweep` or as JSON."""
+    from analysis.runs.names import described  # only here, because pandas takes a second to import
+    from analysis.runs.source import imported_study, open_sources
+    from sweeps.progress.imported import archived_rows
+
+    sweeps = open_sources([given], runs_dir)
+    if as_json:
+        found = [{"sweep": runs.sweep, **row.plain()} for runs in sweeps for row in archived_rows(runs)]
+        print(json.dumps(found, indent=1))
+        return
+    for runs in sweeps:
+        of = "imported" if imported_study(runs_dir, given) else described(runs.runs)
+        print_rows(runs.sweep, of, archived_rows(runs), trials, console)
 
 
 def print_rows(name: str, of: str, rows: Sequence[Row], trials: bool, console: Console) -> None:

@@ -151,7 +151,7 @@ def read_spec(file: str, runs_dir: Path, allow_code: list[str] | None) -> SweepS
 
 
 def status_command(
-    sweep: Annotated[str | None, typer.Argument(help="Name of a sweep; default: all.")] = None,
+    sweep: Annotated[str | None, typer.Argument(help="Name of a sweep, or an archive; default: all.")] = None,
     trials: Annotated[bool, typer.Option("--trials", help="Show each trial, with entropy, KL and time left.")] = False,
     watch: Annotated[
         bool, typer.Option("--watch", help="Update until the sweep ends. Ctrl-C does not stop the sweep.")
@@ -175,9 +175,8 @@ def status_command(
     import json
 
     from analysis.runs import IMPORTED
-    from analysis.runs.source import imported_study
-    from sweeps.cli.status import print_rows, print_sweep, print_sweeps, watch_sweep
-    from sweeps.progress.imported import rows_of
+    from analysis.runs.source import split_archive
+    from sweeps.cli.status import print_archive, print_sweep, print_sweeps, watch_sweep
     from sweeps.progress.ledger import no_sweep, read_ledger, sweep_names
     from sweeps.workers.shared_folder import find_shared
     from trainer.errors import ConfigError
@@ -191,12 +190,8 @@ def status_command(
             raise ConfigError("--address needs a sweep's name" if sweep is None else "--watch: `minrl logs` follows it")
         flags = [name for name, given in {"--trials": trials, "--json": as_json}.items() if given]
         raise typer.Exit(status_there(connect(address), sweep, flags, console))
-    if sweep is not None and (study := imported_study(runs_dir, sweep)) is not None:
-        rows = rows_of(study)
-        if as_json:
-            print(json.dumps([{"sweep": sweep, **row.plain()} for row in rows], indent=1))
-        else:
-            print_rows(sweep, "imported", rows, trials, console)
+    if sweep is not None and split_archive(sweep, runs_dir)[0] is not None:
+        print_archive(sweep, runs_dir, trials, as_json, console)
         return
     if sweep is None and storage is not None:
         raise ConfigError("--storage needs a sweep's name")

@@ -1,7 +1,8 @@
-"""Shows studies from `minrl import` in `minrl status`, with their runs as finished trials."""
+"""Shows archives, and studies from `minrl import`, in `minrl status`."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from analysis.runs import Runs
@@ -11,25 +12,32 @@ from sweeps.progress.ledger import Row, Standing
 
 
 def rows_of(study: Path) -> list[Row]:
-    """One row for each run of the study in this file."""
-    return [row for runs in read_archive(study) for row in _rows(runs, study)]
+    """One row for each trial of all sweeps in this file."""
+    return [row for runs in read_archive(study) for row in archived_rows(runs)]
 
 
-def _rows(runs: Runs, study: Path) -> list[Row]:
+def archived_rows(runs: Runs) -> list[Row]:
+    """One row for each trial of a sweep from an archive, also for planned trials that have no run."""
+    table = runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"]))  # imported runs have none
+    trial_ids = dict(zip(table["run_id"], table["trial_id"], strict=True))
     last = runs.metrics.sort_values("step").groupby(["run_id", "key"], observed=True)["value"].last()
-    trials = completeness(runs).to_dict("records")
-    longest = max(int(trial["step"]) for trial in trials)
+    metrics: dict[str, dict[str, float]] = {}
+    for run_id, key, value in last.reset_index().itertuples(index=False):
+        metrics.setdefault(trial_ids[run_id], {})[str(key)] = float(value)
+    trials = completeness(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
+    longest = int(trials["step"].max())  # stands in for the planned steps of other trainers
     return [
         Row(
             variant=str(trial["variant"]),
             seed=int(trial["seed"]),
             axes={axis: trial[axis] for axis in runs.axes},
-            trial_id=str(run_id),
-            path=study,
-            standing=Standing(str(trial["standing"])),
+            trial_id=str(trial["trial_id"]),
+            path=Path(runs.source),
+            standing=Standing.planned if trial["standing"] == "missing" else Standing(str(trial["standing"])),
             step=int(trial["step"]),
-            steps=longest,
-            metrics={str(key): float(value) for key, value in last[run_id].items()},
+            steps=int(trial["steps"]) or longest,
+            metrics=metrics.get(trial["trial_id"], {}),
+            reason=None if trial["reason"] in ("", trial["standing"]) else trial["reason"],
         )
-        for run_id, trial in zip(runs.runs["run_id"], trials, strict=True)
+        for trial in trials.to_dict("records")
     ]

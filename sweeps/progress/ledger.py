@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from sweeps.plan import PLAN_FILE, read_plan
@@ -119,8 +120,18 @@ def no_sweep(runs_dir: Path) -> ConfigError:
     return ConfigError(f"no sweep in {runs_dir}: run `minrl sweep quickstart`, or give another --runs-dir")
 
 
+def reject_archive(name: str) -> None:
+    """Raises `ConfigError` if a command that works on a runs folder was given an archive."""
+    if name.endswith(".zip") or ".zip:" in name:
+        raise ConfigError(
+            f"{name} is an archive, but this command needs a sweep in a runs folder. "
+            f"`minrl dashboard {quote(name)}` shows the archive"
+        )
+
+
 def named_sweep(name: str, runs_dir: Path) -> str:
     """`name`, if there is such a sweep. Otherwise raises `ConfigError`."""
+    reject_archive(name)
     names = sweep_names(runs_dir)
     if not names:
         raise no_sweep(runs_dir)

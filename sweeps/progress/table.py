@@ -27,8 +27,10 @@ def trial_table(rows: Sequence[Row]) -> Table:
     """One row per trial: state, step, the newest accuracy, entropy and KL, and the time left."""
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     table.add_column("\nvariant", overflow="fold")
-    for column in ("\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL", "\ntime left"):
+    for column in ("\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"):
         table.add_column(column, justify="left" if column == "\nstate" else "right")
+    if any(row.standing is Standing.running for row in rows):
+        table.add_column("\ntime left", justify="right")
     for row in rows:
         table.add_row(
             Text(row.label),
@@ -36,7 +38,7 @@ def trial_table(rows: Sequence[Row]) -> Table:
             Text(_state(row), COLOURS.get(row.standing, "dim")),
             row.progress,
             *(metric(row.metrics.get(key)) for key in SHOWN),
-            duration(row.seconds_left) if row.standing is Standing.running else "",
+            *([duration(row.seconds_left)] if row.standing is Standing.running else []),
         )
     return table
 
@@ -166,7 +168,8 @@ def details(rows: Sequence[Row]) -> list[Text]:
         lines.append(Text(f"{earlier} computed by an earlier version of the trainer, whose numbers may differ"))
     for row in rows:
         if row.standing is Standing.failed:
-            lines.append(Text(f"failed: {row.name}: {row.reason}\n  log: {row.path / 'log.txt'}", "red"))
+            log = "" if row.path.is_file() else f"\n  log: {row.path / 'log.txt'}"  # an archive has no logs
+            lines.append(Text(f"failed: {row.name}: {row.reason or _why(row)}{log}", "red"))
     return lines
 
 

@@ -9,7 +9,7 @@ from rich.console import Console
 
 from sweeps.plan import read_plan
 from sweeps.progress.conclusion import final_state
-from sweeps.progress.ledger import read_ledger, sweep_names
+from sweeps.progress.ledger import read_ledger, reject_archive, sweep_names
 from sweeps.repair.leftovers import SweepRunningError, locked
 from trainer.cli.train import SWEEP as SINGLE
 from trainer.errors import ConfigError, nearest
@@ -29,6 +29,8 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
     Returns the exit code, which is 1 if something is still missing. Raises `ConfigError` for an unknown name, and if
     the store does not answer.
     """
+    for name in names:
+        reject_archive(name)
     known = all_names(runs_dir)
     if not known:
         raise ConfigError(f"no sweep in {runs_dir}: run `minrl sweep quickstart`, or give another --runs-dir")

@@ -23,6 +23,8 @@ def test_a_study_is_found_by_its_name(minrl: Minrl, tmp_path: Path) -> None:
     assert "late held-out accuracy" in compared.stdout
     status = json.loads(minrl("status", "my_study", "--json").stdout)
     assert {(row["standing"], row["steps"]) for row in status} == {("done", 30)}
+    assert len({row["trial_id"] for row in status}) == len(status)
+    assert all("val/all/average_at_1" in row["metrics"] for row in status)
     study = open_study("my_study", tmp_path / "runs")
     assert study.compare("reinforce", "grpo", "accuracy").n == 4
     assert minrl("export", "my_study", "copy.zip").returncode == 0

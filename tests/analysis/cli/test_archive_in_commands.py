@@ -1,0 +1,45 @@
+"""Every command either opens an archive, or explains that it cannot."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from analysis.runs.archive import BUILT_IN, read_archive
+from sweeps.progress.imported import archived_rows
+from tests.conftest import Minrl
+
+
+def test_status_shows_the_trials_of_an_archive(minrl: Minrl) -> None:
+    lines = minrl("status", "real_model.zip").stdout.splitlines()
+    assert lines[0] == "real_model: 10 done"
+    rows = json.loads(minrl("status", "real_model.zip", "--json").stdout)
+    [row] = [row for row in rows if (row["variant"], row["seed"]) == ("grpo", 1)]
+    assert (row["sweep"], row["step"], row["steps"]) == ("real_model", 30, 30)
+    assert row["metrics"]["val/all/average_at_4"] == pytest.approx(0.54, abs=0.005)
+
+
+def test_a_trial_without_a_run_is_planned_and_the_others_keep_their_metrics() -> None:
+    [runs] = read_archive(BUILT_IN / "real_model.zip")
+    lost = runs.runs.iloc[0]
+    partial = replace(runs, runs=runs.runs.iloc[:0:-1], metrics=runs.metrics[runs.metrics["run_id"] != lost["run_id"]])
+    before, after = ({row.trial_id: row for row in archived_rows(each)} for each in (runs, partial))
+    assert Counter(row.standing for row in after.values()) == {"done": 9, "planned": 1}
+    assert after.pop(lost["trial_id"]).metrics == {}
+    assert all(row == before[trial_id] for trial_id, row in after.items())
+
+
+@pytest.mark.parametrize("command", ["ui", "sync", "note", "reevaluate"])
+def test_commands_on_a_runs_folder_name_the_command_that_shows_an_archive(command: str, minrl: Minrl) -> None:
+    done = minrl(command, "real_model.zip")
+    assert done.returncode == 2
+    assert done.stderr.endswith("`minrl dashboard real_model.zip` shows the archive\n")
+
+
+def test_an_archive_needs_no_import(minrl: Minrl) -> None:
+    done = minrl("import", "real_model.zip", "--name", "copy")
+    assert done.returncode == 2
+    assert done.stderr.endswith("needs no import: `minrl compare real_model.zip`\n")
