@@ -78,6 +78,7 @@ def check_commands(folder: Path) -> None:
     )
     two_at_a_time(
         lambda: minrl(folder, "report", "small", "--out", "report.html"),
+        lambda: minrl(folder, "status", "word_problems.zip", shows="50 done"),
         lambda: minrl(folder, "dashboard", "small", "--export", "page.html"),
         lambda: minrl(folder, "figures", "small", "--no-png", shows="index.html"),
         lambda: minrl(folder, "compare", "small", "--against", "grpo", shows="raft"),

@@ -79,6 +79,8 @@ def final_markdown(runs: Runs, paper: bool = True) -> str:
             )
         )
     lines += ["", f"Share correct: {what_is_shown(table)}. Base: before the first step."]
+    if end_keys(runs) != held_out_keys(runs):
+        lines.append("The methods' values are from the final evaluation, which may have more problems than the base's.")
     several = bases(runs)
     if len(several) > 1:
         many = own_bases(runs) or len(several) >= MANY_BASES

@@ -12,48 +12,47 @@ from minrl import open_study
 
 ROOT = Path(__file__).parents[2]
 SHOWN = {  # from top to bottom
-    "dapo": "DAPO",
-    "grpo_resampled": "GRPO + dynamic sampling",
-    "raftpp": "RAFT++",
-    "raft": "RAFT",
-    "dr_grpo": "Dr. GRPO",
-    "lite_ppo": "Lite PPO",
-    "reinforce_rej": "Reinforce-Rej",
     "reinforce": "Reinforce",
+    "raftpp": "RAFT++",
+    "reinforce_remove_all_wrong": "Reinforce, no all-wrong groups",
+    "grpo": "GRPO",
+    "reinforce_rej": "Reinforce-Rej",
 }
-ABOVE, NOT_SIGNIFICANT, BELOW = "#0072B2", "#7F7F7F", "#D55E00"
-NUMBERS_AT = 7.7  # percentage points: where the column of numbers begins
+SIGNIFICANT, NOT_SIGNIFICANT = "#0072B2", "#7F7F7F"
+NUMBERS_AT = 88.4  # percent: where the column of numbers begins
 
 
 def figure() -> go.Figure:
-    """Final held-out accuracy of each variant minus GRPO's, in percentage points, with 95% intervals."""
-    table = open_study(str(ROOT / "analysis" / "shipped" / "tuned.zip:ranking_tuned")).beside("grpo")
+    """The final held-out accuracy of each run, and each variant's difference from GRPO with its 95% interval."""
+    study = open_study(str(ROOT / "analysis" / "shipped" / "word_problems.zip"))
+    final = study.metrics[study.metrics["key"] == "final/all/average_at_8"]
+    table = study.beside("grpo")
     table = table[table["endpoint"] == "final held-out accuracy"].set_index("of")
     drawn = go.Figure()
     for variant, name in SHOWN.items():
-        effect, low, high = (100 * table.loc[variant, column] for column in ("effect", "low", "high"))
-        significant = table.loc[variant, "p"] < 0.05  # corrected over all variants of the sweep, shown or not
-        colour = NOT_SIGNIFICANT if not significant else ABOVE if effect > 0 else BELOW
-        drawn.add_scatter(
-            x=[effect],
-            y=[name],
-            error_x={"array": [high - effect], "color": colour, "thickness": 3, "width": 6},
-            marker={"size": 13, "color": colour},
-        )
-        numbers = f"<b>{effect:+.1f}</b>  ({low:.1f} to {high:.1f})".replace("-", "\N{MINUS SIGN}")
+        percent = 100 * final.loc[final["variant"] == variant, "value"]
+        numbers, colour = "baseline", NOT_SIGNIFICANT
+        if variant != "grpo":
+            effect, low, high = (100 * table.loc[variant, column] for column in ("effect", "low", "high"))
+            numbers = f"<b>{effect:+.1f}</b>  ({low:.1f} to {high:.1f})".replace("-", "\N{MINUS SIGN}")
+            colour = SIGNIFICANT if table.loc[variant, "p"] < 0.05 else NOT_SIGNIFICANT  # corrected for all variants
+        dot = {"size": 13, "color": colour, "opacity": 0.5}
+        drawn.add_scatter(x=percent, y=[name] * len(percent), mode="markers", marker=dot)
+        mean = {"symbol": "line-ns", "size": 24, "line": {"width": 3, "color": "#222222"}}
+        drawn.add_scatter(x=[percent.mean()], y=[name], mode="markers", marker=mean)
         drawn.add_annotation(x=NUMBERS_AT, y=name, text=numbers, showarrow=False, xanchor="left")
-    drawn.add_vline(0, line={"color": "#222222", "width": 1.5})
+    header = "minus GRPO (95% interval)"
+    drawn.add_annotation(x=NUMBERS_AT, y=1.06, yref="paper", text=header, showarrow=False, xanchor="left")
     drawn.update_xaxes(
         title_font_size=16,
-        title_text="percentage points; grey: not significant after Holm's correction",
-        range=[-3.5, 11.2],
-        tickvals=list(range(-2, 8, 2)),
+        title_text="percent correct; dots: seeds; line: mean; blue: significantly above GRPO (Holm, 5%)",
+        range=[73, 95.3],
+        tickvals=list(range(74, 89, 2)),
         gridcolor=GRID,
-        zeroline=False,
     )
-    drawn.update_yaxes(autorange="reversed", showgrid=False)
-    title = "<b>Held-out accuracy minus GRPO's</b> on a toy task: equal steps, tuned learning rates, 95% intervals"
-    return lay_out(drawn, title, height=380, margins={"l": 225, "b": 55})
+    drawn.update_yaxes(range=[len(SHOWN) - 0.5, -0.7], showgrid=False)
+    title = "<b>Final held-out accuracy</b> of SmolLM2-135M-Instruct on word problems, with ten seeds"
+    return lay_out(drawn, title, height=340, margins={"l": 275, "b": 55, "t": 60})
 
 
 if __name__ == "__main__":

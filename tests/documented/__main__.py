@@ -19,7 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import minrl
-from tests.documented import algorithms, commands, endpoints, environments, metrics, settings, sweep_files
+from tests.documented import algorithms, commands, endpoints, environments, metrics, real_model, settings, sweep_files
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -29,6 +29,8 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "endpoints": endpoints.reference,
     "data sets of reasoning-gym": environments.reference,
     "metrics": metrics.reference,
+    "seeds needed": real_model.needed,
+    "spread between seeds": real_model.spread,
     "settings": settings.reference,
     "presets": settings.presets_reference,
     "sweep file": sweep_files.keys,

@@ -2,15 +2,41 @@
 
 from __future__ import annotations
 
+import base64
+import gzip
 import json
+import re
 from collections import Counter
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from analysis.runs.archive import BUILT_IN, read_archive
 from sweeps.progress.imported import archived_rows
 from tests.conftest import Minrl
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("command", "written", "expected"),
+    [
+        ("claims --out out", "out/claims.md", "opposite direction"),
+        ("literature --out out", "out/literature.md", "Of 6 claims: 1 opposite direction, 5 undecided."),
+        ("figures --no-png --out out", "out/final.md", "| GRPO | 0.805 ± 0.013 | 10 |"),
+    ],
+)
+def test_the_included_study_opens(command: str, written: str, expected: str, minrl: Minrl, tmp_path: Path) -> None:
+    done = minrl(*command.split(), "word_problems.zip")
+    assert done.returncode == 0, done.stderr
+    assert expected in (tmp_path / written).read_text()
+
+
+@pytest.mark.long
+def test_the_report_of_the_included_study_has_responses(minrl: Minrl, tmp_path: Path) -> None:
+    assert minrl("report", "word_problems.zip", "--out", "page.html").returncode == 0
+    packed = re.findall(r'"(H4sI[\w+/=]+)"', (tmp_path / "page.html").read_text())  # gzip in base64
+    assert any(b"10 - 7 = 3." in gzip.decompress(base64.b64decode(each)) for each in packed)
 
 
 def test_status_shows_the_trials_of_an_archive(minrl: Minrl) -> None:

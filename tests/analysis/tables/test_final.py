@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
+from analysis.runs.archive import BUILT_IN, read_archive
 from analysis.runs.load import load
 from analysis.runs.pool import pool
 from analysis.statistics.intervals import t_interval
@@ -46,6 +47,12 @@ def test_the_markdown_has_a_column_a_set_and_the_papers_table_below(evaluated: S
     assert "| RAFT++ | 0.700 | - | 1 |" in text
     assert "| Qwen2.5-Math-7B-base | Reinforce-Rej | 0.819 | 0.442 | 0.431 | 0.564 |" in text
     assert "Reinforce-Rej" not in final_markdown(load(evaluated.uri, "s"), paper=False)
+
+
+def test_the_markdown_warns_if_base_and_methods_have_different_evaluations(evaluated: Store) -> None:
+    [with_final] = read_archive(BUILT_IN / "word_problems.zip")
+    assert "final evaluation" in final_markdown(with_final)
+    assert "final evaluation" not in final_markdown(load(evaluated.uri, "s"))
 
 
 def test_each_family_of_models_has_its_own_base(shared_store: Store) -> None:

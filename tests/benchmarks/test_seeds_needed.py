@@ -1,0 +1,26 @@
+"""The spread between seeds, and the number of seeds that follows from it."""
+
+from __future__ import annotations
+
+import pandas as pd
+import pytest
+
+from analysis.study import open_study
+from benchmarks.seeds_needed import final_evaluations, seeds_needed, spread_of_differences
+
+
+def test_the_spread_is_pooled_over_all_pairs() -> None:
+    accuracy = pd.DataFrame({"a": [0.0, 0.0, 0.0], "b": [1.0, 2.0, 3.0], "c": [2.0, 4.0, 6.0]})
+    assert spread_of_differences(accuracy) == pytest.approx(2**0.5)  # the variances are 1, 4 and 1
+
+
+@pytest.mark.parametrize(("effect_size", "seeds"), [(0.5, 34), (0.8, 15), (1.0, 10)])
+def test_seeds_are_those_of_the_usual_tables_for_a_paired_t_test(effect_size: float, seeds: int) -> None:
+    assert seeds_needed(effect_size * 0.03, 0.03) == seeds
+
+
+def test_the_outcomes_of_the_included_study_give_its_logged_accuracies() -> None:
+    metrics = open_study("word_problems.zip").metrics
+    logged = metrics[metrics["key"] == "final/all/average_at_8"].set_index(["variant", "seed"])["value"].to_dict()
+    assert len(logged) == 50
+    assert final_evaluations("word_problems.zip")["accuracy"].to_dict() == pytest.approx(logged)
