@@ -27,8 +27,9 @@ def literature_command(
 
     Each paper's claims are tested as in `minrl claims`. Claims that disagree
     with each other are listed together. If you also give tuned sweeps, such as
-    ranking_tuned, their verdicts replace the untuned ones. A custom sweep
-    tests all claims about its variants.
+    ranking_tuned, their verdicts replace the untuned ones. Custom sweeps are
+    used only if you give no built-in one; they test all claims about their
+    variants.
     """
     from analysis.claims.literature import judge_literature
     from analysis.claims.literature_page import literature_html, literature_markdown
