@@ -80,7 +80,7 @@ def final_markdown(runs: Runs, paper: bool = True) -> str:
         )
     lines += ["", f"Share correct: {what_is_shown(table)}. Base: before the first step."]
     if end_keys(runs) != held_out_keys(runs):
-        lines.append("The methods' values are from the final evaluation, which may have more problems than the base's.")
+        lines.append("Trained models had the final evaluation. The base model may have had fewer problems.")
     several = bases(runs)
     if len(several) > 1:
         many = own_bases(runs) or len(several) >= MANY_BASES

@@ -12,7 +12,7 @@ from sweeps.progress.ledger import Row, Standing
 
 
 def rows_of(study: Path) -> list[Row]:
-    """One row for each trial of all sweeps in this file."""
+    """One row for each trial of all sweeps in this file. Kept for programs that call it."""
     return [row for runs in read_archive(study) for row in archived_rows(runs)]
 
 
