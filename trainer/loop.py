@@ -60,7 +60,8 @@ def train_step(step: int, parts: Parts, progress: Progress, on_phase: OnPhase) -
     with clock("update"):
         updates: list[Mapping[str, float]] = []
         count = config.trainer.updates_per_step
-        for number, mini in enumerate(cut(batch, credits, count, resampled.places)):
+        shuffle_seed = derive(config.seed, "shuffle", step) if config.trainer.shuffle_responses else None
+        for number, mini in enumerate(cut(batch, credits, count, resampled.places, shuffle_seed)):
             on_phase(f"{DOING['update']} {number + 1} of {count}")
             if mini.samples:  # without kept samples there is no optimizer step
                 lr = learning_rate(config, (step - 1) * config.trainer.updates_per_step + number)

@@ -332,6 +332,21 @@ def test_a_step_that_keeps_nothing_has_no_metrics_of_an_update(
     assert (progress.step, progress.trained_tokens, stage.events[-1]) == (1, 0, "load_weights")
 
 
+def test_shuffled_responses_depend_only_on_the_seed_and_the_step(tiny_config: Compose) -> None:
+    def first_updates(steps: Iterable[int], *overrides: str) -> list[tuple[int, ...]]:
+        stage = Stage()
+        parts = stage.parts(tiny_config(*SCORED, "algorithm=grpo", *overrides))
+        for step in steps:
+            train_step(step, parts, Progress(), silent)
+        return [tuple(sample.index for sample in mini.samples) for mini, *_ in stage.updates[::2]]
+
+    shuffled = first_updates((1, 2, 3), "trainer.shuffle_responses=true")
+    assert first_updates((1, 2, 3)) == [(0, 1, 2, 3)] * 3
+    assert len(set(shuffled)) == 3
+    assert first_updates((3,), "trainer.shuffle_responses=true") == shuffled[2:], "as after resuming"
+    assert first_updates((1, 2, 3), "trainer.shuffle_responses=true", "seed=7") != shuffled
+
+
 # --- samples drawn ahead ----------------------------------------------------------------------------------------------
 
 

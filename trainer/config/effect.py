@@ -66,6 +66,8 @@ def unread_in(config: TrialConfig) -> Unread:
         found |= dict.fromkeys(acting, None) | {"model.": "a pretrained model has its own shape and weights"}
     if config.optim.schedule is Schedule.constant:
         found["optim.min_lr_ratio"] = "the learning rate does not fall: set optim.schedule=cosine or linear, too"
+    if config.trainer.updates_per_step == 1:
+        found["trainer.shuffle_responses"] = "a step has only one update: raise trainer.updates_per_step, too"
     if not config.model.lora_rank:
         found |= dict.fromkeys(LORA[1:], "it is for LoRA: set model.lora_rank, too")
     if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus <= 0:

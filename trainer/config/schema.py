@@ -243,6 +243,8 @@ class TrainerConfig:
     """Stop when a metric falls below a value: `trainer.stop_below.rollout/entropy=0.01`."""
     deterministic: bool = False
     """GPU: use deterministic kernels, and check that the first step repeats exactly."""
+    shuffle_responses: bool = False
+    """Shuffle a step's responses between its updates, as TRL does. Otherwise, each group stays in one update."""
 
 
 @dataclass

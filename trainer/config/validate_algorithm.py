@@ -216,6 +216,8 @@ def _preference_errors(config: TrialConfig) -> Iterator[str]:
         return
     if a.dpo_beta is not None and a.dpo_beta <= 0:
         yield "algorithm.dpo_beta must be above 0: 0.1 is usual"
+    if config.trainer.shuffle_responses:
+        yield "trainer.shuffle_responses=true would separate the two responses that DPO compares: set it to false"
     only = {
         "keep_all_correct": True,  # a zero-variance group never has a pair
         "keep_all_wrong": True,

@@ -188,14 +188,18 @@ def memory_of(
 def _passes(config: TrialConfig, shape: Shape, prompt_tokens: int) -> tuple[Pass, Pass]:
     """The largest pass of an update, and the larger one of those that score a step or an evaluation."""
     rollout, evaluation = config.rollout, config.evaluation
-    each = rollout.prompts_per_step // config.trainer.updates_per_step
+    updates = config.trainer.updates_per_step
+    if config.trainer.shuffle_responses:  # an update has some responses to nearly every prompt
+        update = largest_pass(config, shape, rollout.prompts_per_step, math.ceil(rollout.n / updates), prompt_tokens)
+    else:
+        update = largest_pass(config, shape, rollout.prompts_per_step // updates, rollout.n, prompt_tokens)
     evaluated = min(evaluation.problems, evaluation.score_problems or evaluation.problems)
     step, held_out = (
         largest_pass(config, shape, problems, n, prompt_tokens)
         for problems, n in ((rollout.prompts_per_step, rollout.n), (evaluated, evaluation.k))
     )
     scored = Pass(max(step.tokens, held_out.tokens), max(step.predicted, held_out.predicted))
-    return largest_pass(config, shape, each, rollout.n, prompt_tokens), scored
+    return update, scored
 
 
 def _copy(config: TrialConfig, parameters: int, device: Accelerator | None, bf16: bool) -> float:

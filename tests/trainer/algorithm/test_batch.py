@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from trainer.algorithm.advantage import Credit
-from trainer.algorithm.batch import Sample, cut, with_gradient
+from trainer.algorithm.batch import MiniBatch, Sample, cut, with_gradient
 from trainer.config import AlgorithmConfig
 from trainer.policy.packing import MicroBatch, deal, pack
 from trainer.rollout import Group
@@ -53,6 +53,34 @@ def test_a_further_group_goes_where_the_group_is_whose_place_it_takes(make_group
     assert [sample.rollout.problem.id for sample in first.samples] == ["p0", "p0", "x0", "x0"]
     assert [sample.rollout.problem.id for sample in second.samples] == ["p3", "p3", "x1", "x1"]
     assert [sample.index for sample in (*first.samples, *second.samples)] == [0, 1, 8, 9, 6, 7, 10, 11]
+
+
+def rows(minis: list[MiniBatch]) -> list[list[int]]:
+    return [[sample.index for sample in mini.samples] for mini in minis]
+
+
+def test_shuffling_spreads_groups_over_mini_batches_of_equal_size(make_group: MakeGroup) -> None:
+    groups, credits = [make_group(1, n=4)] * 8, [credit(*[True] * 4)] * 8
+    first, second = rows(cut(groups, credits, updates=2, shuffle_seed=0))
+    assert len(first) == len(second) == 16
+    assert sorted(first + second) == list(range(32))
+    assert {row // 4 for row in first} & {row // 4 for row in second}
+    assert rows(cut(groups, credits, updates=2, shuffle_seed=0)) == [first, second]
+    assert rows(cut(groups, credits, updates=2, shuffle_seed=1)) != [first, second]
+
+
+def test_shuffling_does_not_depend_on_what_a_variant_keeps(make_group: MakeGroup) -> None:
+    groups = [make_group(1, n=2)] * 8
+    every = cut(groups, [credit(True, True)] * 8, updates=2, shuffle_seed=0)
+    half = cut(groups, [credit(True, False)] * 8, updates=2, shuffle_seed=0)
+    assert rows(half) == [[row for row in mini if row % 2 == 0] for mini in rows(every)]
+    assert [mini.all_lengths for mini in half] == [mini.all_lengths for mini in every]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_shuffled_resampled_responses_join_those_that_they_replace(make_group: MakeGroup, seed: int) -> None:
+    minis = rows(cut([make_group(1, n=2)] * 5, [credit(True, True)] * 5, updates=2, places=(1,), shuffle_seed=seed))
+    assert [(2 in mini, 3 in mini) for mini in minis] == [(8 in mini, 9 in mini) for mini in minis]
 
 
 def test_a_mini_batch_may_keep_nothing(make_group: MakeGroup) -> None:

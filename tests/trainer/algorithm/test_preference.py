@@ -207,6 +207,7 @@ def test_a_mini_batch_without_a_mixed_group_has_nothing_to_train_on(make_group: 
         (["algorithm=dpo", "algorithm.keep_all_wrong=false"], "set algorithm.keep_all_wrong=true"),
         (["algorithm=dpo", "algorithm.loss_agg_mode=token_mean"], "set algorithm.loss_agg_mode=seq_mean_token_sum"),
         (["algorithm=dpo", "algorithm.kl_loss_coef=0.001"], "set algorithm.kl_loss_coef=0.0"),
+        (["algorithm=dpo", "trainer.shuffle_responses=true"], "would separate the two responses"),
         (["algorithm=dpo", "rollout.n=1"], "set rollout.n to 2 or more"),
     ],
 )

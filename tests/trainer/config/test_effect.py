@@ -81,6 +81,8 @@ def test_what_acts_in_a_trial() -> None:
     assert "rollout.gpu_memory_utilization" not in acting(unread_in(own))
     assert acting(unread_in(compose([]))) >= OF_A_BASE
     assert "rollout.gpu_memory_utilization" in acting(unread_in(compose(["rollout=vllm", "resources.gpus=1"])))
+    assert "trainer.shuffle_responses" in acting(unread_in(compose([])))
+    assert "trainer.shuffle_responses" not in acting(unread_in(compose(["trainer.updates_per_step=1"])))
 
 
 def test_train_continues_without_a_setting_that_has_no_effect(minrl: Minrl) -> None:

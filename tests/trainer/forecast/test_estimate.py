@@ -331,3 +331,13 @@ def test_a_prompt_stands_once_where_that_is_the_cheapest() -> None:
     assert largest_pass(config, shape, 8, 4, 64) == Pass(8 * 128, 512)
     on_a_gpu = replace(config, resources=replace(config.resources, gpus=1))
     assert largest_pass(on_a_gpu, shape, 8, 4, 64) == Pass(8 * 320, 512), "where flash attention may pack"
+
+
+def test_a_shuffled_update_has_the_prompts_of_the_whole_step() -> None:
+    """Four updates of 2 prompts with 4 responses each, or of 8 prompts with one response each."""
+    sizes = ["rollout.prompts_per_step=8", "rollout.max_response_length=16", "rollout.n=4"]
+    grouped, shuffled = (
+        estimate(compose([*sizes, f"trainer.shuffle_responses={value}"]), longest_prompt=64).memory.activations
+        for value in ("false", "true")
+    )
+    assert shuffled / grouped == pytest.approx(8 * 80 / (2 * 128), rel=0.2)
