@@ -67,7 +67,7 @@ def estimate_table(needs: Estimate, title: str) -> Table:
     table.add_row("disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards")
     for name, remark in _WRITTEN.items():
         table.add_row(f"  {name}", size(getattr(disk, name)), remark)
-    mean = f"mean length {needs.lengths.response:,.0f} tokens, prompts {needs.lengths.prompt:,.0f}"
+    mean = f"assumed: {needs.lengths.response:,.0f} tokens each, prompts {needs.lengths.prompt:,.0f}"
     table.add_row("a step's responses", f"{work.responses:,}", mean)
     for name in ("sample", "score", "update"):
         operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"
