@@ -29,6 +29,7 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "endpoints": endpoints.reference,
     "data sets of reasoning-gym": environments.reference,
     "metrics": metrics.reference,
+    "parity with TRL": real_model.parity,
     "seeds needed": real_model.needed,
     "spread between seeds": real_model.spread,
     "settings": settings.reference,

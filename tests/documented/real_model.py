@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from analysis.runs.archive import BUILT_IN, read_archive
+from analysis.study import open_study
 from analysis.tables.spread import spread_markdown
 from benchmarks import seeds_needed
 
 ARCHIVE = BUILT_IN / "word_problems.zip"
+MEASURED = Path(seeds_needed.__file__).with_name("measured")
 
 
 def spread() -> str:
@@ -16,3 +20,24 @@ def spread() -> str:
 
 def needed() -> str:
     return seeds_needed.tables(seeds_needed.final_evaluations(str(ARCHIVE)))
+
+
+def parity() -> str:
+    study = open_study([str(ARCHIVE), *(str(MEASURED / f"word_problems_{name}.zip") for name in ("trl", "shuffled"))])
+    pairs = {
+        "minrl − TRL": ("grpo", "trl"),
+        "minrl, shuffled − TRL": ("grpo_shuffled", "trl"),
+        "minrl, shuffled − minrl": ("grpo_shuffled", "grpo"),
+    }
+    lines = [
+        "| Difference | held-out accuracy AUC | training accuracy AUC | final held-out accuracy | seeds |",
+        "|---|---|---|---|---|",
+    ]
+    for label, (of, against) in pairs.items():
+        found = [
+            study.compare(of, against, endpoint, accept_differences=True)
+            for endpoint in ("score_auc", "accuracy_auc", "end_score")
+        ]
+        cells = [f"{each.effect:+.3f} ± {each.high - each.effect:.3f}".replace("-", "−") for each in found]
+        lines.append(f"| {label} | {' | '.join(cells)} | {found[0].n} |")
+    return "\n".join(lines)
