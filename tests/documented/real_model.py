@@ -25,9 +25,9 @@ def needed() -> str:
 def parity() -> str:
     study = open_study([str(ARCHIVE), *(str(MEASURED / f"word_problems_{name}.zip") for name in ("trl", "shuffled"))])
     pairs = {
-        "minrl − TRL": ("grpo", "trl"),
-        "minrl, shuffled − TRL": ("grpo_shuffled", "trl"),
-        "minrl, shuffled − minrl": ("grpo_shuffled", "grpo"),
+        "minrl minus TRL": ("grpo", "trl"),
+        "minrl, shuffled minus TRL": ("grpo_shuffled", "trl"),
+        "minrl, shuffled minus minrl": ("grpo_shuffled", "grpo"),
     }
     lines = [
         "| Difference | held-out accuracy AUC | training accuracy AUC | final held-out accuracy | seeds |",
@@ -38,6 +38,6 @@ def parity() -> str:
             study.compare(of, against, endpoint, accept_differences=True)
             for endpoint in ("score_auc", "accuracy_auc", "end_score")
         ]
-        cells = [f"{each.effect:+.3f} ± {each.high - each.effect:.3f}".replace("-", "−") for each in found]
+        cells = [f"{each.effect:+.3f} ± {each.high - each.effect:.3f}".replace("-", "\N{MINUS SIGN}") for each in found]
         lines.append(f"| {label} | {' | '.join(cells)} | {found[0].n} |")
     return "\n".join(lines)
