@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from analysis.runs.archive import BUILT_IN, read_archive
 from analysis.study import open_study
 from analysis.tables.spread import spread_markdown
 from benchmarks import seeds_needed
+from benchmarks.bench import MEASURED
+from tests.documented.texts import table
 
 ARCHIVE = BUILT_IN / "word_problems.zip"
-MEASURED = Path(seeds_needed.__file__).with_name("measured")
 
 
 def spread() -> str:
@@ -26,18 +25,16 @@ def parity() -> str:
     study = open_study([str(ARCHIVE), *(str(MEASURED / f"word_problems_{name}.zip") for name in ("trl", "shuffled"))])
     pairs = {
         "minrl minus TRL": ("grpo", "trl"),
-        "minrl, shuffled minus TRL": ("grpo_shuffled", "trl"),
-        "minrl, shuffled minus minrl": ("grpo_shuffled", "grpo"),
+        "minrl with shuffling minus TRL": ("grpo_shuffled", "trl"),
+        "minrl with shuffling minus without": ("grpo_shuffled", "grpo"),
     }
-    lines = [
-        "| Difference | held-out accuracy AUC | training accuracy AUC | final held-out accuracy | seeds |",
-        "|---|---|---|---|---|",
-    ]
+    rows = []
     for label, (of, against) in pairs.items():
         found = [
             study.compare(of, against, endpoint, accept_differences=True)
             for endpoint in ("score_auc", "accuracy_auc", "end_score")
         ]
         cells = [f"{each.effect:+.3f} ± {each.high - each.effect:.3f}".replace("-", "\N{MINUS SIGN}") for each in found]
-        lines.append(f"| {label} | {' | '.join(cells)} | {found[0].n} |")
-    return "\n".join(lines)
+        rows.append((label, *cells, str(found[0].n)))
+    head = ("Difference", "held-out accuracy AUC", "training accuracy AUC", "final held-out accuracy", "seeds")
+    return table(head, rows)
