@@ -1,4 +1,4 @@
-"""Splits groups into mini-batches: first by prompt, and only then are rejected samples dropped. Pure; no torch.
+"""Splits groups into mini-batches, and only then drops rejected samples. Pure; no torch.
 
 This order gives all variants of a seed the same prompts in each update, and the same number of updates.
 """
