@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from analysis.claims.compare import PairedDifference
+    from analysis.compare.comparisons import PairedDifference
     from analysis.study import Study, open_study
 
 __all__ = ["PairedDifference", "Study", "open_study"]

@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from html import escape, unescape
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.claims.beside import beside, beside_frame, everyone
 from analysis.claims.catalogue import Catalogue
-from analysis.claims.compare import Comparisons, PairedDifference, compare
 from analysis.claims.files import verdict_frame
 from analysis.claims.judge import judge
 from analysis.claims.next_step import with_next_steps
 from analysis.claims.page import fragment
 from analysis.claims.reading import find_claims, load_claims
 from analysis.claims.verdicts import Verdict
+from analysis.compare.beside import beside, beside_frame, everyone
+from analysis.compare.comparisons import Comparisons, PairedDifference, compare
 from analysis.figures import SUMMARIES, figures_against
 from analysis.figures.differences import reference
 from analysis.figures.metrics import metric_panels
 from analysis.figures.needs import Figure, Summary
+from analysis.figures.style import is_built_in
 from analysis.measures.curves import curves
 from analysis.measures.x_axis import XAxis, budget_named
 from analysis.runs import Runs, slices
@@ -35,9 +38,12 @@ from analysis.runs.replicates import seed_range
 from analysis.runs.samples import read_samples
 from analysis.runs.source import open_sources
 from trainer import former
+from trainer.config import defaults
 from trainer.errors import ConfigError, nearest
 
 SHIPPED = BUILT_IN / "tiny.zip"
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -48,6 +54,16 @@ class Html:
 
     def _repr_html_(self) -> str:
         return self.html
+
+
+@dataclass(frozen=True)
+class NoFigure(Html):
+    """Stands in for a figure that these runs cannot show. A notebook shows the reason, and continues."""
+
+    def _raise(self, *_: object, **__: object) -> NoReturn:
+        raise ConfigError(unescape(self.html))
+
+    show = write_html = write_image = write_json = to_html = to_image = to_json = update_layout = _raise
 
 
 class Study:
@@ -112,14 +128,17 @@ class Study:
         """A figure of `minrl figures`, or the curves of any logged metric, with mean and range over seeds.
 
         name: the figure or metric.
-        variants: only these variants, if the runs have them; by default all.
+        variants: only these variants; by default all.
         x: as in `curves`.
-        at: only runs at these values of axes, such as ``{"rollout.n": 4}``, if the runs have these axes.
+        at: only runs at these values of axes, such as ``{"rollout.n": 4}``.
         against: the baseline of the figure "differences"; by default grpo, or else the first variant of the sweep file.
 
-        Returns a plotly figure, with axes in the metric's unit. If the runs lack what a figure of `minrl figures`
-        needs, it returns a line with the reason, so that a notebook also runs with other runs. Raises `ConfigError` for
-        an unknown name, x or baseline, and if `against` is given for another figure.
+        Returns a plotly figure, with axes in the metric's unit. So that a notebook also runs with other runs, it only
+        warns about built-in variants and axes that the runs lack. If they lack what the figure needs, it returns a line
+        with the reason, whose `write_html` and `show` raise `ConfigError`.
+
+        Raises `ConfigError` for an unknown name, variant, setting, x or baseline, and if `against` is given for another
+        figure.
         """
         drawn = figures_against(against)
         known: dict[str, Figure | Summary] = {**drawn, **SUMMARIES}
@@ -130,14 +149,18 @@ class Study:
             raise ConfigError(f"against={against!r} is for the figure 'differences', not for {name!r}: leave it out")
         axis = _x_axis(x)
         asked = _labels(variants)
+        self._pooled.check([label for label in asked or () if not is_built_in(label)])
+        slices.check_settings(self._pooled, [key for key in at or () if key not in defaults()])
         try:
             runs = self._narrowed(asked and [*asked, *([against] if against else [])], at or {})
         except ConfigError as error:
-            return Html(f"No {name}: {error}.")
+            return NoFigure(escape(f"No {name}: {error}.", quote=False))
         if name not in known:
             return metric_panels(runs, axis, [name]).figure
         drawing = drawn[name](runs, axis) if name in drawn else SUMMARIES[name](runs)
-        return Html(f"No {name}: {known[name].missing(runs)}.") if drawing is None else drawing.figure
+        if drawing is None:
+            return NoFigure(escape(f"No {name}: {known[name].missing(runs)}.", quote=False))
+        return drawing.figure
 
     def compare(
         self,
@@ -158,7 +181,9 @@ class Study:
         budget: step, generated_tokens, trained_tokens, samples or time. Each pair of runs is compared at the largest
         amount that both have reached.
 
-        Runs are paired by seed and base model. Raises `ConfigError` for an unknown variant or endpoint, if there is no
+        Runs are paired by seed and base model. The result's `runs` lists each, and whether it is used.
+
+        Raises `ConfigError` for an unknown variant or endpoint, if there is no
         complete pair, and for runs that differ in other settings.
         """
         return compare(self._sources, of, against, endpoint, at, accept_differences, budget_named(budget))
@@ -169,7 +194,8 @@ class Study:
         """Compares every variant with a baseline late in training: one row per endpoint and variant, largest first.
 
         Columns: endpoint, of, against (text), effect, low, high (the 95% interval, in unit), unit (text), p (corrected
-        for the number of variants, Holm), n (pairs of runs).
+        for the number of variants, Holm), n (pairs of runs), significant (bool), runs (those that are not complete or
+        not used, such as "2 diverged"), notes (text). A variant that cannot be compared has n = 0 and NaN.
 
         The baseline `against` is by default grpo, or else the first variant of the sweep file. `at` and
         `accept_differences` are as in `compare`. Raises `ConfigError` like `compare`, and if no variant has a pair of
@@ -242,14 +268,16 @@ class Study:
         return Html("<br>".join(rows))
 
     def _narrowed(self, variants: Sequence[str] | None, values: Mapping[str, Any]) -> Runs:
-        """The runs of those variants that exist, at these values of existing axes."""
+        """The runs of those variants that exist, at these values of the settings that vary."""
         runs = self._pooled
         if variants is not None:
             present = [variant for variant in variants if variant in set(runs.runs["variant"])]
             if not present:
                 raise ConfigError(f"the runs have none of {', '.join(variants)}")
+            if lacking := [variant for variant in variants if variant not in present]:
+                log.warning("the runs have no %s, so the figure shows the other variants", ", ".join(lacking))
             runs = runs.select(present)
-        return slices.at(runs, {key: value for key, value in values.items() if key in runs.axes})
+        return slices.at(runs, slices.varying(runs, values))
 
     def _judged(
         self,

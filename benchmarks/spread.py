@@ -12,7 +12,7 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from analysis.claims.compare import Comparisons, PairedDifference
+from analysis.compare.comparisons import Comparisons, PairedDifference
 from analysis.measures.endpoints import KEY_PATTERNS, endpoint_of
 from analysis.runs.source import open_sources
 from analysis.statistics.means import About, as_float, estimate

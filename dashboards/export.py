@@ -85,8 +85,13 @@ def _asked(shown: Shown) -> Iterator[tuple[str, dict[str, str | None]]]:
     for of, against in product(variants, references):
         if of != against:
             yield "contrast", {"of": of, "against": None if against == overview["against"] else against}
-    for point in overview["points"]:
-        yield "solved", {"point": point["id"]}
+    points = [point["id"] for point in overview["points"]]
+    baselines = [point["id"] for point in overview["points"] if point["variant"] == overview["against"]]
+    for point in points:
+        yield "solved", {"point": point}
+        for other in (None, *(points if len(points) <= PAIRED else baselines)):
+            if other != point:
+                yield "changes", {"point": point, "beside": other}
     for step in _listed(shown, "samples", "steps"):
         yield "samples", {"step": str(step)}
 

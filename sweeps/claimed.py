@@ -13,8 +13,8 @@ from rich.console import Console
 from rich.table import Table
 
 from analysis.claims.catalogue import Catalogue, Claim
-from analysis.claims.pairs import SEED, Pairing
 from analysis.claims.reading import find_claims, load_claims
+from analysis.compare.pairs import SEED, Pairing
 from analysis.runs import Runs
 from analysis.runs.comparability import studied
 from analysis.runs.planned import Planned, planned_runs
@@ -68,9 +68,9 @@ def print_asked(given: str, sweeps: Sequence[str], runs_dir: Path, console: Cons
 
 def asked(catalogue: Catalogue, sources: Sequence[Runs], place: str) -> list[Asked]:
     """What each claim needs from planned runs, including its secondary tests."""
-    varied = studied(sources)
-    pairing = Pairing(pool(sources), catalogue.allowing(varied))
-    return [_asked(claim, pairing, f"{place}: claim {claim.id}") for claim in pairing.catalogue.claims]
+    catalogue = catalogue.allowing(studied(sources))
+    pairing = Pairing(pool(sources), catalogue)
+    return [_asked(claim, pairing, f"{place}: claim {claim.id}") for claim in catalogue.claims]
 
 
 def _asked(claim: Claim, pairing: Pairing, place: str) -> Asked:

@@ -11,10 +11,10 @@ from trainer.errors import ConfigError, MachineError
 def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     """The results of a sweep. None with a single variant, an axis with several values, or no held-out accuracy."""
     # Imported here, because this takes a second, and trials should not wait for it.
-    from analysis.claims.beside import difference_text
-    from analysis.claims.budgets import caveat
-    from analysis.claims.compare import Comparisons
-    from analysis.claims.ranking import ranking, told
+    from analysis.compare.beside import Column, difference_text, marks
+    from analysis.compare.comparisons import Comparisons
+    from analysis.compare.dependence import caveat
+    from analysis.compare.ranking import ranking, told
     from analysis.figures.differences import reference
     from analysis.measures.ends import END
     from analysis.runs.source import open_sources
@@ -26,11 +26,11 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
             return None
         comparisons, against = Comparisons([runs]), reference(runs)
         ranked = ranking(comparisons, against, END)
-        names = {variant: variant for variant in variants}
+        names = {variant: variant for variant in comparisons.variants}
         at_tokens = caveat(comparisons, against, names)
     except (ConfigError, MachineError):  # `minrl compare` reports these errors
         return None
-    if not ranked:
+    if not any(each.difference.n for each in ranked):
         return None
     shown = (END, "entropy_late", "kl_late")
     return Outcome(
@@ -38,6 +38,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
         {each.difference.of: difference_text(each, digits=3) for each in ranked},
         told(ranked, names),
-        all(each.difference.is_tested for each in ranked),
+        all(each.difference.is_tested for each in ranked if each.difference.n),
         at_tokens,
+        marks([Column(END, comparisons.level(against, END), ranked)]),
     )

@@ -13,6 +13,13 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 MOVED = {
+    "analysis.claims.beside": "analysis.compare.beside",
+    "analysis.claims.compare": "analysis.compare.comparisons",
+    "analysis.claims.contrast": "analysis.compare.contrast",
+    "analysis.claims.pairs": "analysis.compare.pairs",
+    "analysis.claims.ranking": "analysis.compare.ranking",
+    "analysis.claims.require": "analysis.compare.require",
+    "analysis.claims.width": "analysis.compare.width",
     "sweeps.bases": "sweeps.running.bases",
     "sweeps.cli_cluster": "sweeps.cli.cluster",
     "sweeps.cluster": "sweeps.clusters.checks",

@@ -1,4 +1,6 @@
-"""Claims and their verdicts, and comparisons of variants.
+"""Claims and their verdicts.
 
-May import: common, `trainer.config`, `statistics`, `runs`, `measures`.
+May import: common, `trainer.config`, `statistics`, `runs`, `measures`, `compare`.
 """
+
+from trainer import moved as moved  # makes former names of modules work

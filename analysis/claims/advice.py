@@ -11,9 +11,9 @@ from pathlib import Path
 
 from analysis.claims.catalogue import Catalogue, Claim
 from analysis.claims.cost import Cost, about, cost_of
-from analysis.claims.pairs import Differences, has_value
 from analysis.claims.reading import claims_option
-from analysis.claims.width import RESPONSES
+from analysis.compare.pairs import Differences, has_value
+from analysis.compare.width import RESPONSES
 from analysis.measures.evaluation_time import problems_to_ask
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs, is_imported
@@ -42,6 +42,8 @@ class Advice:
         """
         if not any(each.absent for each in pairs) and not all(map(has_value, claim.tests)):
             return "a comparison at equal steps"
+        if not any(each.absent for each in pairs) and any(each.sparse for each in pairs):
+            return "a sweep with more evaluations"
         if any(map(is_imported, self._sources)):
             return "the missing variants in your trainer"
         if not all(map(_is_own, self._sources)):

@@ -2,98 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from analysis.measures.endpoints import Endpoint, endpoint_of
-from analysis.measures.ends import END
-from analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
+from analysis.compare.request import Comparison, Direction, Kind
 from analysis.measures.x_axis import XAxis
 
-
-class Kind(StrEnum):
-    """What a test claims about the paired difference. The header of claims.yaml explains each kind."""
-
-    superiority = "superiority"
-    equivalence = "equivalence"
-    non_superiority = "non_superiority"
-    description = "description"
-
-
-class Direction(StrEnum):
-    """The sign that a superiority claim expects."""
-
-    greater = "greater"
-    less = "less"
-
-
-@dataclass(frozen=True)
-class Comparison:
-    """One test of a claim: the mean of `of` minus the mean of `against` for each unit. Roles are the paper's names.
-
-    relevant: the smallest difference that matters, in the endpoint's unit; None for a description.
-    budget: what the compared runs have spent equally (`analysis.measures.budget`).
-    """
-
-    endpoint: str
-    of: tuple[str, ...]
-    against: tuple[str, ...]
-    test: Kind
-    direction: Direction | None = None
-    relevant: float | None = None
-    at: Mapping[str, Any] = field(default_factory=dict)
-    picture: bool = False  # the paper's figure, where it contradicts the text
-    name: str | None = None
-    own: Endpoint | None = None  # if the claims file defines the endpoint
-    budget: XAxis = XAxis.step
-
-    @property
-    def measured(self) -> Endpoint | PairEndpoint:
-        """The endpoint. Its description names the budget, unless it is the step."""
-        if self.endpoint in PAIR_ENDPOINTS:
-            return PAIR_ENDPOINTS[self.endpoint]
-        found = self.own or endpoint_of(self.endpoint)
-        return replace(found, words=found.words + self.budget.at_equal)
-
-    def at_budget(self, budget: XAxis) -> Comparison:
-        """The same test at equal `budget`, unless it already has one. The final evaluation exists only at equal steps.
-
-        Endpoints that compare two runs at a common level of their own keep it.
-        """
-        if self.budget is not XAxis.step or budget is XAxis.step or self.endpoint in PAIR_ENDPOINTS:
-            return self
-        return replace(self, budget=budget, endpoint="score" if self.endpoint == END else self.endpoint)
-
-    @property
-    def roles(self) -> tuple[str, ...]:
-        return self.of + self.against
-
-    @property
-    def words(self) -> str:
-        """``late held-out accuracy: RAFT++ - RAFT > 0``."""
-        place = "".join(f" at {key.rsplit('.', 1)[-1]} = {value}" for key, value in self.at.items())
-        return f"{self.measured.words}{place}: {self.pair} {self.wanted}".rstrip()
-
-    @property
-    def pair(self) -> str:
-        return self.name or f"{_mean_of(self.of)} \N{MINUS SIGN} {_mean_of(self.against)}"
-
-    @property
-    def wanted(self) -> str:
-        """The condition on the difference, such as ``> 0`` or ``within ±0.02``."""
-        if self.test is Kind.superiority:
-            return "> 0" if self.direction is Direction.greater else "< 0"
-        if self.relevant is None:
-            return ""
-        return f"within ±{self.relevant:g}" if self.test is Kind.equivalence else f"< {self.relevant:g}"
-
-
-def _mean_of(roles: Sequence[str]) -> str:
-    return roles[0] if len(roles) == 1 else f"mean({', '.join(roles)})"
+__all__ = ["Catalogue", "Claim", "Comparison", "Direction", "Kind"]
 
 
 @dataclass(frozen=True)
@@ -164,6 +82,11 @@ class Catalogue:
         ]
         title = self.title + (f" ({budget.at_equal.strip()})" if budget.at_equal else "")
         return replace(self, claims=tuple(claims), title=title, budget=budget)
+
+    @property
+    def settings(self) -> tuple[str, ...]:
+        """The settings by whose values tests choose their runs."""
+        return tuple(key for claim in self.claims for test in (*claim.tests, *claim.beside) for key in test.at)
 
     @cached_property
     def by_question(self) -> Mapping[str, tuple[Claim, ...]]:

@@ -16,6 +16,8 @@ from analysis.claims.markdown import markdown
 from analysis.claims.page import page
 from analysis.claims.sentences import sentence
 from analysis.claims.verdicts import Finding, Verdict
+from analysis.compare.accounts import carried, thin
+from analysis.compare.estimator import Doubt
 from analysis.runs.names import columns_of
 from analysis.statistics.means import as_float
 from trainer.escapes import to_csv
@@ -70,17 +72,20 @@ def _records(verdict: Verdict) -> list[dict[str, Any]]:
         "question": claim.question,
         "verdict": str(verdict.status),
         **_of_claim(verdict),
-        "depends_on_diverged_runs": verdict.without_carrying is not None,
+        "depends_on_diverged_runs": verdict.without_carrying is not None or verdict.doubt is Doubt.failed_runs,
         "claims_in_question": verdict.family,
     }
-    of = columns_of(verdict.kinds)
     both = [("decides", verdict.findings), ("beside", verdict.beside)]
     former = former_columns(verdict)
     return [
-        shared | {"role": role} | _record(finding) | of | former | former_test_columns(finding)
+        shared | {"role": role} | _record(finding) | _names(verdict, finding) | former | former_test_columns(finding)
         for role, findings in both
         for finding in findings
     ]
+
+
+def _names(verdict: Verdict, finding: Finding) -> dict[str, str]:
+    return columns_of(verdict.kinds, final=finding.comparison.endpoint.startswith("final"))
 
 
 def _record(finding: Finding) -> dict[str, Any]:
@@ -101,7 +106,8 @@ def _record(finding: Finding) -> dict[str, Any]:
         "n": finding.n,
         "by_base": json.dumps(finding.pairs.by_base),
         "left_out": "; ".join(finding.pairs.lost),
-        "over_few_steps": "; ".join(finding.pairs.thin),
+        "over_few_steps": "; ".join(thin(finding.pairs.accounts)),
+        "not_complete": "; ".join(carried(finding.pairs.accounts)),
         "missing": finding.pairs.missing,
     }
     if measured is None:
@@ -151,9 +157,10 @@ def _nested(verdict: Verdict) -> dict[str, Any]:
             "with_accuracy_0_after_a_stop": str(verdict.without_carrying or verdict.status),
             "diverged": {role: {"runs": n, "diverged": k} for role, (k, n) in verdict.diverged.items()},
             "stopped": {role: {"runs": n, "stopped": k} for role, (k, n) in verdict.stopped.items()},
+            "depends_on": verdict.doubt,
             "sweeps": list(verdict.sweeps),
             "tuned": list(verdict.tuned),
-            **columns_of(verdict.kinds),
+            **_names(verdict, verdict.deciding),
             "units": units,
             "tests": [_with_differences(finding) for finding in verdict.findings],
             "beside": [_with_differences(finding) for finding in verdict.beside],

@@ -1,7 +1,7 @@
 """Tests the claims of a file on runs.
 
 `judge` pools the sweeps, pairs their runs, tests each claim, and corrects for the number of claims in each question.
-Each verdict also lists what was left out, what is missing, and whether it depends on diverged runs.
+Each verdict also lists what was left out, what is missing, and whether it depends on failed runs.
 `analysis.claims.decision` explains the decision.
 """
 
@@ -12,16 +12,19 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
+import numpy as np
+
 from analysis.claims.advice import Advice
 from analysis.claims.budgets import with_budget
 from analysis.claims.catalogue import Catalogue, Claim, Comparison
 from analysis.claims.decision import Decision, Status, decide
 from analysis.claims.measured import Measured, looks_of, measure
 from analysis.claims.needed import units_to_decide
-from analysis.claims.pairs import Differences, Pairing
 from analysis.claims.reading import load_claims
 from analysis.claims.sensitivity import at_value, with_values
 from analysis.claims.verdicts import Finding, Verdict
+from analysis.compare.estimator import Doubt
+from analysis.compare.pairs import Differences, Pairing
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 from analysis.runs.comparability import check_comparable, studied
@@ -68,7 +71,7 @@ def judge(
     pairing = Pairing(pooled, catalogue, accept=accept)
     verdicts = [replace(each, tuned=tuned) for each in verdicts_of(pairing, catalogue)]
     for budget in budgets:
-        if catalogue.budget is XAxis.step and pairing.has_logged(budget):
+        if catalogue.budget is XAxis.step and pairing.subtraction.has_logged(budget):
             others = verdicts_of(pairing, catalogue.at_budget(budget))
             verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
     for axis, values in averaged_axes(pooled).items() if by_value else ():
@@ -117,13 +120,15 @@ def _verdict(
     """judged: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
     pairs = [finding.pairs for finding in findings]
     looked = all(finding.measured is not None and finding.measured.found.is_shown for finding in findings)
-    status, p, p_opposite, level, needed = Status.not_tested, math.nan, math.nan, math.nan, None
+    status, p, p_opposite, level, needed, doubt = Status.not_tested, math.nan, math.nan, math.nan, None, None
     if judged is not None:
         decision, row = judged
         status, p = decision.status(row), as_float(decision.p[row])
         level = as_float(decision.level[row])
-        needed = units_to_decide(findings, level) if status is Status.undecided else None
+        doubt = _doubt(findings, status, family)
+        needed = units_to_decide(findings, level) if status is Status.undecided and doubt is None else None
         p_opposite = _opposite(findings, level)
+    is_open = status is Status.undecided and doubt is None  # more seeds do not remove a doubt
     return Verdict(
         claim=claim,
         status=status,
@@ -131,22 +136,36 @@ def _verdict(
         beside=beside,
         p=p,
         needed=needed,
-        diverged=pairing.ended(claim, "diverged"),
-        stopped=pairing.ended(claim, "stopped"),
+        diverged=pairing.ended(claim.roles, "diverged"),
+        stopped=pairing.ended(claim.roles, "stopped"),
         sweeps=tuple(dict.fromkeys(pairing.table["sweep"].astype(str))),
-        kinds=pairing.kinds(claim),
+        kinds=pairing.kinds(claim.roles),
         to_run=advice.runs_for(claim, pairs),
-        more_seeds=advice.more_seeds(claim, pairs, needed, looked) if status is Status.undecided else None,
+        more_seeds=advice.more_seeds(claim, pairs, needed, looked) if is_open else None,
         p_opposite=p_opposite,
         family=family,
         level=level,
-        unfinished=status is Status.undecided and advice.is_unfinished(claim, pairs),
+        unfinished=is_open and advice.is_unfinished(claim, pairs),
+        doubt=doubt,
     )
+
+
+def _doubt(findings: Sequence[Finding], status: Status, family: int) -> Doubt | None:
+    """What takes away the verdict that the intervals alone would give; None if they give the same."""
+    doubts = [check.doubt for each in findings for check in each.pairs.checks]
+    if not doubts:
+        return None
+    tests = [(each.comparison, each.measured.found.unchecked) for each in findings if each.measured]
+    if decide([tests], family).status(0) is status:
+        return None
+    return Doubt.failed_runs if Doubt.failed_runs in doubts else doubts[0]
 
 
 def _finding(test: Comparison, claim: Claim, pairing: Pairing, measured: Measuring) -> Finding:
     test = pairing.settled(test, claim.may_differ or ())
     pairs = pairing.differences(test, claim.may_differ or ())
+    if pairs.sparse is not None:
+        pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), missing=pairs.sparse)
     if not len(pairs.values):
         return Finding(test, pairs, Status.not_tested)
     found = measured(test, pairs)

@@ -26,6 +26,7 @@ def markdown(verdicts: Sequence[Verdict]) -> str:
 def _row(verdict: Verdict) -> str:
     tests = "<br>".join(_test(finding) for finding in verdict.findings if finding.n)
     claim, shown = verdict.claim, label(verdict.status, verdict.claim)
+    tests += f"<br>{for_markdown(verdict.marks)}" if tests and verdict.marks else ""
     said = for_markdown(claim.statement)
     return f"| {claim.id} | {said} | **{shown}** | {tests or '-'} | {p_value(verdict.p)} | {needed(verdict)} |"
 

@@ -9,7 +9,7 @@ from analysis.claims.catalogue import Catalogue
 from analysis.claims.cost import cost_of
 from analysis.claims.judge import judge
 from analysis.claims.next_step import Plan, plan_with, with_widths
-from analysis.claims.width import Widths
+from analysis.compare.width import Widths
 from analysis.measures.ends import END
 from analysis.runs import Runs
 

@@ -22,7 +22,7 @@ from analysis.claims.cost import Cost
 from analysis.claims.decision import Status
 from analysis.claims.needed import Noise, units_to_plan
 from analysis.claims.verdicts import Finding, Verdict
-from analysis.claims.width import RESPONSES, Widths
+from analysis.compare.width import RESPONSES, Widths
 from analysis.measures.ends import END
 from analysis.runs import Runs, is_custom
 from trainer import keys

@@ -78,22 +78,28 @@ PROTOCOL = (
     "Effects are mean differences between runs of the same seed and base model. They apply to any base model trained "
     "the same way if there are at least five, or one for each seed; otherwise to these base models only. A difference "
     "below the one that matters, which the claims file defines, is no relevant difference. All tests of a claim must "
-    "hold. The chance of any wrong verdict in a question is at most 5% (Bonferroni). The interval and the two-sided p "
-    "of a single test are not corrected for the number of claims. Pairs needed: how many a new study needs to find a "
-    "relevant difference with 80% probability."
+    "hold. If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). The "
+    "interval and the two-sided p of a single test are not corrected for the number of claims. Pairs needed: how many "
+    "a new study needs to find a relevant difference with 80% probability."
 )
 
 
 def summary(verdicts: Sequence[Verdict]) -> str:
     rows = [
         f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a></td>"
-        f"<td>{badge(v.status, v.claim)}</td><td class=n>{'-' if v.status is Status.not_tested else v.deciding.n}</td>"
+        f"<td>{badge(v.status, v.claim)}{_marks(v)}</td>"
+        f"<td class=n>{'-' if v.status is Status.not_tested else v.deciding.n}</td>"
         f"<td class=n>{p_value(v.p)}</td><td class=n>{needed(v)}</td></tr>"
         for v in verdicts
     ]
     head = f"<tr><th class=n>#<th>claim<th>{heading(verdicts)}<th class=n>pairs<th class=n>corrected p"
     head += "<th class=n>pairs needed</tr>"
     return f"<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
+
+
+def _marks(verdict: Verdict) -> str:
+    is_marked = verdict.marks and verdict.status is not Status.not_tested
+    return f"<br><span class=faint>{escape(verdict.marks)}</span>" if is_marked else ""
 
 
 def prose(text: str) -> str:
@@ -135,7 +141,7 @@ def _row(finding: Finding) -> str:
         return f"<tr><td>{words}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
     bases = [f"base {base}: {number(effect, finding, True)}" for base, effect in finding.pairs.by_base.items()]
     remarks = [", ".join(bases) + (" (they differ)" if finding.bases_differ else "")] if len(bases) > 1 else []
-    remarks += [*finding.pairs.lost, *finding.pairs.thin]
+    remarks += finding.pairs.notes
     tested = comparison.test is not Kind.description
     cells = [
         number(finding.effect, finding, signed=True),

@@ -13,7 +13,7 @@ from analysis.claims.cost import Cost, cost_of
 from analysis.claims.needed import units_for_noise
 from analysis.claims.next_step import OFFERED, REEVALUATED
 from analysis.claims.verdicts import Verdict
-from analysis.claims.width import Widths
+from analysis.compare.width import Widths
 from analysis.runs import Runs, is_custom
 
 

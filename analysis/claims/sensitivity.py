@@ -1,4 +1,4 @@
-"""Shows whether results hold at each value of a setting that a sweep varies, such as the learning rate."""
+"""Shows whether verdicts hold at each value of a setting that a sweep varies, such as the learning rate."""
 
 from __future__ import annotations
 
@@ -9,52 +9,14 @@ from typing import Any
 from rich.table import Table
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison
-from analysis.claims.compare import Comparisons
-from analysis.claims.contrast import plain_table
 from analysis.claims.decision import Status, label
-from analysis.claims.ranking import Ranked, ranking
 from analysis.claims.sentences import holds_at
 from analysis.claims.verdicts import Verdict
+from analysis.compare.contrast import plain_table
+from analysis.compare.dependence import by_value
 from analysis.runs.frames import as_written
-from analysis.runs.slices import averaged_axes
 
-
-def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Table]:
-    """One table for each axis that the comparisons average over: differences from `against` at each of its values.
-
-    The last column counts the values at which a difference is significant. p-values are corrected for the number of
-    variants, not for the number of values.
-    """
-    tables = []
-    for axis, values in averaged_axes(comparisons.runs).items():
-        ranked = [ranking(comparisons, against, endpoint, {axis: value}) for value in values]
-        found = [{each.difference.of: each for each in at_one} for at_one in ranked]
-        variants = dict.fromkeys(name for at_one in found for name in at_one)
-        if not variants:
-            continue
-        words = next(each.difference.endpoint for at_one in ranked for each in at_one)
-        table = plain_table(
-            f"minus {against}", numbers=[f"{axis.rsplit('.', 1)[-1]} = {as_written(v)}" for v in values]
-        )
-        table.title, table.title_justify = f"{words[:1].upper()}{words[1:]}, by {axis} (*: significant)", "left"
-        table.add_column("significant")
-        for variant in variants:
-            cells = [at_one.get(variant) for at_one in found]
-            table.add_row(variant, *map(_cell, cells), _count([each for each in cells if each is not None]))
-        tables.append(table)
-    return tables
-
-
-def _cell(found: Ranked | None) -> str:
-    return "-" if found is None else f"{found.difference.effect:+.3f}{'*' if found.is_clear else ' '}"
-
-
-def _count(found: Sequence[Ranked]) -> str:
-    """``above at 3 of 3``."""
-    clear = [each.difference.effect > 0 for each in found if each.is_clear]
-    sides = {"above": clear.count(True), "below": clear.count(False)}
-    told = " and ".join(f"{side} at {number}" for side, number in sides.items() if number)
-    return f"{told or '0'} of {len(found)}"
+__all__ = ["at_value", "by_value", "depends_on", "values_tables", "with_values"]
 
 
 def at_value(catalogue: Catalogue, axis: str, value: Any) -> Catalogue:

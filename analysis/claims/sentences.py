@@ -41,6 +41,7 @@ def found(verdict: Verdict) -> str:
         parts.append(
             f"Too few runs to estimate the spread: add seeds{f', {verdict.more_seeds}' if verdict.more_seeds else ''}."
         )
+    parts += [f"Runs: {verdict.marks}."] if verdict.marks else []
     parts += cautions(verdict)
     differing = deciding.bases_differ
     if differing is not None:
@@ -118,7 +119,7 @@ def _relevance(finding: Finding) -> str:
 
 
 def _needed(verdict: Verdict) -> str:
-    if verdict.status is not Status.undecided or verdict.unfinished or _few_units(verdict):
+    if verdict.status is not Status.undecided or verdict.unfinished or verdict.doubt or _few_units(verdict):
         return ""
     if verdict.needed is None:
         return "; no realistic number of seeds would decide it"
@@ -149,13 +150,25 @@ def _evaluated(verdict: Verdict) -> str:
     return f" evaluated with {verdict.responses} responses to each {each}"
 
 
+def doubted(verdict: Verdict) -> str:
+    """Why a claim with a `doubt` does not have the verdict that its intervals suggest."""
+    assert verdict.doubt is not None
+    return f"the verdict that the intervals suggest depends on {verdict.doubt}: {verdict.doubt.remedy}"
+
+
 def cautions(verdict: Verdict) -> list[str]:
     """What readers must know about the tests behind a verdict."""
-    found = []
+    found = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
     deciding, decided = verdict.deciding, verdict.status not in (Status.undecided, Status.not_tested)
-    if not decided and deciding.status is not Status.undecided and verdict.family > 1 and deciding.measured is not None:
+    if (
+        not decided
+        and not found
+        and deciding.status is not Status.undecided
+        and verdict.family > 1
+        and deciding.measured
+    ):
         low, high = (number(end, deciding) for end in verdict.corrected_interval)
-        found.append(f"Corrected for the {verdict.family} claims of its question, the interval is {low} to {high}.")
+        found.append(f"The joint interval for the {verdict.family} claims of its question is {low} to {high}.")
     if decided and deciding.n < FEW:
         found.append(f"With {deciding.n} pairs of runs, this relies on normally distributed differences.")
     skewed = [each for each in verdict.findings if is_skewed(each.pairs.values)]

@@ -15,7 +15,17 @@ from rich.text import Text
 
 from analysis.claims.catalogue import Comparison
 from analysis.claims.decision import Status, label
-from analysis.claims.sentences import cautions, corrected_p, interval, needed, next_step, number, p_value, subject
+from analysis.claims.sentences import (
+    cautions,
+    corrected_p,
+    doubted,
+    interval,
+    needed,
+    next_step,
+    number,
+    p_value,
+    subject,
+)
 from analysis.claims.verdicts import Finding, Verdict, all_of, heading
 from analysis.runs.replicates import seed_range
 from trainer.values import plural
@@ -37,9 +47,10 @@ MARKS = {
     Status.undecided: "?",
 }
 NOTE = (
-    "The chance of any wrong verdict in a question is at most 5% (Bonferroni). needed: pairs of runs in a new study "
-    "that would decide the claim. effect: mean difference between paired runs, with its 95% interval. n: pairs of "
-    f"runs. {' '.join(MARKS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
+    "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). needed: pairs of "
+    "runs in a new study that would decide the claim. effect: mean difference between paired runs, with its 95% "
+    "interval. n: pairs of runs. "
+    f"{' '.join(MARKS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
     "Intervals, marks and the p of a test (two-sided) are not corrected for the number of claims."
 )
 
@@ -68,7 +79,7 @@ def overview(verdicts: Sequence[Verdict], width: int) -> Group:
     tested = [verdict for verdict in verdicts if verdict.status is not Status.not_tested]
     if tested:
         parts += [_line(Text("#".rjust(INDENT - 2) + "  claim", style="bold"), head, _of_claim(wide), 0)]
-        parts += [Rule(style="dim"), *(_claim_line(verdict, wide) for verdict in tested), ""]
+        parts += [Rule(style="dim"), *(line for verdict in tested for line in _marked(verdict, wide)), ""]
     by_sweep: dict[str, list[int]] = {}
     for verdict in verdicts:
         if verdict.status is Status.not_tested:
@@ -77,6 +88,12 @@ def overview(verdicts: Sequence[Verdict], width: int) -> Group:
         by_sweep = {"--details names the sweeps that test them": [*chain(*by_sweep.values())]}
     untested = [Text(f"not tested: {seed_range(ids)} ({to_run})", style="dim") for to_run, ids in by_sweep.items()]
     return Group(*parts, _counts(verdicts), *untested, *_cheapest(tested))
+
+
+def _marked(verdict: Verdict, wide: bool) -> Iterator[RenderableType]:
+    yield _claim_line(verdict, wide)
+    if told := "; ".join(filter(None, (verdict.marks, verdict.doubt and doubted(verdict)))):
+        yield _note(told, "magenta")
 
 
 def _cheapest(verdicts: Sequence[Verdict]) -> Iterator[RenderableType]:
@@ -199,12 +216,8 @@ def notes(verdict: Verdict) -> list[str]:
     found = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
     found += cautions(verdict)
     found += [next_step(verdict)] if verdict.more_seeds else []
-    for name, ended in (("diverged", verdict.diverged), ("stopped", verdict.stopped)):
-        found += [f"{name}: {role}, {k} of {n} runs" for role, (k, n) in ended.items() if k]
     if verdict.without_carrying is not None:
         found.append(
             f"depends on runs that ended early: with accuracy 0 after their end it is {verdict.without_carrying}"
         )
-    lost = dict.fromkeys(text for finding in verdict.findings for text in finding.pairs.lost)
-    thin = dict.fromkeys(text for finding in verdict.findings for text in finding.pairs.thin)
-    return found + [f"left out: {text}" for text in lost] + [f"counted all the same: {text}" for text in thin]
+    return found + list(dict.fromkeys(line for finding in verdict.findings for line in finding.pairs.notes))

@@ -9,8 +9,10 @@ from dataclasses import dataclass, field
 from analysis.claims.catalogue import Claim, Comparison, Kind
 from analysis.claims.decision import Evidence, Status
 from analysis.claims.measured import Measured, is_interim
-from analysis.claims.pairs import Differences, no_run_of, place
-from analysis.claims.width import Width
+from analysis.compare.accounts import marks
+from analysis.compare.estimator import Doubt
+from analysis.compare.pairs import Differences, no_run_of, place
+from analysis.compare.width import Width
 from analysis.measures.x_axis import XAxis
 from analysis.runs.names import Names, told
 from analysis.statistics.means import ALPHA, LEVEL, Heterogeneity, as_float
@@ -100,6 +102,7 @@ class Verdict:
     by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
     tuned: the settings that `minrl tune` has chosen for each variant.
     unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
+    doubt: what takes away the verdict that the intervals alone would give.
     """
 
     claim: Claim
@@ -125,6 +128,12 @@ class Verdict:
     by_value: Mapping[str, Mapping[str, Status]] = field(default_factory=dict)
     tuned: tuple[str, ...] = ()
     unfinished: bool = False
+    doubt: Doubt | None = None
+
+    @property
+    def marks(self) -> str:
+        """``raft: 2 diverged``: the runs of the claim's tests that are not complete or not used; "" if none."""
+        return "; ".join(dict.fromkeys(mark for finding in self.findings for mark in marks(finding.pairs.accounts)))
 
     @property
     def corrected_interval(self) -> tuple[float, float]:

@@ -2,6 +2,6 @@
 
 Packages are imported only when a command needs them, so that `--help` is fast.
 
-May import: common, `trainer.cli`, `statistics`, `runs`, `imports`, `measures`, `claims`, `figures`, `tables`,
-submission.
+May import: common, `trainer.cli`, `statistics`, `runs`, `imports`, `measures`, `compare`, `claims`, `figures`,
+`tables`, submission.
 """

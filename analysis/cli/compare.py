@@ -32,8 +32,8 @@ from trainer.terminal import progress_bar
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from analysis.claims.beside import Column
-    from analysis.claims.compare import Comparisons
+    from analysis.compare.beside import Column
+    from analysis.compare.comparisons import Comparisons
 
 WIDEST = 250  # characters; in files and pipes, each row is one line
 
@@ -60,8 +60,17 @@ def compare_command(
         list[str] | None,
         typer.Option(
             metavar="'METRIC >= NUMBER'",
-            help="Test a requirement on --of minus --against. Exit code 0: shown, 3: the opposite is shown, "
-            "4: undecided.",
+            help="Test a requirement on --of minus --against. Exit code 0: shown; 3: the opposite is shown, or a "
+            "run of --of has failed or is missing; 4: undecided.",
+            show_default=False,
+        ),
+    ] = None,
+    expect_runs: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N",
+            min=1,
+            help="How many runs --of must have for --require. A run that crashed without a log leaves no other trace.",
             show_default=False,
         ),
     ] = None,
@@ -108,12 +117,11 @@ def compare_command(
 
     Runs are paired by seed and base model. Several sweeps are pooled.
     """
-    from analysis.claims.beside import everyone
-    from analysis.claims.compare import Comparisons
-    from analysis.claims.contrast import TOLD
-    from analysis.claims.require import parse
+    from analysis.compare.beside import everyone
+    from analysis.compare.comparisons import Comparisons
+    from analysis.compare.contrast import is_described
+    from analysis.compare.require import parse
     from analysis.figures import METRIC_KEYS
-    from analysis.measures.metric_words import is_logged
     from analysis.runs import ALL_KEYS
     from analysis.runs.slices import averaged, read_values
     from analysis.runs.source import label
@@ -130,6 +138,8 @@ def compare_command(
         )
     if require and against is None:
         raise ConfigError("--require needs a baseline: name it with --against")
+    if expect_runs is not None and not require:
+        raise ConfigError("--expect-runs is for a requirement: add --require, or leave it out")
     required = [parse(each) for each in require or ()]
     values = read_values(at or [])
     with progress_bar("reading runs") as progress:
@@ -150,13 +160,13 @@ def compare_command(
     if required and against is not None:
         new = of or only_other(found, against)
         comparisons = compared([new, against])
-        raise typer.Exit(check(comparisons, new, against, required))
+        raise typer.Exit(check(comparisons, new, against, required, expect_runs))
     if against is None:
         _all(compared(None), markdown, metric)
         return
     variants = [of, against] if of else everyone(found, against)
     comparisons = compared(variants)
-    if of is None or metric or not any(is_logged(name, comparisons.runs.logged) for name in TOLD):
+    if of is None or metric or not is_described(comparisons):
         _beside(comparisons, against, markdown, metric, csv)
         return
     folder = out or runs_dir / "compare" / label(sweeps) / f"{of}-{against}".replace("/", "_")
@@ -164,15 +174,16 @@ def compare_command(
 
 
 def _all(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
-    from analysis.claims.contrast import narrow_switches_table, note, switched, switches_table
+    from analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
     from analysis.figures.differences import reference
+    from analysis.measures.headlines import headlines
     from analysis.runs import is_imported
     from analysis.runs.settings import no_switch
     from trainer.terminal import open_console
 
     console = open_console()
     why = no_switch(comparisons.runs)
-    if (why is not None or metrics) and comparisons.runs.runs["variant"].nunique() > 1:
+    if (why is not None or metrics or len(headlines(comparisons.runs)) != 1) and len(comparisons.variants) > 1:
         if why is not None and not is_imported(comparisons.runs):
             console.print(f"{why}; so here is every variant minus one:\n", highlight=False)
         _beside(comparisons, reference(comparisons.runs), markdown, metrics)
@@ -185,31 +196,32 @@ def _all(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None
     _print(table, markdown)
     console.print(note(comparisons.budget), style="dim", highlight=False)
     for line in left_out:
-        console.print(f"left out: {line}")
+        console.print(line, highlight=False)
+    _print_not_shown(comparisons, headlines(comparisons.runs)[:1])
 
 
 def _beside(
     comparisons: Comparisons, against: str, markdown: bool, metrics: Sequence[str] | None, csv: Path | None = None
 ) -> None:
-    from analysis.claims.beside import beside, beside_frame, beside_tables, note, shown_endpoints
-    from analysis.claims.budgets import changes
-    from analysis.claims.ranking import told
+    from analysis.compare.beside import beside, beside_frame, beside_tables, findings, note, run_notes
+    from analysis.compare.dependence import changes
     from trainer.escapes import to_csv
     from trainer.terminal import open_console
 
-    found = beside(comparisons, against, metrics or shown_endpoints(comparisons.runs.logged, comparisons.budget))
-    names = {str(variant): str(variant) for variant in comparisons.runs.runs["variant"]}
+    found = beside(comparisons, against, metrics)
+    names = {variant: variant for variant in comparisons.variants}
     console = open_console(highlight=False)
-    wide = beside_tables(found, names, len(found))
-    for table in wide if markdown or not console.is_terminal else _fitting(found, names, console.width):
+    width = WIDEST if markdown or not console.is_terminal else console.width
+    for table in beside_tables(found, names, len(found)) if markdown else _fitting(found, names, width):
         _print(table, markdown)
         console.print()
-    console.print(told(found[0].ranked, names), style="bold")
+    console.print("\n".join(findings(found, names)), style="bold")
     if (changed := changes(comparisons, against)) is not None:
         console.print(changed)
+    for line in run_notes(found):
+        console.print(line)
     console.print(f"\n{note(comparisons.budget)}", style="dim")
-    for line in dict.fromkeys(line for column in found for each in column.ranked for line in each.difference.left_out):
-        console.print(f"left out: {line}")
+    _print_not_shown(comparisons, [column.endpoint for column in found])
     console.print()
     _by_value(comparisons, against, found[0].endpoint)
     _print_noise(comparisons, [each.difference.of for each in found[0].ranked if each.difference.is_tested], against)
@@ -220,10 +232,10 @@ def _beside(
 
 def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[Table]:
     """As few tables as possible that fit `width`."""
-    from analysis.claims.beside import beside_tables
+    from analysis.compare.beside import beside_tables
     from trainer.terminal import open_console
 
-    wide = open_console(width=WIDEST)
+    wide = open_console(width=100 * WIDEST)
     for most in range(len(columns), 1, -1):
         tables = beside_tables(columns, names, most)
         if all(wide.measure(table).maximum <= width for table in tables):
@@ -232,8 +244,8 @@ def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) ->
 
 
 def _two(comparisons: Comparisons, of: str, against: str, folder: Path, png: bool, markdown: bool) -> None:
-    from analysis.claims.budgets import changes
-    from analysis.claims.contrast import HEADLINES, contrast, endpoints_table, note, sentence, settings_table
+    from analysis.compare.contrast import contrast, endpoints_table, note, run_notes, sentence, settings_table
+    from analysis.compare.dependence import changes
     from analysis.figures.differences import differences
     from analysis.runs.settings import differing, studied_settings
     from analysis.runs.untrained import has_untrained
@@ -257,21 +269,30 @@ def _two(comparisons: Comparisons, of: str, against: str, folder: Path, png: boo
     console.print(f"\n{sentence(found)}", style="bold", highlight=False)
     if (changed := changes(comparisons, against)) is not None:
         console.print(changed, highlight=False)
+    for line in run_notes(found):
+        console.print(line, highlight=False)
     console.print(f"\n{note(comparisons.budget)}", style="dim", highlight=False)
-    for line in dict.fromkeys(line for each in found.values() for line in each.left_out):
-        console.print(f"left out: {line}")
+    _print_not_shown(comparisons, [*found])
     console.print()
-    _by_value(comparisons, against, next((name for name in HEADLINES if name in found), next(iter(found))))
+    _by_value(comparisons, against, next(iter(found)))
     _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
     write_figures([drawing], folder, png=png)
 
 
 def _by_value(comparisons: Comparisons, against: str, endpoint: str) -> None:
-    from analysis.claims.sensitivity import by_value
+    from analysis.compare.dependence import by_value
     from trainer.terminal import open_console
 
     for table in by_value(comparisons, against, endpoint):
         open_console(highlight=False).print(table, "", sep="\n")
+
+
+def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str]) -> None:
+    from analysis.compare.beside import not_shown
+    from trainer.terminal import open_console
+
+    if (line := not_shown(comparisons, [*map(comparisons.endpoint, endpoints)])) is not None:
+        open_console(highlight=False).print(line, style="dim")
 
 
 def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> None:

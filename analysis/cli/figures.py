@@ -198,7 +198,7 @@ def _write(
     from analysis.figures.files import browser, export
     from analysis.figures.index import write_index
     from analysis.runs.names import name_columns
-    from analysis.tables.final import final_markdown, final_table
+    from analysis.tables.final import final_markdown, final_table, with_names
     from analysis.tables.late import late_report
     from analysis.tables.spread import spread_markdown
     from trainer.escapes import to_csv
@@ -212,7 +212,7 @@ def _write(
         "late_means.md": markdown,
         "late_means.csv": to_csv(table.assign(**of)),
         "final.md": final_markdown(runs),
-        "final.csv": to_csv(final_table(runs).assign(**of)),
+        "final.csv": to_csv(with_names(final_table(runs), runs)),
     }
     if spread := spread_markdown(runs):
         tables["seed_spread.md"] = spread

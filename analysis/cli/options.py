@@ -59,7 +59,13 @@ def with_seeds(sources: Sequence[Runs], seeds: str | None) -> list[Runs]:
     from analysis.runs.slices import of_seeds
     from trainer.seeds import parse_seeds
 
-    return list(sources) if seeds is None else [of_seeds(runs, parse_seeds(seeds)) for runs in sources]
+    if seeds is None:
+        return list(sources)
+    found = [of_seeds(runs, parse_seeds(seeds)) for runs in sources]
+    before, after = ({str(name) for runs in each for name in runs.runs["variant"]} for each in (sources, found))
+    if before != after:
+        typer.echo(f"warning: --only-seeds {seeds} leaves no run of {', '.join(sorted(before - after))}", err=True)
+    return found
 
 
 def warn_if_incomplete(runs: Runs, to_stderr: bool = False) -> None:

@@ -10,14 +10,16 @@ import typer
 from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
-    from analysis.claims.compare import Comparisons
-    from analysis.claims.require import Requirement
+    from analysis.compare.comparisons import Comparisons
+    from analysis.compare.require import Requirement
     from analysis.runs import Runs
 
 
 def only_other(sources: Sequence[Runs], against: str) -> str:
     """The variant to compare with the baseline, if there are only these two."""
-    others = sorted({str(name) for runs in sources for name in runs.runs["variant"].unique()} - {against})
+    from analysis.compare.beside import everyone
+
+    others = sorted(set(everyone(sources, against)) - {against})
     if len(others) != 1:
         raise ConfigError(
             f"--require tests one variant: name it with --of ({', '.join(others) or 'there is no other'})"
@@ -25,14 +27,16 @@ def only_other(sources: Sequence[Runs], against: str) -> str:
     return others[0]
 
 
-def check(comparisons: Comparisons, of: str, against: str, required: Sequence[Requirement]) -> int:
+def check(
+    comparisons: Comparisons, of: str, against: str, required: Sequence[Requirement], runs: int | None = None
+) -> int:
     """Prints each requirement with its result, and returns the exit code."""
-    from analysis.claims.require import judge, lines, overall
+    from analysis.compare.require import judge, lines, overall
 
-    found = judge(comparisons, of, against, required)
+    found = judge(comparisons, of, against, required, runs)
     for each in found:
         for line in lines(each):
             typer.echo(line)
-    for line in dict.fromkeys(line for each in found for line in each.difference.left_out):
-        typer.echo(f"left out: {line}")
+    for line in dict.fromkeys(line for each in found if not each.flaws for line in each.difference.notes):
+        typer.echo(line)
     return int(overall(found))

@@ -35,13 +35,12 @@ def open_with_tables(
     seed: str | None,
     metrics: Sequence[str],
 ) -> list[Runs]:
-    """Like `open_sources`, but names may also be tables. For imported studies, all metrics are read."""
+    """Like `open_sources`, but names may also be tables."""
     from analysis.imports.assemble import Wanted, assemble
     from analysis.imports.cells import Asked
     from analysis.imports.columns import Columns
     from analysis.imports.sources import read_table
-    from analysis.runs import ALL_KEYS
-    from analysis.runs.source import imported_study, open_sources
+    from analysis.runs.source import open_sources
 
     asked = Asked(variant, seed)
     tables = [each for each in given if _is_table(Path(each))]
@@ -51,11 +50,14 @@ def open_with_tables(
     for each in given:
         if each in tables:
             path = local_path(each, "FILE")
-            study, _ = assemble(path.stem, read_table(path, Columns(asked, metrics=tuple(metrics))), Wanted(asked))
+            logged = read_table(path, Columns(asked, metrics=tuple(metrics)))
+            study, warnings = assemble(path.stem, logged, Wanted(asked))
             found.append(study.runs())
+            for line in warnings:  # the lasting ones are printed as for an imported study
+                if line not in study.plan["imported"]["warnings"]:
+                    typer.echo(f"warning: {line}", err=True)
         else:
-            wanted = ALL_KEYS if imported_study(runs_dir, each) else keys
-            found += open_sources([each], runs_dir, tracking_uri, wanted, progress)
+            found += open_sources([each], runs_dir, tracking_uri, keys, progress)
     return found
 
 

@@ -1,6 +1,6 @@
 """The figures, one file each.
 
-May import: common, `statistics`, `paper`, `runs`, `measures`.
+May import: common, `statistics`, `paper`, `runs`, `measures`, `compare`.
 """
 
 from __future__ import annotations

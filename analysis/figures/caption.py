@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from analysis.figures.style import looks
+from analysis.measures.conditions import marks
 from analysis.measures.curves import BAND, BAND_OVER_BASES
 from analysis.runs import Runs
 from analysis.runs.frames import as_written
-from analysis.runs.names import described
+from analysis.runs.names import describe
 from analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
 
 
@@ -23,7 +25,7 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False) ->
     # minrl does not know the scale of a custom trainer.
     known = [] if "program.command" in table else [f"scale {scales}"]
     known += [f"{name} = {as_written(value)}" for name, value in runs.held.items()]
-    of = described(table)
+    of = describe(runs)
     told = [
         _sweep(runs) + (f" ({', '.join(known)})" if known else "") + (f": {of}" if of else ""),
         _seeds(runs, band, paired),
@@ -73,11 +75,12 @@ def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
 
 
 def _unfinished(runs: Runs) -> list[str]:
-    states = runs.runs["state"][runs.runs["state"] != "done"].value_counts()
-    if states.empty:
+    found = marks(runs)
+    if not found:
         return []
-    told = ", ".join(f"{count} {state}" for state, count in states.items())
-    return [f"Of {len(runs.runs)} trials {told}: where one ends, the mean is over the others"]
+    names = looks([*dict.fromkeys([*runs.points, *found])])
+    told = "; ".join(f"{names[point].name}: {mark}" for point, mark in found.items())
+    return [f"Runs that are not complete: {told}. Where a curve ends, the mean is over the others"]
 
 
 def _commit(runs: Runs) -> str:

@@ -17,11 +17,13 @@ from analysis.figures.needs import labels_of
 from analysis.figures.panels import MEASURED_ON, SMOOTHING, Panel, add_curves, compared, drawn_looks
 from analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from analysis.figures.style import INK, Look, looks, variant_of
+from analysis.measures.conditions import marks
 from analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 from analysis.runs.replicates import bases
 from analysis.statistics.means import LEAST
+from trainer.values import plural
 
 USUAL = "grpo"  # most methods are changes of GRPO
 # Pixels: minimum and maximum height of a row, and the total height of a few rows.
@@ -37,7 +39,7 @@ def differences(runs: Runs, x: XAxis, against: str | None = None) -> Drawing:
     drawn = {point: look for point, look in drawn_looks(runs).items() if point in counts}
     panels = compared(runs)
     titles = [f"{panel.title}</b><br>{panel.unit}<b>" for panel in panels] + [""] * (len(panels) * (len(drawn) - 1))
-    text = caption(runs, *_notes(runs, counts, against), MEASURED_ON, band=False, paired=True)
+    text = caption(runs, *_notes(runs, counts, against, x), MEASURED_ON, band=False, paired=True)
     height = min(_HIGHEST, max(_LOWEST, _ALL_ROWS // len(drawn)))
     grid: dict[str, Any] = {"left": NAMES, "row_gap": _GAP, "horizontal_spacing": 0.065}
     finding = difference_from(runs, against) if x is XAxis.step else ""
@@ -54,7 +56,10 @@ def differences(runs: Runs, x: XAxis, against: str | None = None) -> Drawing:
         tables.append(table)
     zero = {"zeroline": True, "zerolinecolor": INK, "zerolinewidth": 1.5}
     style_axes(figure, "y", nticks=5, tickfont_size=11.5, **zero)
-    pairs_of = {look.name: f"{counts[point]} pair{'s' if counts[point] > 1 else ''}" for point, look in drawn.items()}
+    marked = {point: ["", *mark.split(", ")] for point, mark in marks(runs).items()}
+    pairs_of = {
+        look.name: plural(counts[point], "pair") + "<br>".join(marked.get(point, ())) for point, look in drawn.items()
+    }
     name_rows(figure, pairs_of, len(panels))
     data = pd.concat(tables, ignore_index=True).assign(against=against)
     style_axes(figure, "x", showticklabels=False)
@@ -95,7 +100,7 @@ def _name(variant: str) -> str:
     return looks([variant])[variant].name
 
 
-def _notes(runs: Runs, counts: Mapping[str, int], against: str) -> list[str]:
+def _notes(runs: Runs, counts: Mapping[str, int], against: str, x: XAxis) -> list[str]:
     """How to read the figure, what lines and bands mean, and which points are missing."""
     notes = [f"Above 0: higher than {_name(against)}"]
     if max(counts.values()) >= LEAST:
@@ -103,6 +108,10 @@ def _notes(runs: Runs, counts: Mapping[str, int], against: str) -> list[str]:
     if min(counts.values()) < LEAST:
         notes.append(f"Thin lines: single pairs, where there are fewer than {LEAST}, which have no interval")
     notes.append(f"Curves are centred running means over {SMOOTHING} steps, except for held-out accuracy")
+    if x is not XAxis.step:
+        notes.append(
+            "Between evaluations, curves and bands are interpolated, so they can show a difference that is none"
+        )
     names = names_of(runs)
     alone = [names[point] for point in runs.drawn if point not in counts and variant_of(point) != against]
     if alone:

@@ -2,47 +2,73 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from math import nan
 from typing import Any
 
 import pandas as pd
 
+from analysis.compare.comparisons import Comparisons
+from analysis.compare.difference import PairedDifference
+from analysis.compare.ranking import corrected, size
 from analysis.figures.canvas import Drawing, Heading, sheet
 from analysis.figures.caption import caption
 from analysis.figures.dots import UNBOUNDED, add_dots, add_single_runs, labels_width, name_rows
-from analysis.figures.findings import TOO_FEW, difference, when_ended, written
+from analysis.figures.findings import SIGNS, TOO_FEW, when_ended
 from analysis.figures.panels import ACCURACY, ENTROPY, Panel, held_out, kl_panel
 from analysis.figures.ranges import axis_range, mark_beyond, usual_ends, within
 from analysis.figures.style import INK, looks, place_of, spaced
 from analysis.figures.switches import Effect, effects_of
-from analysis.measures.outcomes import end_key, final_by_run, late_by_run
+from analysis.measures.conditions import Condition, counted
+from analysis.measures.ends import END
+from analysis.measures.outcomes import end_key
 from analysis.runs import Runs
-from analysis.runs.replicates import BASE_SEED
 from analysis.runs.settings import no_switch
-from analysis.statistics.intervals import paired_interval
-from analysis.statistics.looks import Looks
+from analysis.runs.tuning import is_tuning
 from analysis.statistics.means import LEAST
 
 _ROW = 23  # pixels
+_ENDPOINTS = {ACCURACY.key: "accuracy_late"}
+
+
+@dataclass(frozen=True)
+class _Row:
+    """An effect at one place on the axes, with a treated point, and its difference for each outcome's metric."""
+
+    effect: Effect
+    place: str
+    point: str
+    found: Mapping[str, PairedDifference]
+
+    @property
+    def label(self) -> str:
+        """The effect, with the number of pairs and the runs that are not complete."""
+        counts = [each.n for each in self.found.values()]
+        runs = next(iter(self.found.values())).accounts
+        told = [_span(min(counts), max(counts)), counted(e.condition for e in runs if e.condition != Condition.not_run)]
+        place = f", {spaced(self.place)}" if self.place else ""
+        return f"{self.effect.label}{place}  ({'; '.join(filter(None, told))})"
 
 
 def effects(runs: Runs) -> Drawing:
-    """Panels for training accuracy, held-out accuracy, KL and entropy. One row per effect and place on the axes."""
-    table, single = effect_table(runs)
+    """Panels for held-out accuracy, training accuracy, KL and entropy. One row per effect and place on the axes."""
+    measured = _measured(runs)
+    table, single = _tables(measured)
     outcomes = list(_outcomes(runs))
     found = looks(runs.points)
     notes = [
         f"Differences of runs with the same base model, seed and values of the axes{_shown(table)}; in brackets the "
         "number of pairs",
-        "Late: mean over the last quarter of the steps; final: last evaluation; all over sampled responses, before any "
-        "filter",
+        "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
+        "responses, before any filter",
     ]
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
     rows = _rows(table)
     titles = [outcome.title for outcome in outcomes]
     text = caption(runs, *notes, band=False, paired=True)
-    heading = Heading("What one setting does: runs that have it minus runs that do not", _finding(runs))
+    heading = Heading("What one setting does: runs that have it minus runs that do not", _finding(runs, measured))
     grid: dict[str, Any] = {"shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.025}
     figure = sheet(titles, len(outcomes), _ROW * len(rows), [], text, heading, left=labels_width(rows), **grid)
     for column, outcome in enumerate(outcomes, start=1):
@@ -78,34 +104,28 @@ def _along(part: pd.DataFrame) -> pd.DataFrame:
 
 
 @when_ended
-def _finding(runs: Runs) -> str:
+def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     """How many effects in the first panel are significant when all are tested together, and the largest of them."""
-    outcome, possible = _outcomes(runs)[0], _possible(runs)
-    if outcome.key != ACCURACY.key:
+    key = _outcomes(runs)[0].key
+    if _outcomes(runs)[0].unit != ACCURACY.unit or is_tuning(runs):
         return ""
-    values, planned = _by_pair(runs, outcome), Looks(runs.looks)
-    found = []
-    for effect, place, points in possible:
-        pairs = _differences(effect, points, values)
-        name = f"{effect.switch}, {effect.label}{', ' * bool(place)}{place}"
-        on = pairs.index.get_level_values("base").tolist()
-        found.append(difference(name, pairs.tolist(), on, len(possible), planned))
-    told = [each for each in found if each is not None]
-    if not told:
+    ranked = zip(rows, corrected([row.found[key] for row in rows]), strict=True)
+    tested = [(row, each) for row, each in ranked if each.difference.is_tested]
+    if not tested:
         return TOO_FEW
-    clear = [each for each in told if each.clear]
-    of = f"of {len(told)} effects on late training accuracy"
-    corrected = f"95% intervals corrected for {len(told)} effects"
-    if not clear and len(told) > 1:
-        return f"None {of} is significant ({corrected})"
-    most = max(clear or told, key=lambda each: abs(each.mean))
-    mean, low, high = written(most.mean, most.low, most.high)
-    largest = f"{most.name}: {mean} ({low} to {high}, {most.n} pairs)"
-    if len(told) == 1:
-        return f"The effect on late training accuracy is {'' if clear else 'not '}significant. {largest}"
-    if len(clear) == 1:
-        return f"One {of} is significant ({corrected}). {largest}"
-    return f"{len(clear)} {of} are significant ({corrected}). The largest is {largest}"
+    clear = [(row, each) for row, each in tested if each.is_clear]
+    row, most = max(clear or tested, key=lambda pair: abs(pair[1].difference.effect))
+    found, name = most.difference, ", ".join(filter(None, (row.effect.switch, row.effect.label, row.place)))
+    largest = f"{name}: {size(found)} ({found.n} pairs; {SIGNS})"
+    doubts = [each.difference.doubt for _, each in tested if each.is_in_doubt]
+    doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
+    if len(tested) == 1:
+        return f"The effect on {found.endpoint} is {'' if clear else 'not '}significant. {largest}{doubt}"
+    number = {0: "None", 1: "One"}.get(len(clear), str(len(clear)))
+    text = (
+        f"{number} of {len(tested)} effects on {found.endpoint} {'are' if len(clear) > 1 else 'is'} significant (Holm)"
+    )
+    return text + (f". {'The largest is ' * (len(clear) > 1)}{largest}" if clear else "") + doubt
 
 
 def effect_table(runs: Runs) -> tuple[pd.DataFrame, pd.DataFrame]:
@@ -114,48 +134,46 @@ def effect_table(runs: Runs) -> tuple[pd.DataFrame, pd.DataFrame]:
     Both tables have the columns outcome (a metric key), switch, effect, place (values of the axes, "" without axes),
     point (a treated one), label and value. The first also has low, high and n (pairs). The second has one row per pair.
     """
-    wide = {panel.key: _by_pair(runs, panel) for panel in _outcomes(runs)}
-    rows, pairs = [], []
+    return _tables(_measured(runs))
+
+
+def _measured(runs: Runs) -> list[_Row]:
+    comparisons, rows = Comparisons([runs], checks=False), []
+    endpoints = {each.key: END if each.markers else _ENDPOINTS.get(each.key, each.key) for each in _outcomes(runs)}
+    of_point = runs.runs.drop_duplicates("point").set_index("point")[[*runs.axes]]
     for effect, place, points in _possible(runs):
-        told = {"switch": effect.switch, "effect": effect.label, "place": place, "point": points[effect.point_of]}
-        for key, values in wide.items():
-            found = _differences(effect, points, values)
-            on = found.index.get_level_values("base").tolist()
-            mean, low, high, n = paired_interval(found.tolist(), on, looks=Looks(runs.looks))
-            rows.append({"outcome": key, **told, "value": mean, "low": low, "high": high, "n": n})
-            pairs += [{"outcome": key, **told, "value": value} for value in found]
-    table = pd.DataFrame(rows)
-    row = ["switch", "effect", "place"]
-    counts = table.groupby(row, sort=False)["n"].agg(["min", "max"])
-    label = {
-        (switch, effect, place): f"{effect}{', ' + spaced(place) if place else ''}  ({_span(low, high)})"
-        for (switch, effect, place), low, high in counts.itertuples()
-    }
+        of, against = (tuple(name for name, weight in effect.weights.items() if weight * sign > 0) for sign in (1, -1))
+        point = points[effect.point_of]
+        at = {axis: of_point[axis][point] for axis in runs.axes}
+        found = {key: comparisons.attempt(of, against, name, at) for key, name in endpoints.items()}
+        rows.append(_Row(effect, place, point, found))
+    return rows
+
+
+def _tables(rows: Sequence[_Row]) -> tuple[pd.DataFrame, pd.DataFrame]:
+    means, pairs = [], []
+    for row in rows:
+        told = {"switch": row.effect.switch, "effect": row.effect.label, "place": row.place, "point": row.point}
+        for key, found in row.found.items():
+            ends = {"low": found.low, "high": found.high} if found.is_tested else {"low": nan, "high": nan}
+            means.append({"outcome": key, **told, "value": found.effect, **ends, "n": found.n, "label": row.label})
+            pairs += [{"outcome": key, **told, "value": each, "label": row.label} for each in found.units["difference"]]
     # Keeps the columns even if there is no pair.
-    single = pd.DataFrame(pairs, columns=["outcome", *row, "point", "value"])
-    return _labelled(table, label), _labelled(single, label)
-
-
-def _differences(effect: Effect, points: Mapping[str, str], values: pd.DataFrame) -> pd.Series[float]:
-    """The effect for each pair in `values` (from `_by_pair`) that has all variants."""
-    parts = [weight * values[points[variant]] for variant, weight in effect.weights.items()]
-    return pd.Series(sum(parts)).dropna()
+    single = pd.DataFrame(pairs, columns=["outcome", "switch", "effect", "place", "point", "value", "label"])
+    return pd.DataFrame(means), single
 
 
 def _shown(table: pd.DataFrame) -> str:
     """Explains dots and lines. Fewer than `LEAST` pairs have no interval."""
     if table["n"].max() < LEAST:
         return f", fewer than {LEAST} pairs each, so without an interval"
-    return " (the thin marks), their mean and its 95% interval, not corrected for the number of comparisons"
-
-
-def _labelled(table: pd.DataFrame, label: Mapping[tuple[str, str, str], str]) -> pd.DataFrame:
-    rows = zip(table["switch"], table["effect"], table["place"], strict=True)
-    return table.assign(label=[label[row] for row in rows])
+    return " (the thin marks), their mean and its 95% interval"
 
 
 def no_effect(runs: Runs) -> str | None:
     """Why these runs show no effect of a setting; None if they do."""
+    if not _outcomes(runs):
+        return "no run has logged an accuracy, entropy or KL"
     if any(True for _ in _possible(runs)):
         return None
     return no_switch(runs) or "of the variants that differ in one setting no two have a value of the axes in common"
@@ -182,17 +200,11 @@ def _outcomes(runs: Runs) -> list[Panel]:
     there = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
     late = [Panel(panel.key, f"{panel.title}, late", panel.unit) for panel in there]
     evaluated = held_out(runs)
-    final = [Panel(end_key(runs, evaluated.key), "Held-out, final", evaluated.unit, markers=True)] if evaluated else []
-    return [*late[:1], *final, *late[:0:-1]]
-
-
-def _by_pair(runs: Runs, panel: Panel) -> pd.DataFrame:
-    """The outcome for each point (columns) and each pair of base model and seed (index)."""
-    values = final_by_run(runs, panel.key) if panel.markers else late_by_run(runs, panel.key)
-    table = runs.runs[["point", "seed"]].assign(base=runs.runs.get(BASE_SEED, 0))
-    table["value"] = values.to_numpy()
-    wide: pd.DataFrame = table.groupby(["base", "seed", "point"])["value"].mean().unstack("point")
-    return wide.reindex(columns=runs.drawn)
+    if evaluated is None:
+        return [*late[:1], *late[:0:-1]]
+    key = end_key(runs, evaluated.key)
+    end = Panel(key, f"Held-out, {'late' if key == evaluated.key else 'final'}", evaluated.unit, markers=True)
+    return [end, *late[:1], *late[:0:-1]]
 
 
 def _rows(table: pd.DataFrame) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from analysis.figures.canvas import Drawing, Heading
 from analysis.figures.findings import by_variant, levels, mean_by_point, means_of, when_ended, written
 from analysis.figures.panels import ACCURACY, ENTROPY, MEASURED_ON, curve_panels, held_out, kl_panel
-from analysis.measures.outcomes import base_values, final_by_run
+from analysis.measures.outcomes import base_values, late_by_run
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 
@@ -24,8 +24,8 @@ def _finding(runs: Runs) -> str:
     evaluated = held_out(runs)
     if evaluated is None:
         return levels(runs, {ACCURACY.key: "training accuracy"})
-    before, after = base_values(runs, evaluated.key).dropna(), final_by_run(runs, evaluated.key)
+    before, after = base_values(runs, evaluated.key).dropna(), late_by_run(runs, evaluated.key)
     if before.empty or after.isna().all():
         return ""
     last = by_variant(runs, mean_by_point(runs, after))
-    return f"Held-out accuracy: {written(before.mean())[0]} before training, at the end {last} ({means_of(runs)})"
+    return f"Held-out accuracy: {written(before.mean())[0]} before training, late in training {last} ({means_of(runs)})"

@@ -52,6 +52,7 @@ LEVELS = {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy", KL.key: "KL
 BANDED = 4  # maximum number of curves with bands in a panel; more bands would merge into a grey area
 SMOOTHING = 5  # steps, for figures whose raw curves would be unreadable
 SMOOTHED = f"Every seed's curve is a centred running mean over {SMOOTHING} steps"
+LATE = "the mean over the last quarter of the steps"
 MEASURED_ON = "Training accuracy, entropy and KL are over all sampled responses, before any filter"
 
 

@@ -15,11 +15,11 @@ from analysis.figures.differences import reference
 from analysis.figures.dots import SHARES, add_dots, add_single_runs, cut_off, name_rows
 from analysis.figures.findings import difference_from
 from analysis.figures.needs import labels_of
-from analysis.figures.panels import BANDED, add_curves, drawn_looks, held_out
+from analysis.figures.panels import BANDED, LATE, add_curves, drawn_looks, held_out
 from analysis.figures.paper_rows import RUNS, SHORT
 from analysis.figures.style import Look, looks
 from analysis.measures.curves import curves
-from analysis.measures.outcomes import bases_of_runs, final_by_run
+from analysis.measures.outcomes import bases_of_runs, end_key, late_by_run
 from analysis.measures.x_axis import XAxis
 from analysis.paper import ARXIV, LLAMA, QWEN, table_1
 from analysis.runs import Runs
@@ -31,23 +31,25 @@ _SYMBOLS = {LLAMA: "square", QWEN: "diamond"}
 
 
 def paper_figure_1(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
-    """Curves on the left. On the right, the last evaluation of each run with a t interval, and the paper's table."""
+    """Curves on the left. On the right, the final accuracy of each run with a t interval, and the paper's table."""
     labels = labels_of(runs, SHOWN)
-    runs = runs.select(list(labels.values()))
+    everything, runs = runs, runs.select(list(labels.values()))
     drawn, panel = drawn_looks(runs), held_out(runs)
     assert panel is not None  # figures are drawn only if their requirements are met
-    titles = [panel.title, "Last evaluation", *(["Paper, table 1: average of three sets"] if paper else [])]
-    notes = ["Right: the last evaluation, a mark a run"]
+    key = end_key(everything, panel.key)
+    end = "Late in training" if key == panel.key else "Final evaluation"
+    titles = [panel.title, end, *(["Paper, table 1: average of three sets"] if paper else [])]
+    notes = [f"Right: {LATE if key == panel.key else 'the final evaluation'}, a mark a run"]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
-    values = runs.runs[["point"]].assign(value=final_by_run(runs, panel.key).to_numpy(), base=bases_of_runs(runs))
+    values = runs.runs[["point"]].assign(value=late_by_run(runs, key).to_numpy(), base=bases_of_runs(runs))
     final = _final(values, drawn)
     notes += cut_off(final["low"], final["high"])
     if paper:
         notes.append(f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT[LLAMA]} and {SHORT[QWEN]}")
     grid: dict[str, Any] = {"specs": [[{"rowspan": 2}, {}], [None, {}]] if paper else [[{}, {}]]}
     entries = [look.name for look in drawn.values()]
-    finding = difference_from(runs, reference(runs)) if x is XAxis.step else ""
+    finding = difference_from(everything, reference(runs), labels.values()) if x is XAxis.step else ""
     figure = sheet(
         titles,
         2,
@@ -65,7 +67,7 @@ def paper_figure_1(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     add_curves(figure, table, drawn, 1, 1, panel.markers)
     figure.update_xaxes(title_text=x.label, range=[0, 1.01 * table["x"].max()], row=1, col=1)
     figure.update_yaxes(title_text=panel.unit, nticks=10, row=1, col=1)
-    tables = [table, _add_final(figure, values, drawn, final).assign(key=panel.key)]
+    tables = [table, _add_final(figure, values, drawn, final).assign(key=key)]
     if paper:
         tables.append(_add_table_1(figure))
     figure.update_layout(hovermode="closest")

@@ -12,9 +12,9 @@ from analysis.figures.canvas import Drawing, Heading, add_legend, sheet
 from analysis.figures.caption import caption
 from analysis.figures.dots import SHARES, cut_off, reaches
 from analysis.figures.findings import by_variant, means_of, when_ended, written
-from analysis.figures.panels import drawn_looks
+from analysis.figures.panels import LATE, drawn_looks
 from analysis.figures.style import GREY, Look
-from analysis.measures.outcomes import base_values, bases_of_runs, final_by_run, held_out_keys, is_all
+from analysis.measures.outcomes import base_values, bases_of_runs, held_out_keys, is_all, late_by_run
 from analysis.runs import Runs
 from analysis.statistics.intervals import t_interval
 from trainer import keys
@@ -30,7 +30,7 @@ def pass_at_k(runs: Runs) -> Drawing:
     sets = pass_keys(runs)
     data = pd.concat([_points(runs, name, by_k) for name, by_k in sets.items()], ignore_index=True)
     several = data["seeds"].max() > 1
-    shown = "Mean over runs of the last evaluation, 95% t interval" if several else "Last evaluation of one run"
+    shown = f"For each run {LATE}" + ("; their mean with its 95% t interval" if several else "")
     notes = [
         f"{shown}; dotted: the base model, before training",
         "pass@1 is average@k, its unbiased estimate",
@@ -69,7 +69,7 @@ def _finding(runs: Runs, data: pd.DataFrame) -> str:
         return ""
     where = "" if first["set"].iloc[0] == keys.VAL_ALL else f" on {first['set'].iloc[0]}"
     base, tries = written(before.iloc[0])[0], most["k"].iloc[0]
-    return f"pass@{tries}{where}: {base} before training, at the end {by_variant(runs, after)} ({means_of(runs)})"
+    return f"pass@{tries}{where}: {base} before training, late in training {by_variant(runs, after)} ({means_of(runs)})"
 
 
 def unsolved(runs: Runs) -> str | None:
@@ -102,7 +102,7 @@ def _points(runs: Runs, name: str, by_k: dict[int, str]) -> pd.DataFrame:
     rows, of_points = [], runs.runs.groupby("point").indices
     for k, key in by_k.items():
         values = {"": base_values(runs, key).droplevel("seed")}
-        final = final_by_run(runs, key).set_axis(pd.Index(bases_of_runs(runs)))
+        final = late_by_run(runs, key).set_axis(pd.Index(bases_of_runs(runs)))
         values |= {point: final.iloc[of_points[point]] for point in runs.drawn}
         for point, each in values.items():
             mean, low, high, n = t_interval(each.tolist(), bases=each.index.tolist())

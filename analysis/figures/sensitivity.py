@@ -8,9 +8,9 @@ import plotly.graph_objects as go
 
 from analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
 from analysis.figures.caption import caption
-from analysis.figures.panels import ACCURACY, SHARE, held_out
+from analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
 from analysis.figures.style import Look, looks
-from analysis.measures.outcomes import bases_of_runs, end_key, final_by_run, late_by_run
+from analysis.measures.outcomes import bases_of_runs, end_key, late_by_run
 from analysis.runs import Runs
 from analysis.runs.frames import as_written
 from analysis.runs.slices import averaged_axes
@@ -26,9 +26,8 @@ def sensitivity(runs: Runs) -> Drawing:
     axes = averaged_axes(runs)
     table = sensitivity_table(runs)
     evaluated = held_out(runs)
-    what = (
-        "Held-out accuracy after the last step" if evaluated else "Training accuracy over the last quarter of the steps"
-    )
+    is_final = evaluated is not None and end_key(runs, evaluated.key) != evaluated.key
+    what = f"{'Held-out' if evaluated else 'Training'} accuracy: {'the final evaluation' if is_final else LATE}"
     has_intervals = bool(table["high"].notna().any())
     intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
     note = f"{what}. {intervals if has_intervals else 'There are too few seeds for intervals'}"
@@ -72,7 +71,7 @@ def _line(part: pd.DataFrame, x: list[float], look: Look) -> go.Scatter:
 def sensitivity_table(runs: Runs) -> pd.DataFrame:
     """Columns axis, value, variant (text), mean, low, high (accuracy), n (seeds)."""
     evaluated = held_out(runs)
-    final = final_by_run(runs, end_key(runs, evaluated.key)) if evaluated else late_by_run(runs, ACCURACY.key)
+    final = late_by_run(runs, end_key(runs, evaluated.key) if evaluated else ACCURACY.key)
     table = runs.runs[["variant", "seed", *runs.axes]].assign(base=bases_of_runs(runs), accuracy=np.asarray(final))
     rows = []
     for axis, values in averaged_axes(runs).items():

@@ -13,7 +13,6 @@ from analysis.figures.findings import by_variant, when_ended
 from analysis.figures.panels import Panel, compared, drawn_looks, held_out
 from analysis.figures.ranges import by_point
 from analysis.measures.curves import run_curves
-from analysis.measures.outcomes import final_by_run
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 
@@ -72,6 +71,5 @@ def _finding(runs: Runs) -> str:
     evaluated = held_out(runs)
     if evaluated is None:
         return ""
-    ends = final_by_run(runs, evaluated.key).groupby(runs.runs["point"].to_numpy())
-    spread = ends.std()[ends.count() >= FEWEST]
+    spread = spreads(runs, [evaluated], XAxis.step).groupby("point", sort=False)["sd"].last()
     return "" if spread.empty else f"Standard deviation of held-out accuracy at the end: {by_variant(runs, spread)}"

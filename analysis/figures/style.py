@@ -173,6 +173,11 @@ def canonical(variant: str) -> str:
     return _SHORT.get(plain, plain)
 
 
+def is_built_in(variant: str) -> bool:
+    """Whether this is the label of a method that minrl's sweeps or presets have."""
+    return variant in _KNOWN or variant in _SHORT
+
+
 def _rank(variant: str) -> tuple[int, str]:
     order = list(_KNOWN)
     name = canonical(variant)

@@ -5,17 +5,22 @@ May import: common, `stores`, `runs`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any
 
 import numpy as np
+import numpy.typing as npt
 
 from analysis.stores.points import Floats, Ints
 
 Column = tuple[str, Ints, Ints, Floats]  # many values of a metric: its name, their positions in the log, steps, values
 Series = tuple[Ints, Floats]  # steps [n], sorted and without duplicates, and their values [n]
+
+# Metrics of training that turn NaN only if it has broken down.
+VITAL = re.compile(r"((train|actor|policy|optim)[/_])?((pg_|policy_)?loss|grad_norm|entropy|kl|reward)", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -86,7 +91,7 @@ class Log:
             at, taken = np.array(places), np.array(steps)
             for name, column in zip(names, _columns(values), strict=True):
                 parts.setdefault(name, []).append((at, taken, column))
-        return ordered({name: _in_order(found) for name, found in parts.items()})
+        return ordered({name: _in_order(found) for name, found in parts.items()}, is_log=True)
 
 
 def _columns(rows: list[list[Any]]) -> Iterable[Floats]:
@@ -117,14 +122,20 @@ def _in_order(parts: list[tuple[Ints, Ints, Floats]]) -> Series:
     return steps[order], values[order]
 
 
-def ordered(logged: Mapping[str, Series]) -> tuple[dict[str, Series], int]:
-    """Sorts every metric by step. Keeps the last value of each step, removes NaN, and counts repeated steps."""
+def ordered(logged: Mapping[str, Series], is_log: bool = False) -> tuple[dict[str, Series], int]:
+    """Sorts every metric by step. Keeps the last value of each step, removes NaN, and counts repeated steps.
+
+    is_log: NaN was logged, and is no empty cell of a table. If a metric of `VITAL` has then turned NaN for good, the
+    first of these NaN stays, for `analysis.imports.endings`.
+    """
     found: dict[str, Series] = {}
     repeated = 0
     for key, (given_steps, values) in logged.items():
         steps = np.asarray(given_steps, np.int64)
         known = ~np.isnan(values)
         if not known.all():
+            if is_log and VITAL.fullmatch(key) and (place := _turned_nan(key, steps, known)) is not None:
+                known[place] = True
             steps, values = steps[known], values[known]
         if not len(steps):
             continue
@@ -136,3 +147,14 @@ def ordered(logged: Mapping[str, Series]) -> tuple[dict[str, Series], int]:
             steps, values = steps[order], values[order]
         found[key] = steps, values
     return found, repeated
+
+
+def _turned_nan(key: str, steps: Ints, known: npt.NDArray[np.bool_]) -> int | None:
+    """The position from which on a metric has no more numbers, unless it has had as long a pause before."""
+    with_number = np.unique(steps[known])
+    pauses = np.bincount(np.searchsorted(with_number, np.setdiff1d(steps, with_number)), minlength=len(with_number) + 1)
+    harmless = int("grad_norm" in key)  # in float16, single gradients overflow, and their updates are skipped
+    if not len(with_number) or pauses[-1] <= pauses[:-1].max(initial=harmless):
+        return None
+    later = np.flatnonzero(steps > with_number[-1])
+    return int(later[steps[later].argmin()])

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from analysis.imports import LoggedRun
 from analysis.imports.cells import Asked, cells, setting
-from analysis.imports.checks import warnings_of
-from analysis.imports.study import STATES, Cell, Imported, as_study
+from analysis.imports.checks import named, warnings_of
+from analysis.imports.endings import state_of, with_divergence
+from analysis.imports.study import Cell, Imported, as_study
 from trainer.errors import ConfigError
 from trainer.values import few
 
@@ -44,22 +46,56 @@ def assemble(name: str, runs: Sequence[LoggedRun], wanted: Wanted) -> tuple[Impo
     if not runs:
         where = f"{empty[0].source}: the run {empty[0].name!r} has" if len(empty) == 1 else "all runs have"
         raise ConfigError(f"{where} no metric: there is nothing to compare")
-    if wanted.until is not None:
-        runs = [_cut(run, wanted.until) for run in runs]
-    axes = {axis: setting(runs, axis, "--axis") for axis in wanted.axes}
-    placed = [
-        Cell(run, variant, seed, {axis: values[place] for axis, values in axes.items()})
-        for place, (run, (variant, seed)) in enumerate(zip(runs, cells(runs, wanted.asked), strict=True))
-    ]
+    runs = with_divergence(runs if wanted.until is None else [_cut(run, wanted.until) for run in runs])
+    placed = _placed(runs, wanted)
     chosen, left_out = _one_each(placed, wanted.newest)
     _check_steps(chosen)
     if not wanted.one_seed:
         _check_seeds(chosen)
     lasting, once, settings = warnings_of(chosen)
-    notes = [f"left out {run.name!r} ({run.source}): it has no metric" for run in empty]
+    failed, unknown = _without_metrics(empty, placed, wanted)
+    lasting += [f"left out {run.name!r} ({Path(run.source).name}): it has no metric" for run in unknown]
     longest = max(cell.run.last_step for cell in chosen)
-    study = as_study(name, [_with_state(cell, longest) for cell in chosen], settings, lasting)
-    return study, [*notes, *left_out, *once, *lasting]
+    ended = [replace(cell, state=state_of(cell.run, longest)) for cell in (*chosen, *failed)]
+    return as_study(name, ended, settings, lasting), [*left_out, *_ended_badly(ended), *once, *lasting]
+
+
+def _placed(runs: Sequence[LoggedRun], wanted: Wanted) -> list[Cell]:
+    axes = {axis: setting(runs, axis, "--axis") for axis in wanted.axes}
+    return [
+        Cell(run, variant, seed, {axis: values[place] for axis, values in axes.items()})
+        for place, (run, (variant, seed)) in enumerate(zip(runs, cells(runs, wanted.asked), strict=True))
+    ]
+
+
+def _without_metrics(
+    empty: Sequence[LoggedRun], placed: Sequence[Cell], wanted: Wanted
+) -> tuple[list[Cell], list[LoggedRun]]:
+    """The runs without a number that belong to the study as failed ones, and the others.
+
+    The others have no variant or seed, or those of a run that has numbers.
+    """
+    labels = [cell.label for cell in placed]
+
+    def place(runs: Sequence[LoggedRun]) -> list[Cell]:
+        """Their cells; none if they have no place, or would change how the other runs are named."""
+        try:
+            every = _placed([*(cell.run for cell in placed), *runs], wanted)
+        except ConfigError:
+            return []
+        return every[len(labels) :] if [cell.label for cell in every[: len(labels)]] == labels else []
+
+    tried = (place(empty) or [cell for run in empty for cell in place([run])]) if empty else []
+    found = [*{cell.label: cell for cell in tried if cell.label not in labels}.values()]
+    return found, [run for run in empty if not any(cell.run is run for cell in found)]
+
+
+def _ended_badly(ended: Sequence[Cell]) -> list[str]:
+    groups = {
+        "diverged": [cell for cell in ended if cell.state == "diverged"],
+        "without any value, counted as failed": [cell for cell in ended if not cell.run.metrics],
+    }
+    return [f"{what}: {named(group)}" for what, group in groups.items() if group]
 
 
 def _cut(run: LoggedRun, until: int) -> LoggedRun:
@@ -134,13 +170,6 @@ def _check_steps(chosen: Sequence[Cell]) -> None:
                 f"{low.run.last_step}, {high.label} as many up to step {high.run.last_step}. Log both by the same "
                 "counter, or name the column of steps with --step"
             )
-
-
-def _with_state(cell: Cell, longest: int) -> Cell:
-    """Counts a run as done if it reached the last step of the study, whatever its tool reports."""
-    told = cell.run.settings.get("state", "")
-    state = told if told in STATES[1:] else "done" if cell.run.last_step == longest else "interrupted"
-    return replace(cell, state=state)
 
 
 def place_of(cells: Sequence[Cell]) -> Mapping[str, Mapping[int, Cell]]:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from analysis.imports import LoggedRun
 from analysis.imports.cells import label_of
+from analysis.imports.endings import UNFINISHED, reported_state
 from analysis.imports.study import Cell
 from analysis.runs.replicates import seed_range
 from trainer.values import few
@@ -16,11 +17,10 @@ from trainer.values import few
 _OF_TIME = re.compile(r"time|second|_per_|throughput|memory|duration|mfu|perf/", re.IGNORECASE)
 # Settings that differ between all runs: the run's name, folder and state in W&B and Hugging Face.
 _OF_RUN = re.compile(
-    r"(^|[./])(name|run_name|state|notes|user|tags|created|sweep|group|hostname|output_dir|logging_dir|\w*experiment_name"
+    r"(^|[./])(name|run_name|state|status|notes|user|tags|created|sweep|group|hostname|output_dir|logging_dir|\w*experiment_name"
     r"|default_local_dir)$",
     re.IGNORECASE,
 )
-_STOPPED = ("crashed", "failed", "killed", "running")
 _SEED = re.compile(r"seed$", re.IGNORECASE)
 _DATA_SEED = re.compile(r"data\w*[./_]?\w*seed$|shuffle_seed$|sampler_seed$", re.IGNORECASE)
 _ENOUGH = 10  # fewer equal values may be chance
@@ -48,7 +48,7 @@ def _identical(cells: Sequence[Cell]) -> Iterable[str]:
         if len(same) > 1:
             variants = {cell.variant for cell in same}
             why = "the seed" if len(variants) == 1 else "the variant"
-            yield f"{_told(same)} logged identical values: {why} changed nothing, or these are copies of one run"
+            yield f"{named(same)} logged identical values: {why} changed nothing, or these are copies of one run"
 
 
 def _fingerprint(run: LoggedRun) -> str | None:
@@ -63,33 +63,29 @@ def _fingerprint(run: LoggedRun) -> str | None:
 
 
 def _short(cells: Sequence[Cell], longest: int) -> Iterable[str]:
-    short = [cell for cell in cells if cell.run.last_step < longest]
+    short = [cell for cell in cells if cell.run.last_step < longest and reported_state(cell.run) != "diverged"]
     if short:
         ends = sorted({cell.run.last_step for cell in short})
         told = f"step {ends[0]}" if len(ends) == 1 else f"steps {ends[0]} to {ends[-1]}"
         yield (
-            f"{_told(short)} ended at {told}, the others at step {longest}. Comparisons leave the short runs out; "
+            f"{named(short)} ended at {told}, the others at step {longest}. Comparisons leave the short runs out; "
             f"--until {ends[0]} compares all runs up to there"
         )
 
 
 def _stopped(cells: Sequence[Cell]) -> Iterable[str]:
     """Reports unfinished runs in tables without steps, which do not show how far a run came."""
-    for state in _STOPPED:
-        found = [cell for cell in cells if cell.run.last_step <= 1 and _state(cell.run) == state]
+    for state in UNFINISHED:
+        found = [cell for cell in cells if cell.run.last_step <= 1 and reported_state(cell.run) == state]
         if found:
             verb = "is" if len(found) == 1 else "are"
-            yield f"{_told(found)} {verb} marked as {state}: the last value may be an early one"
-
-
-def _state(run: LoggedRun) -> str:
-    return next((value.lower() for key, value in run.settings.items() if key.lower() == "state"), "")
+            yield f"{named(found)} {verb} marked as {state}: comparisons leave out such early values"
 
 
 def _repeated(cells: Sequence[Cell]) -> Iterable[str]:
     found = [cell for cell in cells if cell.run.repeated]
     if found:
-        yield f"{_told(found)} logged steps twice, as after a resume: the later value counts"
+        yield f"{named(found)} logged steps twice, as after a resume: the later value counts"
 
 
 def _settings(cells: Sequence[Cell]) -> tuple[list[str], list[str]]:
@@ -146,7 +142,7 @@ def _data_order(cells: Sequence[Cell]) -> Iterable[str]:
                 yield f"{name} changes with the seed: the spread over seeds includes the order of the data"
 
 
-def _told(cells: Sequence[Cell]) -> str:
+def named(cells: Sequence[Cell]) -> str:
     """``grpo seeds 0-2, raft seed 1``"""
     by_variant: dict[str, list[int]] = defaultdict(list)
     for cell in cells:

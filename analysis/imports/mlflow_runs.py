@@ -136,7 +136,7 @@ def _series(points: Points) -> dict[str, Series]:
     for place, key in enumerate(points.keys):
         chosen = points.key == place
         found[key] = points.step[chosen], points.value[chosen]
-    return ordered(found)[0]
+    return ordered(found, is_log=True)[0]
 
 
 def _by_run(rows: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:

@@ -58,7 +58,7 @@ def joined(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
         before = found.get(run.tags["run_id"])
         if before is not None:
             both = {key: _after(before.metrics.get(key), run.metrics.get(key)) for key in before.metrics | run.metrics}
-            metrics, repeated = ordered(both)
+            metrics, repeated = ordered(both, is_log=True)
             settings = before.settings | run.settings
             run = replace(
                 run, settings=settings, metrics=metrics, repeated=max(before.repeated, run.repeated, repeated)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np
+from scipy.interpolate import CubicSpline
 
 from analysis.measures.curves import by_cost
 from analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, Endpoint, area, early, endpoint_of, late
@@ -17,13 +18,20 @@ from analysis.statistics.means import Array
 from trainer.errors import ConfigError
 
 Curve = tuple[Array, Array]  # what a run had spent, and the metric's value at this point
+Window = tuple[float, float]  # start and end, as shares of the budget
+Units = Sequence[Sequence[str]]  # the ids of each unit's runs
 
 # The part of the budget that each measure covers.
-WINDOWS: Mapping[Callable[[Curves], Array], tuple[float, float]] = {
+WINDOWS: Mapping[Callable[[Curves], Array], Window] = {
     early: (0.0, WINDOW_SHARE),
     late: (1 - WINDOW_SHARE, 1.0),
     area: (0.0, 1.0),
 }
+AT_THE_END = (1.0, 1.0)
+# Evaluations in a window may be this share of the window's end apart. Between more distant ones, the shape of a curve
+# is unknown, and equal curves would seem to differ (`benchmarks/interpolation.py`).
+WIDEST = 2 / 3
+_DENSE = 16  # values in a window, from which on straight lines follow any curve
 _FINAL = "final/"
 
 
@@ -45,30 +53,61 @@ class Budget:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._curves: dict[str, dict[str, Curve]] = {}
 
-    def difference(self, endpoint: Endpoint, of: Sequence[Sequence[str]], against: Sequence[Sequence[str]]) -> Array:
-        """The endpoint's mean over the runs `of` minus that over `against` [units]; NaN if a run has not logged it.
+    def difference(self, endpoint: Endpoint, of: Units, against: Units) -> Array:
+        """The endpoint's mean over the runs `of` minus that over `against` [units]; NaN if a run has not logged it."""
+        found = np.full(len(of), np.nan)
+        for unit, (first, second) in enumerate(zip(of, against, strict=True)):
+            if (span := self._span(endpoint, [*first, *second], None)) is not None:
+                found[unit] = _gap([self._curve(endpoint, run) for run in (*first, *second)], len(first), *span)
+        return found
 
-        of, against: the ids of each unit's runs.
+    def artefact(self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None) -> float:
+        """The mean `difference` that straight lines alone would cause, if all runs of a unit had the same curve.
+
+        This curve is a cubic spline through the values of the run that has spent most. Each run gets its values where
+        it was evaluated. window: by default the endpoint's.
         """
-        if endpoint.key not in self._curves:
-            self._curves[endpoint.key] = by_cost(self._histories.curve(endpoint.key).T, self._spent)
-        return np.array([self._gap(endpoint, a, b) for a, b in zip(of, against, strict=True)], dtype=np.float64)
+        found = np.zeros(len(of))
+        for unit, (first, second) in enumerate(zip(of, against, strict=True)):
+            runs = [*first, *second]
+            span, curves = self._span(endpoint, runs, window), [self._curve(endpoint, run) for run in runs]
+            if span is None or any(run.endswith(MARK) or self._histories.stopped[run] for run in runs):
+                continue  # a constant value needs no interpolation
+            cost, values = max(curves, key=lambda curve: curve[0][-1])
+            if len(cost) > 2 and (np.diff(cost) > 0).all() and ((cost > span[0]) & (cost < span[1])).sum() < _DENSE:
+                smooth = CubicSpline(cost, values)
+                found[unit] = _gap([(at, smooth(np.maximum(at, cost[0]))) for at, _ in curves], len(first), *span)
+        return float(found.mean())
 
-    def _gap(self, endpoint: Endpoint, of: Sequence[str], against: Sequence[str]) -> float:
-        runs = [*of, *against]
+    def too_sparse(
+        self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None
+    ) -> dict[str, float]:
+        """The runs whose values in the window are too far apart (`WIDEST`), with the step at which the window ends."""
+        found = {}
+        for first, second in zip(of, against, strict=True):
+            runs = [*first, *second]
+            start, end = self._span(endpoint, runs, window) or (0.0, 0.0)
+            for run in (each for each in runs if not each.endswith(MARK)):
+                cost = np.append(0.0, self._curve(endpoint, run)[0])
+                if (np.diff(cost)[(cost[:-1] < end) & (cost[1:] > start)] > WIDEST * end).any():
+                    spent = self._spent[run].dropna()
+                    found[run] = float(np.interp(end, np.append(0.0, spent), np.append(0.0, spent.index)))
+        return found
+
+    def _span(self, endpoint: Endpoint, runs: Sequence[str], window: Window | None) -> tuple[float, float] | None:
+        """The amounts at which the window of these runs starts and ends; None if one of them has no value there."""
         curves = [self._curve(endpoint, run) for run in runs]
         if not all(len(cost) for cost, _ in curves):
-            return float("nan")
-        limits = [self._limit(endpoint, run, cost) for run, (cost, _) in zip(runs, curves, strict=True)]
-        amount = min(limits)
+            return None
+        amount = np.min([self._limit(endpoint, run, cost) for run, (cost, _) in zip(runs, curves, strict=True)])
         if np.isinf(amount):  # all have stopped
             amount = max(cost[-1] for cost, _ in curves)
-        if not amount > 0:  # also if it is NaN
-            return float("nan")
-        values = [_measure(endpoint, curve, amount) for curve in curves]
-        return float(np.mean(values[: len(of)]) - np.mean(values[len(of) :]))
+        start, end = window or WINDOWS[endpoint.measure]
+        return (start * amount, end * amount) if amount > 0 else None  # it may also be NaN
 
     def _curve(self, endpoint: Endpoint, run: str) -> Curve:
+        if endpoint.key not in self._curves:
+            self._curves[endpoint.key] = by_cost(self._histories.curve(endpoint.key).T, self._spent)
         cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
         if len(cost) and endpoint.is_share and self._histories.after_stop == "zero" and self._ended_early(run):
             return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
@@ -86,9 +125,17 @@ class Budget:
         return float(cost[-1])
 
 
-def _measure(endpoint: Endpoint, curve: Curve, amount: float) -> float:
-    start, end = (share * amount for share in WINDOWS[endpoint.measure])
+def _gap(curves: Sequence[Curve], first: int, start: float, end: float) -> float:
+    """The mean of the `first` curves minus that of the others."""
+    values = [_measure(curve, start, end) for curve in curves]
+    return float(np.mean(values[:first]) - np.mean(values[first:]))
+
+
+def _measure(curve: Curve, start: float, end: float) -> float:
+    """The mean of the curve from `start` to `end`. It is constant before its first and after its last value."""
     cost, values = curve
+    if start == end:
+        return float(np.interp(end, cost, values))
     grid = np.concatenate([[start], cost[(cost > start) & (cost < end)], [end]])
     return float(area_under_curve(grid, np.interp(grid, cost, values)))
 

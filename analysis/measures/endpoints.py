@@ -15,6 +15,7 @@ has no such spikes.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -33,6 +34,8 @@ SMOOTHING = 5  # length of the centred running mean for comparing two single cur
 
 HELD_OUT, PASS = keys.val(keys.VAL_ALL, "average_at_"), keys.val(keys.VAL_ALL, "pass_at_")
 FINAL, FINAL_PASS = keys.final(keys.VAL_ALL, "average_at_"), keys.final(keys.VAL_ALL, "pass_at_")
+_OF_A_SET = re.compile(r"(val|final)/[^/]+/(average|pass)_at_\d+")
+METRIC = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
 KEY_PATTERNS = (
     *(keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1, WRONG_LENGTH, keys.PERF_GENERATED_TOKENS),
@@ -197,8 +200,9 @@ def endpoint_of(name: str) -> Endpoint:
     """The endpoint with this name. Other names are metrics: the endpoint is their late mean, with the metric's unit."""
     if name in ENDPOINTS:
         return ENDPOINTS[name]
+    name = name.removeprefix(METRIC)
     units = (each.unit for each in ENDPOINTS.values() if name == each.key or _is_of_family(name, each.key))
-    return Endpoint(f"late {name}", next(units, ""), name, late)
+    return Endpoint(f"late {name}", next(units, SHARE if _OF_A_SET.fullmatch(name) else ""), name, late)
 
 
 def _is_of_family(name: str, key: str) -> bool:

@@ -15,22 +15,39 @@ AfterStop = Literal["carry", "zero"]
 
 
 class Histories:
-    """The curves of many runs. Values that are not finite count as not logged."""
+    """The curves of many runs. Values that are not finite count as not logged.
+
+    By run_id: last (step), horizon (the last step of a complete run), ended_early (it diverged or was stopped),
+    on_target (a rule of `stop_at` ended it), stopped (its accuracy keeps the last value), is_custom, is_imported.
+    """
 
     def __init__(self, runs: Runs, after_stop: AfterStop = "carry") -> None:
         table = runs.runs.set_index("run_id")
         self.after_stop = after_stop
         self.runs = runs
-        logged = runs.metrics.loc[np.isfinite(runs.metrics["value"]), ["run_id", "step"]]
-        last = logged.groupby("run_id", observed=True)["step"].max()
-        self.last = last.set_axis(last.index.astype(str)).reindex(table.index).astype(float)
-        planned = table["trainer.steps"] if "trainer.steps" in table else pd.Series(np.nan, index=table.index)
-        longest = float(runs.metrics["step"].max())
-        self.horizon = planned.astype(float).fillna(longest).astype(int)
+        self._read: dict[str, tuple[pd.DataFrame, pd.Series[float]]] = {}
+        self.last = runs.last_steps.reindex(table.index)
+        self.is_custom, self.is_imported = _trainers(table)
+        self.horizon = self._horizons(table)
         self.ended_early = table["state"].isin(keys.ENDED_EARLY)
-        # A run that reached a target has a finish reason. If a `done` run has none and lacks steps, its metrics were
-        # lost.
-        self.stopped = self.ended_early | ((self.last < self.horizon) & table["finish_reason"].notna())
+        # Of the `done` runs that lack steps, only those that reached a target have a finish reason of their own.
+        reason = table["finish_reason"] if "finish_reason" in table else pd.Series(None, index=table.index)
+        short = (self.last < self.horizon) & (table["state"] == "done").astype(bool)
+        self.on_target = short & reason.notna() & ~reason.isin(["done"])
+        self.stopped = self.ended_early | self.on_target | (short & self.is_custom)
+
+    def _horizons(self, table: pd.DataFrame) -> pd.Series[int]:
+        """The last step of a complete run: the planned one, or else that of the longest run.
+
+        A custom trainer may give each variant another length, so a point with a run that is done has its own.
+        """
+        planned = table["trainer.steps"] if "trainer.steps" in table else pd.Series(np.nan, index=table.index)
+        found = planned.astype(float).where(lambda steps: steps > 0).fillna(self.runs.metrics["step"].max())
+        if self.is_custom.any():
+            has_done = (table["state"] == "done").astype(bool).groupby(table["point"]).transform("any")
+            longest = self.last.groupby(table["point"]).transform("max")
+            found = found.mask(self.is_custom & has_done & longest.notna(), longest)
+        return found.fillna(0).astype(int)
 
     def measure(self, endpoint: Endpoint) -> pd.Series[float]:
         """The endpoint of each run, by run_id; NaN if missing."""
@@ -51,10 +68,19 @@ class Histories:
 
     def curve(self, key: str) -> pd.DataFrame:
         """One row per run, one column per step. A metric that was never logged has no columns."""
-        part = self.runs.metrics.loc[self.runs.metrics["key"] == self._full_key(key), ["run_id", "step", "value"]]
-        part = part[np.isfinite(part["value"])].astype({"run_id": str})
-        wide: pd.DataFrame = part.pivot(index="run_id", columns="step", values="value")
-        return wide.reindex(self.last.index)
+        return self._logged(key)[0]
+
+    def not_finite(self, key: str) -> pd.Series[float]:
+        """The last step at which each run has logged NaN or infinity for this metric; NaN if it never has."""
+        return self._logged(key)[1]
+
+    def _logged(self, key: str) -> tuple[pd.DataFrame, pd.Series[float]]:
+        if key not in self._read:
+            part = self.runs.metrics.loc[self.runs.metrics["key"] == self._full_key(key), ["run_id", "step", "value"]]
+            part, finite = part.astype({"run_id": str}), np.isfinite(part["value"])
+            wide = part[finite].pivot(index="run_id", columns="step", values="value").reindex(self.last.index)
+            self._read[key] = wide, part[~finite].groupby("run_id")["step"].max().reindex(self.last.index).astype(float)
+        return self._read[key]
 
     def _tables(self, endpoint: Endpoint) -> list[tuple[int, pd.DataFrame]]:
         wide = self.curve(endpoint.key)
@@ -62,7 +88,7 @@ class Histories:
         return [(int(str(horizon)), part.dropna(axis=1, how="all")) for horizon, part in groups]
 
     def _curves(self, endpoint: Endpoint, part: pd.DataFrame, horizon: int) -> Curves:
-        last = self.last[part.index].to_numpy()
+        last = np.asarray(self.last[part.index], dtype=np.float64)
         stopped = self.stopped[part.index].to_numpy()
         if endpoint.is_share and stopped.any():
             if horizon not in part:  # all runs have stopped, so the last step has no column yet
@@ -81,3 +107,11 @@ class Histories:
             return key
         sizes = [int(name.removeprefix(key)) for name in self.runs.logged if name.startswith(key)]
         return f"{key}{max(sizes, default=0)}"
+
+
+def _trainers(table: pd.DataFrame) -> tuple[pd.Series[bool], pd.Series[bool]]:
+    """Which runs a custom trainer has trained, and which were imported. Only trials have a trial id."""
+    no = pd.Series(False, index=table.index)
+    custom = table["program.command"].notna() if "program.command" in table else no
+    imported = table["trial_id"].isna() if "trial_id" in table else no
+    return custom & ~imported, imported

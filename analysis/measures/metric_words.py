@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from analysis.measures.endpoints import ENDPOINTS
+from analysis.measures.endpoints import ENDPOINTS, METRIC
 from analysis.runs import IMPORTED, Runs
 from trainer import keys
 
@@ -28,6 +28,8 @@ def imported_names(sources: Sequence[Runs]) -> dict[str, str]:
 
 def endpoint_named(name: str, logged: Collection[str], names: Mapping[str, str]) -> str:
     """The endpoint or metric that `name` stands for, or `name` itself if there is none."""
+    if name in ENDPOINTS and name in logged and not is_logged(name, logged):
+        return METRIC + name
     if name in ENDPOINTS or name in logged:
         return name
     if (ours := names.get(name)) in logged:
@@ -37,7 +39,9 @@ def endpoint_named(name: str, logged: Collection[str], names: Mapping[str, str])
 
 def is_logged(endpoint: str, logged: Collection[str]) -> bool:
     """Whether any run has logged this metric, or the metric of this endpoint."""
-    return endpoint in logged or (endpoint in ENDPOINTS and any(_key_is(endpoint, key) for key in logged))
+    if endpoint in ENDPOINTS:
+        return any(_key_is(endpoint, key) for key in logged)
+    return endpoint.removeprefix(METRIC) in logged
 
 
 def _key_is(endpoint: str, key: str) -> bool:

@@ -8,6 +8,9 @@ from typing import Any
 
 import pandas as pd
 
+from analysis.measures.endpoints import METRIC, endpoint_of
+from analysis.measures.ends import END, Ends
+from analysis.measures.histories import Histories
 from analysis.runs import Runs
 from analysis.runs.replicates import BASE_SEED
 from trainer import keys
@@ -18,32 +21,22 @@ _FINAL = re.compile(r"final/(?P<set>[^/]+)/" + keys.AVERAGE_AT + r"(?P<k>\d+)")
 
 
 def late_by_run(runs: Runs, key: str) -> pd.Series[Any]:
-    """The mean of the metric `key` over the last quarter of the steps, by run_id; NaN if it was not logged there.
+    """The metric `key` as comparisons measure it, by run_id: its mean over the last quarter of each run's steps.
 
-    The quarter is that of the sweep's longest run. So a run that ended early (diverged or still running) has no late
-    mean, instead of one from its middle.
+    For the final evaluation this is its value. An accuracy keeps its last value after a run has diverged or was
+    stopped. Otherwise a run that has not reached its last step has NaN.
     """
-    chosen = runs.metrics[runs.metrics["key"] == key]
-    late = chosen[chosen["step"] > (1 - keys.LATE_SHARE) * runs.metrics["step"].max()]
-    return _by_run(late, runs, "mean")
+    values = Histories(runs).measure(endpoint_of(METRIC + key))
+    return values.where(runs.runs["state"].isin(keys.ENDED).to_numpy(dtype=bool))
 
 
-def final_by_run(runs: Runs, key: str) -> pd.Series[Any]:
-    """The metric `key` at the last step at which the sweep measured it, by run_id.
-
-    A run that ended early because it diverged or was stopped keeps its last value. A run that failed, or has not
-    reached this step yet, has NaN.
-    """
-    chosen = runs.metrics[runs.metrics["key"] == key]
-    ended = set(runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"])
-    at_end = (chosen["step"] == chosen["step"].max()) | chosen["run_id"].isin(ended)
-    return _by_run(chosen[at_end], runs, "last")
+final_by_run = late_by_run  # its former name for evaluations
 
 
 def end_key(runs: Runs, key: str) -> str:
     """The metric that compares final accuracies, for the held-out accuracy `key` over all problems.
 
-    This is the evaluation after training if all runs have one, because it uses more responses, and otherwise `key`.
+    This is the evaluation after training if all finished runs have one, and otherwise `key`.
     """
     return _evaluated_after(runs).get(keys.VAL_ALL, (key, 0))[0]
 
@@ -56,15 +49,15 @@ def end_keys(runs: Runs) -> dict[str, tuple[str, int]]:
 
 
 def _evaluated_after(runs: Runs) -> dict[str, tuple[str, int]]:
-    """Like `held_out_keys`, for the evaluation after training. Empty unless all runs have one."""
+    """Like `held_out_keys`, for the evaluation after training. Empty unless comparisons use it (`Ends`)."""
     found: dict[str, tuple[str, int]] = {}
     for key in runs.logged:
         if (match := _FINAL.fullmatch(key)) and int(match["k"]) > found.get(match["set"], ("", 0))[1]:
             found[match["set"]] = (key, int(match["k"]))
     if keys.VAL_ALL not in found:
         return {}
-    evaluated = runs.metrics.loc[runs.metrics["key"] == found[keys.VAL_ALL][0], "run_id"].nunique()
-    return found if evaluated == len(runs.runs) else {}
+    ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"]
+    return found if Ends(Histories(runs)).endpoint(END, list(ended)) == "final_score" else {}
 
 
 def bases_of_runs(runs: Runs) -> list[Any]:
@@ -79,7 +72,7 @@ def base_values(runs: Runs, key: str) -> pd.Series[Any]:
     measurement.
     """
     chosen = runs.metrics[(runs.metrics["key"] == key) & (runs.metrics["step"] == 0)]
-    table = runs.runs[["seed"]].assign(base=runs.runs.get(BASE_SEED, 0), value=_by_run(chosen, runs, "mean").to_numpy())
+    table = runs.runs[["seed"]].assign(base=runs.runs.get(BASE_SEED, 0), value=_by_run(chosen, runs).to_numpy())
     values: pd.Series[Any] = table.groupby(["base", "seed"])["value"].mean()
     return values
 
@@ -119,7 +112,6 @@ def _is_level(name: str) -> bool:
     return name.startswith(keys.LEVEL)
 
 
-def _by_run(chosen: pd.DataFrame, runs: Runs, how: str) -> pd.Series[Any]:
-    """chosen: sorted by step within each run."""
-    values: pd.Series[Any] = chosen.groupby("run_id", observed=True)["value"].agg(how)
+def _by_run(chosen: pd.DataFrame, runs: Runs) -> pd.Series[Any]:
+    values: pd.Series[Any] = chosen.groupby("run_id", observed=True)["value"].mean()
     return values.reindex(runs.runs["run_id"]).astype("float64")

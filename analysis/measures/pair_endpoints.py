@@ -8,8 +8,9 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from analysis.measures.endpoints import HELD_OUT, SHARE, STEPS, smoothed
+from analysis.measures.endpoints import ENDPOINTS, HELD_OUT, SHARE, STEPS, Endpoint, smoothed
 from analysis.measures.histories import Histories
+from analysis.measures.x_axis import XAxis
 from analysis.statistics.means import Array
 from trainer import keys
 
@@ -19,11 +20,15 @@ class PairEndpoint:
     """One number per pair of runs: `measure` returns [pairs] from the ids of the first and second runs.
 
     The value is already a comparison of the first variant with the second.
+
+    of_one_run: the accuracy behind it, which shows whether a run has failed. budget: at which it is interpolated.
     """
 
     words: str
     unit: str
     measure: Callable[[Histories, list[str], list[str]], Array]
+    of_one_run: Endpoint = ENDPOINTS["accuracy_late"]
+    budget: XAxis = XAxis.step
 
 
 def accuracy_at_common_kl(histories: Histories, first: list[str], second: list[str]) -> Array:
@@ -92,7 +97,11 @@ def _smooth(curve: pd.DataFrame) -> pd.DataFrame:
 PAIR_ENDPOINTS: Mapping[str, PairEndpoint] = {
     "accuracy_at_common_kl": PairEndpoint("training accuracy at the largest common KL", SHARE, accuracy_at_common_kl),
     "score_at_common_tokens": PairEndpoint(
-        "held-out accuracy at equal generated tokens", SHARE, score_at_common_tokens
+        "held-out accuracy at equal generated tokens",
+        SHARE,
+        score_at_common_tokens,
+        ENDPOINTS["score"],
+        XAxis.generated_tokens,
     ),
     "crossover_step": PairEndpoint("step from which the second leads", STEPS, crossover_step),
 }

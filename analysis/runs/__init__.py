@@ -11,8 +11,10 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
+import numpy as np
 import pandas as pd
 
+from trainer import keys
 from trainer.errors import ConfigError, nearest
 
 # A run table has a column for each setting, more than 100. pandas takes that for the result of many inserts.
@@ -59,6 +61,8 @@ class Runs:
     source: where the runs were read from, for messages.
     held: the values of axes to which the runs were restricted (`slices.at`).
     pooled_looks: the planned looks of several sweeps, which have no common plan. Use `looks` instead.
+    known_missing: replaces the plan's missing trials after runs were pooled or selected. Use `missing` instead.
+    unread: the metrics that the runs have logged, but that were not read.
     """
 
     sweep: str
@@ -71,6 +75,8 @@ class Runs:
     source: str = field(default="", repr=False)  # an address may hold a password
     held: Mapping[str, Any] = field(default_factory=dict)
     pooled_looks: tuple[int, ...] = ()
+    known_missing: tuple[Mapping[str, Any], ...] | None = None
+    unread: tuple[str, ...] = ()
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""
@@ -80,6 +86,7 @@ class Runs:
             self,
             runs=self.runs[self.runs["variant"].isin(chosen)].reset_index(drop=True),
             metrics=self.metrics[self.metrics["variant"].isin(chosen)].reset_index(drop=True),
+            known_missing=tuple(trial for trial in self.missing if trial["variant"] in chosen),
         )
 
     def check(self, variants: Collection[str]) -> None:
@@ -96,6 +103,29 @@ class Runs:
     def logged(self) -> tuple[str, ...]:
         """The keys of all metrics, sorted."""
         return tuple(sorted(map(str, self.metrics["key"].unique())))
+
+    @cached_property
+    def missing(self) -> tuple[Mapping[str, Any], ...]:
+        """The planned trials that have no run, as the plan lists them: variant, seed, axes, trial_id."""
+        if self.known_missing is not None:
+            return self.known_missing
+        planned = (self.plan or {}).get("trials", ())
+        there = set(self.runs["trial_id"].dropna()) if planned else set()
+        return tuple(trial for trial in planned if trial["trial_id"] not in there)
+
+    @cached_property
+    def last_steps(self) -> pd.Series[float]:
+        """The last step at which each run has logged a finite value, by run_id. Runs without one are left out."""
+        finite = self.metrics.loc[np.isfinite(self.metrics["value"]), ["run_id", "step"]]
+        last = finite.groupby("run_id", observed=True)["step"].max()
+        return last.set_axis(last.index.astype(str)).astype(float)
+
+    @cached_property
+    def final_problems(self) -> pd.Series[float]:
+        """The number of problems in the final evaluation, by run_id. Runs that have not logged it are left out."""
+        rows = self.metrics[self.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS)]
+        found: pd.Series[float] = rows["value"].groupby(rows["run_id"].astype(str)).last()
+        return found
 
     @cached_property
     def has_one_step(self) -> bool:

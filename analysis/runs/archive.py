@@ -107,7 +107,8 @@ def _table(path: Path, name: str, content: bytes) -> pa.Table:
 def _runs(entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns: Sequence[str], source: str) -> Runs:
     axes = tuple(entry["axes"])
     table = _runs_frame(runs, axes)
-    points = Points.from_arrow(metrics).renamed().matching(patterns)
+    points = Points.from_arrow(metrics).renamed()
+    unread, points = points.other_than(patterns), points.matching(patterns)
     return Runs(
         entry["name"],
         table,
@@ -117,6 +118,7 @@ def _runs(entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns:
         entry["plan"],
         tuple(entry["environments"]),
         source,
+        unread=unread,
     )
 
 

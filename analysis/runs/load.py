@@ -48,6 +48,7 @@ def load(
             raise unknown_sweep(sweep, store.sweeps(), public(uri))
         table, axes = run_table(found)
         points = _points(store, _ordered(found, table), metric_keys, kept, progress)
+        unread, points = points.other_than(metric_keys), points.matching(metric_keys)
         plans = (json_artifact(store, parent, PLAN) for parent in store.runs(sweep, "sweep") if _counts(parent))
         plan = next((plan for plan in plans if plan is not None), None)
         found_environments = _environments(store, found) if environments else ()
@@ -56,7 +57,8 @@ def load(
             f"sweep {sweep!r} has {plural(len(table), 'trial')} but no metric yet: see `minrl status {sweep}`"
         )
     names = tuple(dict.fromkeys(table["point"]))
-    return Runs(sweep, table, metric_table(points, table, axes), axes, names, plan, found_environments, uri)
+    metrics = metric_table(points, table, axes)
+    return Runs(sweep, table, metrics, axes, names, plan, found_environments, uri, unread=unread)
 
 
 def unknown_sweep(sweep: str, known: Sequence[str], where: str) -> ConfigError:
@@ -83,6 +85,8 @@ def _points(
     cache: Cache | Memory | None,
     progress: Progress | None,
 ) -> Points:
+    """The points of `metric_keys`, and with a cache those of all other metrics, too."""
+
     def read(wanted: Sequence[StoredRun], patterns: Sequence[str] = ALL_KEYS) -> Points:
         parts = []
         for part in store.histories(wanted, patterns):
@@ -93,7 +97,7 @@ def _points(
 
     if cache is None:
         return read(runs, with_former(metric_keys)).renamed()
-    return cache.points(runs, read).renamed().matching(metric_keys)
+    return cache.points(runs, read).renamed()
 
 
 def _environments(store: Store, found: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:

@@ -2,15 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pandas as pd
 
+from analysis.runs import Runs
 from trainer import keys
 from trainer.config.names import Names, names_of, told
 
-__all__ = ["NAMES", "Names", "columns_of", "described", "kinds", "model_and_task", "name_columns", "told", "with_names"]
+__all__ = [
+    "NAMES",
+    "Names",
+    "columns_of",
+    "describe",
+    "described",
+    "kinds",
+    "kinds_of",
+    "model_and_task",
+    "name_columns",
+    "told",
+    "with_names",
+]
 
 NAMES = ("model", "task", "heldout")
 SAYING = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task
@@ -38,6 +52,18 @@ def described(table: pd.DataFrame) -> str:
     return told(kinds(table))
 
 
+def describe(runs: Runs) -> str:
+    """Like `described`, with the number of problems in the final evaluation if it is another."""
+    return told(kinds_of(runs))
+
+
+def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[Names]:
+    """`kinds` of these variants, by default all, with the sizes of their final evaluations."""
+    table = runs.runs if variants is None else runs.runs[runs.runs["variant"].isin(variants)]
+    final = runs.final_problems.reindex(table["run_id"]).dropna().unique()
+    return [replace(names, final=_number(count)) for names in kinds(table) for count in [*final] or [None]]
+
+
 def model_and_task(row: pd.Series[Any]) -> str:
     """The description of one row of a run table, from the columns that it has."""
     return str(Names(_text(row.get("model")), _text(row.get("task"))))
@@ -59,9 +85,9 @@ def name_columns(table: pd.DataFrame) -> dict[str, str]:
     return columns_of(kinds(table))
 
 
-def columns_of(found: Sequence[Names]) -> dict[str, str]:
-    """`name_columns` for runs with these descriptions."""
-    counts = sorted({names.heldout for names in found if names.heldout is not None})
+def columns_of(found: Sequence[Names], final: bool = False) -> dict[str, str]:
+    """`name_columns` for runs with these descriptions. final: the numbers next to them are of the final evaluation."""
+    counts = sorted({count for names in found if (count := names.final if final else names.heldout) is not None})
     return {
         "model": told(Names(model=names.model) for names in found),
         "task": told(Names(task=names.task) for names in found),

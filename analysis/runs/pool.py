@@ -77,7 +77,16 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
         environments=tuple(each for source in sources for each in source.environments),
         source=" and ".join(dict.fromkeys(source.source for source in sources if source.source)),
         pooled_looks=max((source.looks for source in sources), key=len),
+        known_missing=_missing(sources, table),
+        unread=tuple(dict.fromkeys(key for source in sources for key in source.unread)),
     )
+
+
+def _missing(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[Mapping[str, Any], ...]:
+    """The planned trials that none of the sweeps has, each once."""
+    there = set(table["trial_id"].dropna())
+    planned = {trial["trial_id"]: trial for source in sources for trial in source.missing}
+    return tuple(trial for trial_id, trial in planned.items() if trial_id not in there)
 
 
 def _of_imported(sources: Sequence[Runs]) -> dict[str, Any] | None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
+
+import pandas as pd
 
 from analysis.runs import Runs
 from analysis.runs.frames import as_written, means, point_names
@@ -12,6 +15,8 @@ from analysis.runs.pool import metrics_of
 from analysis.runs.replicates import BASE_SEED, seed_range
 from trainer.errors import ConfigError, nearest
 from trainer.values import parse_yaml
+
+log = logging.getLogger(__name__)
 
 
 def at(runs: Runs, values: Mapping[str, Any]) -> Runs:
@@ -21,11 +26,9 @@ def at(runs: Runs, values: Mapping[str, Any]) -> Runs:
     """
     if not values:
         return runs
+    check_settings(runs, values)
     table = runs.runs
     for key, value in values.items():
-        if key not in table:
-            near = nearest(key, [name for name in table.columns if "." in name], most=3)
-            raise ConfigError(f"no run records {key}{near}: the axes are {', '.join(runs.axes) or 'none'}")
         table, there = table[means(table[key], value)], table[key]
         if table.empty:
             found = ", ".join(dict.fromkeys(map(as_written, there)))
@@ -40,6 +43,40 @@ def at(runs: Runs, values: Mapping[str, Any]) -> Runs:
         axes=axes,
         points=tuple(dict.fromkeys(table["point"])),
         held={**runs.held, **values},
+        known_missing=tuple(trial for trial in runs.missing if would_be_at(trial, values, runs.runs)),
+    )
+
+
+def check_settings(runs: Runs, names: Collection[str]) -> None:
+    """Raises `ConfigError` for a setting that no run records."""
+    for key in names:
+        if key not in runs.runs:
+            near = nearest(key, [name for name in runs.runs.columns if "." in name], most=3)
+            raise ConfigError(f"no run records {key}{near}: the axes are {', '.join(runs.axes) or 'none'}")
+
+
+def varying(runs: Runs, values: Mapping[str, Any]) -> dict[str, Any]:
+    """Those of `values` whose settings are axes or differ between the runs. Warns if another does not apply to them."""
+    table = runs.runs
+    found = {
+        key: value
+        for key, value in values.items()
+        if key in runs.axes or (key in table and table[key].nunique(dropna=False) > 1)
+    }
+    for key in values.keys() - found.keys():
+        if key not in table or not means(table[key], values[key]).all():
+            log.warning("no run has %s=%s, and it is no axis, so all runs are used", key, as_written(values[key]))
+    return found
+
+
+def would_be_at(trial: Mapping[str, Any], values: Mapping[str, Any], table: pd.DataFrame) -> bool:
+    """Whether a missing trial has these settings. Its variant's runs in `table` show those that are no axes."""
+    own, others = {"seed": trial["seed"], **trial["axes"]}, table[table["variant"] == trial["variant"]]
+    return all(
+        as_written(own[key]) == as_written(value)
+        if key in own
+        else key in table and bool(means(others[key], value).all())
+        for key, value in values.items()
     )
 
 
@@ -79,7 +116,9 @@ def of_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
     plan = runs.plan if runs.plan is None or set(looked) & set(seeds) else {**runs.plan, "looks": []}
     if plan is not None and "trials" in plan:  # or those of other seeds would count as missing
         plan = {**plan, "trials": [trial for trial in plan["trials"] if trial["seed"] in seeds]}
-    return replace(runs, runs=table, metrics=metrics_of([runs], [table], table, runs.axes), plan=plan)
+    metrics = metrics_of([runs], [table], table, runs.axes)
+    missing = tuple(trial for trial in runs.missing if trial["seed"] in seeds)
+    return replace(runs, runs=table, metrics=metrics, plan=plan, known_missing=missing)
 
 
 def _few(seeds: Collection[int]) -> str:

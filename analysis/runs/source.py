@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from analysis.runs import ALL_KEYS, IMPORTED, Runs
+from analysis.runs import ALL_KEYS, IMPORTED, Runs, is_custom, is_imported
 from analysis.runs.archive import BUILT_IN, ENDING, read_archive
 from analysis.runs.load import Progress, load
 from trainer.addresses import default_uri, public
@@ -44,17 +44,25 @@ def open_sources(
 ) -> list[Runs]:
     """All named sweeps in this order. Sweeps that are not in an archive come from the store.
 
+    `metric_keys` apply to runs of minrl's trainer. Of other trainers all metrics are read, because the main one may
+    have any name.
+
     The store is `tracking_uri`, by default mlflow.db in `runs_dir`. Its points are cached in `runs_dir`. Raises
     `ConfigError` if a sweep does not exist, cannot be read, or is named twice.
     """
     uri = tracking_uri or default_uri(runs_dir)
+
+    def read(name: str, patterns: Sequence[str]) -> list[Runs]:
+        archive, sweep = split_archive(name, runs_dir)
+        if archive is not None:
+            return read_archive(archive, sweep, patterns)
+        return [load(uri, sweep_name(name), patterns, runs_dir, progress, environments)]
+
     found: list[Runs] = []
     for each in given:
-        archive, sweep = split_archive(each, runs_dir)
-        if archive is not None:
-            found += read_archive(archive, sweep, metric_keys)
-        else:
-            found.append(load(uri, sweep_name(each), metric_keys, runs_dir, progress, environments))
+        some = read(each, ALL_KEYS if imported_study(runs_dir, each) else metric_keys)
+        is_foreign = any(runs.unread and (is_imported(runs) or is_custom(runs)) for runs in some)
+        found += read(each, ALL_KEYS) if is_foreign else some
     names = [(runs.source, runs.sweep) for runs in found]
     for name in names:
         if names.count(name) > 1:

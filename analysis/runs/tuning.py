@@ -15,13 +15,15 @@ SETTING = "evaluation.tuning"
 TUNED = "_tuned"  # `minrl tune` appends it to the name of a sweep
 
 
+def is_tuning(runs: Runs) -> bool:
+    """Whether any of the runs was trained to choose settings."""
+    return SETTING in runs.runs and bool(runs.runs[SETTING].eq(True).any())
+
+
 def refuse_tuning(runs: Runs) -> None:
     """Raises `ConfigError` if any of the runs was trained to choose settings."""
-    table = runs.runs
-    if SETTING not in table:
-        return
-    chosen = table.loc[table[SETTING].eq(True), "sweep"]
-    if len(chosen):
+    if is_tuning(runs):
+        chosen = runs.runs.loc[runs.runs[SETTING].eq(True), "sweep"]
         raise ConfigError(
             f"the runs of {chosen.iloc[0]} have chosen settings, so they cannot test them: run the tuned sweep, and "
             "compare its variants"

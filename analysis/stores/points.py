@@ -51,6 +51,10 @@ class Points:
         wanted = np.array([matches(key, patterns) for key in self.keys], dtype=bool)
         return self if wanted.all() else self._where(wanted[self.key])
 
+    def other_than(self, patterns: Sequence[str]) -> tuple[str, ...]:
+        """The names of the metrics that `matching` removes."""
+        return tuple(sorted(key for key in self.keys if not matches(key, patterns)))
+
     def renamed(self) -> Points:
         """Replaces metric names of earlier versions by today's."""
         names = tuple(dict.fromkeys(FORMER.get(key, key) for key in self.keys))

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import numpy as np
 import pandas as pd
 
-from analysis.measures.endpoints import HELD_OUT
+from analysis.measures.conditions import marks
+from analysis.measures.endpoints import HELD_OUT, endpoint_of
 from analysis.measures.outcomes import late_by_run
 from analysis.runs import Runs
 from analysis.runs.names import described
@@ -33,12 +36,13 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
     return table.assign(mean=table.mean(axis=1), IQM=[interquartile_mean(row[np.isfinite(row)]) for row in values])
 
 
-def to_markdown(table: pd.DataFrame, digits: int = 3) -> str:
-    """The table as GitHub-flavoured Markdown, with dashes for missing values."""
+def to_markdown(table: pd.DataFrame, digits: int = 3, marked: Mapping[str, str] | None = None) -> str:
+    """The table as GitHub-flavoured Markdown, with dashes for missing values. marked: a remark for some points."""
     lines = ["| variant | " + " | ".join(map(str, table.columns)) + " |", "|---" * (len(table.columns) + 1) + "|"]
     for name, row in table.iterrows():
         cells = ["-" if pd.isna(value) else f"{value:.{digits}f}" for value in row]
-        lines.append(f"| {for_markdown(str(name))} | " + " | ".join(cells) + " |")
+        mark = f" ({marked[str(name)]})" if marked and name in marked else ""
+        lines.append(f"| {for_markdown(str(name))}{mark} | " + " | ".join(cells) + " |")
     return "\n".join(lines)
 
 
@@ -58,13 +62,20 @@ def headline_metrics(runs: Runs) -> dict[str, str]:
 
 
 def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
-    """The late means of the main metrics, as Markdown and as a data frame: metric, point, the seeds, mean, IQM."""
+    """The late means of the main metrics, as Markdown and as a data frame: metric, point, the seeds, mean, IQM,
+    not_complete.
+    """
     tables = {key: late_means(runs, key) for key in headline_metrics(runs)}
     of = described(runs.runs)
     text = [f"# {runs.sweep}: means over the last quarter of the steps", *([f"Runs of {of}."] if of else [])]
-    text += [f"## {heading}\n\n{to_markdown(tables[key])}" for key, heading in headline_metrics(runs).items()]
+    marked = {key: marks(runs, endpoint_of(key)) for key in tables}
+    for key, heading in headline_metrics(runs).items():
+        text.append(f"## {heading}\n\n{to_markdown(tables[key], marked=marked[key])}")
     if not tables:
         return "\n\n".join(text) + "\n", pd.DataFrame(columns=["metric", "point"])
     frames = [table.rename_axis("point").reset_index().assign(metric=key) for key, table in tables.items()]
     long = pd.concat(frames, ignore_index=True)
-    return "\n\n".join(text) + "\n", long[["metric", "point", *tables[next(iter(tables))].columns]]
+    long["not_complete"] = [
+        marked[key].get(point, "") for key, point in zip(long["metric"], long["point"], strict=True)
+    ]
+    return "\n\n".join(text) + "\n", long[["metric", "point", *tables[next(iter(tables))].columns, "not_complete"]]

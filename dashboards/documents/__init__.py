@@ -3,8 +3,8 @@
 A document is a function of the shown sweeps and some parameters. The live page requests documents from the server, and
 an exported page contains them. Name and parameters form the address: ``curves?metric=rollout/entropy&x=step``.
 
-May import: common, `analysis.stores`, `analysis.runs`, `analysis.statistics`, `analysis.measures`, `analysis.claims`,
-`analysis.figures`, `analysis.tables`, public API, plans, `sweeps.progress`.
+May import: common, `analysis.stores`, `analysis.runs`, `analysis.statistics`, `analysis.measures`, `analysis.compare`,
+`analysis.claims`, `analysis.figures`, `analysis.tables`, public API, plans, `sweeps.progress`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from dashboards.documents.overview import overview
 from dashboards.documents.samples import samples
 from dashboards.documents.settings import settings
 from dashboards.documents.shown import Shown
-from dashboards.documents.solved import solved
+from dashboards.documents.solved import changes, solved
 from dashboards.documents.summary import summary
 from trainer.errors import ConfigError, nearest
 
@@ -32,7 +32,7 @@ Document = dict[str, Any]
 DOCUMENTS: Mapping[str, Callable[..., Document]] = {
     document.__name__: document
     for document in (
-        *(overview, summary, board, curves, seeds, differences, contrast, samples, solved),
+        *(overview, summary, board, curves, seeds, differences, contrast, samples, solved, changes),
         *(claims, figure, settings, history),
     )
 }

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from analysis.claims.contrast import TOLD, sentence
-from analysis.claims.contrast import contrast as contrasted
+from analysis.compare.contrast import contrast as contrasted
+from analysis.compare.contrast import in_order, run_notes, sentence
 from analysis.figures.differences import reference
 from analysis.measures.x_axis import XAxis, budget_named
 from analysis.runs.settings import differing
@@ -16,8 +16,8 @@ from dashboards.documents.shown import Shown
 def contrast(shown: Shown, of: str, against: str | None = None, budget: str = "step") -> dict[str, Any]:
     """Variant `of` minus variant `against`, at equal `budget`.
 
-    Returns sentence; settings: key, first, second; rows: endpoint, unit, effect, low, high, p, n. Fewer than 3 pairs
-    have no interval and no p.
+    Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, unit, effect, low, high, p, n, runs
+    (those that are not complete). Fewer than 3 pairs have no interval and no p.
     """
     seen = shown.seen()
     chosen = reference(seen.runs, against)
@@ -30,14 +30,16 @@ def contrast(shown: Shown, of: str, against: str | None = None, budget: str = "s
         "of": of,
         "against": chosen,
         "sentence": sentence(found),
+        "notes": run_notes(found),
         "settings": [{"key": each.key, "first": each.first, "second": each.second} for each in keys],
         "rows": [
             {
                 **{"endpoint": each.endpoint.removesuffix(equal.at_equal), "unit": each.unit, "n": each.n},
                 **dict(zip(("effect", "low", "high"), numbers((each.effect, each.low, each.high)), strict=True)),
                 "p": each.p if each.is_tested else None,
+                "runs": each.marks,
             }
-            for name in TOLD
+            for name in in_order(found)
             if name in found
             for each in [found[name]]
         ],

@@ -9,7 +9,7 @@ from analysis.figures.differences import reference
 from analysis.figures.findings import too_few
 from analysis.figures.style import looks
 from analysis.measures.x_axis import XAxis
-from analysis.runs.names import described
+from analysis.runs.names import describe
 from dashboards.documents.panels import health, sections
 from dashboards.documents.shown import Shown
 
@@ -31,7 +31,7 @@ def overview(shown: Shown) -> dict[str, Any]:
     counts = runs.runs["point"].value_counts()
     return {
         "title": shown.title,
-        "of": described(runs.runs),
+        "of": describe(runs),
         "caption": caption(runs, band=False),
         "version": seen.version,
         "running": bool((runs.runs["state"] == "running").any()),

@@ -11,10 +11,12 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.claims.beside import difference_text
-from analysis.claims.compare import Comparisons
-from analysis.claims.ranking import Ranked
+from analysis.compare.beside import Column, difference_text
+from analysis.compare.ranking import Ranked
+from analysis.measures.conditions import Condition
+from analysis.measures.endpoints import ENDPOINTS, endpoint_of
 from analysis.measures.ends import END
+from analysis.measures.headlines import headlines
 from analysis.measures.outcomes import held_out_keys
 from analysis.runs import Runs, is_imported
 from analysis.runs.completeness import Standing, completeness
@@ -34,28 +36,32 @@ NOTE = (
 PROVISIONAL = "In brackets: the newest evaluation of variants without a finished run."
 
 
-def rows(seen: Seen, ranked: Sequence[Ranked], against: str, names: Mapping[str, str]) -> dict[str, Any]:
-    """The accuracy of every variant before and after training, and its difference from `against`.
+def rows(seen: Seen, column: Column | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
+    """The headline of every variant before and after training, and its difference from `against` in `column`.
 
     title, variants, head, rows (text), note. `against` comes first, then the others, largest difference first.
     """
     runs, comparisons = seen.runs, seen.comparisons
-    others = [each.difference.of for each in ranked]
-    variants = dict.fromkeys([against, *others, *map(str, runs.runs["variant"].unique())])
+    ranked = column.ranked if column else ()
+    variants = dict.fromkeys([against, *(each.difference.of for each in ranked), *comparisons.variants])
     differences = {each.difference.of: difference_text(each, digits=3).strip() for each in ranked}
-    evaluated = held_out_keys(runs).get(keys.VAL_ALL)
-    before, newest = _before_and_newest(runs, evaluated[0] if evaluated else keys.REWARD_ACCURACY)
+    endpoint = comparisons.endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
+    evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", "final_score") else None
+    before, newest = _before_and_newest(runs, evaluated[0] if evaluated else endpoint_of(endpoint).key)
     lines = [
         [
             names[variant],
-            _number(before.get(variant) if evaluated else None),
-            _after(comparisons, variant, newest),
+            _number(before.get(variant)),
+            _after(comparisons.level(variant, endpoint), newest.get(variant)),
             *([differences.get(variant, "")] if ranked else []),
         ]
         for variant in variants
     ]
-    ended = comparisons.endpoint(END) == "final_score"
-    title = f"{'Held-out' if evaluated else 'Training'} accuracy before and {'after' if ended else 'late in'} training"
+    ended = endpoint == "final_score"
+    what = endpoint_of(endpoint).words.partition(" ")[2]
+    title = (
+        f"{what.capitalize() if endpoint in ENDPOINTS else what} before and {'after' if ended else 'late in'} training"
+    )
     head = ["variant", "before", "after" if ended else "late", *([f"minus {names[against]}"] if ranked else [])]
     notes = [*([NOTE] if ranked else []), *([PROVISIONAL] if any(line[2].startswith("(") for line in lines) else [])]
     return {"title": title, "variants": [*variants], "head": head, "rows": lines, "note": " ".join(notes)}
@@ -73,12 +79,9 @@ def _means(part: pd.DataFrame) -> dict[str, float]:
     return {str(variant): float(value) for variant, value in means.items()}
 
 
-def _after(comparisons: Comparisons, variant: str, newest: Mapping[str, float]) -> str:
+def _after(level: float, newest: float | None) -> str:
     """The mean over finished runs. If there are none, the newest value in brackets."""
-    value = comparisons.level(variant, END)
-    if math.isnan(value):
-        return f"({newest[variant]:.3f})" if variant in newest else "-"
-    return _number(value)
+    return f"({newest:.3f})" if math.isnan(level) and newest is not None else _number(level)
 
 
 def _number(value: float | None) -> str:
@@ -92,6 +95,12 @@ def states(seen: Seen, shown: Shown) -> dict[str, str]:
         for variant, standing in _standings(runs, shown):
             counts.setdefault(variant, Counter())[standing] += 1
     return {variant: _state(found) for variant, found in counts.items()}
+
+
+def with_mark(state: str, mark: str) -> str:
+    """Adds to a text of `states` what a comparison has found about the same runs, unless it is already there."""
+    new = [part for part in mark.split(", ") if part not in state and not part.endswith(Condition.unfinished)]
+    return ", ".join([state, *new])
 
 
 def _standings(runs: Runs, shown: Shown) -> list[tuple[str, str]]:
@@ -159,9 +168,10 @@ def _file(seen: Seen, shown: Shown) -> str | None:
 
 def _of_pair(shown: Shown, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
     """How to compare the variant with the largest difference in detail."""
-    if not ranked:
+    compared = [each for each in ranked if each.difference.n]
+    if not compared:
         return None
-    largest = max(ranked, key=lambda each: (each.is_clear, abs(each.difference.effect))).difference
+    largest = max(compared, key=lambda each: (each.is_clear, abs(each.difference.effect))).difference
     given = " ".join(map(shlex.quote, shown.given))
     pair = f"--of {shlex.quote(largest.of)} --against {shlex.quote(largest.against)}"
     return f"compare {given} {pair}", "shows how these two differ in settings, accuracy, entropy and KL"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pandas as pd
 
-from analysis.claims.compare import Comparisons
+from analysis.compare.comparisons import Comparisons
 from analysis.runs import Runs
 from analysis.runs.archive import ENDING, read_archive
 from analysis.runs.load import load

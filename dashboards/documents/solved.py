@@ -1,18 +1,20 @@
-"""Which held-out problems a variant solves in each evaluation."""
+"""Which held-out problems a variant solves in each evaluation, and which of them have changed."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import lru_cache
 from typing import Any
 
 import pandas as pd
 
+from analysis.measures.changes import Changes, between_variants, in_training
 from analysis.runs import Runs
 from analysis.runs.frames import point_names
 from analysis.runs.replicates import BASE_SEED
 from analysis.runs.samples import read_solved
 from dashboards.documents.plain import numbers
-from dashboards.documents.shown import Shown
+from dashboards.documents.shown import Seen, Shown
 from trainer.errors import ConfigError
 
 
@@ -21,16 +23,33 @@ def solved(shown: Shown, point: str) -> dict[str, Any]:
 
     shares has the share of correct responses for each step, over all seeds; None if the problem was not evaluated.
     """
-    parts = [part for runs in shown.seen().sources if len((part := _of_point(runs, point)).runs)]
-    if not parts:
-        raise ConfigError(f"there is no variant {point!r}")
-    tables = [read_solved([part], step="all") for part in parts]
-    table = pd.concat(tables, ignore_index=True).drop_duplicates(["base", "seed", "step", "problem_id"])
+    table = _recorded(shown.seen(), point)
     counted = table.groupby(["problem_id", "difficulty", "step"], sort=False)[["correct", "responses"]].sum()
     shares = (counted["correct"] / counted["responses"]).unstack("step").sort_index(axis=1)
     rows = zip(shares.index, shares.to_numpy(), strict=True)
     problems = [{"id": str(name), "difficulty": str(level), "shares": numbers(row)} for (name, level), row in rows]
     return {"steps": [int(step) for step in shares.columns], "problems": problems}
+
+
+def changes(shown: Shown, point: str, beside: str | None = None) -> dict[str, Any]:
+    """better, worse: the ids of problems whose change sampling cannot explain. note: the rule, or why it finds none.
+
+    The last evaluation is compared with the first one, or with the last one of the point `beside`.
+    """
+    seen = shown.seen()
+    mine = _recorded(seen, point)
+    found: Changes = in_training(mine) if beside is None else between_variants(mine, _recorded(seen, beside))
+    return {"better": [*found.better], "worse": [*found.worse], "note": found.note}
+
+
+@lru_cache(maxsize=9)  # a file has the changes for all pairs of up to eight points
+def _recorded(seen: Seen, point: str) -> pd.DataFrame:
+    parts = [part for runs in seen.sources if len((part := _of_point(runs, point)).runs)]
+    if not parts:
+        raise ConfigError(f"there is no variant {point!r}")
+    table = pd.concat([read_solved([part], step="all") for part in parts], ignore_index=True)
+    table = table.drop_duplicates(["base", "seed", "step", "problem_id"])
+    return table[["base", "seed", "step", "problem_id", "difficulty", "correct", "responses"]]
 
 
 def _of_point(runs: Runs, point: str) -> Runs:

@@ -7,18 +7,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from analysis.claims.beside import NOTE, Column, beside, beside_rows
-from analysis.claims.budgets import caveat
-from analysis.claims.ranking import Ranked, told
+from analysis.compare.beside import NOTE, Column, beside, beside_rows, marks, not_shown, run_notes
+from analysis.compare.dependence import caveat
+from analysis.compare.ranking import Ranked, told
 from analysis.figures.differences import reference
 from analysis.figures.style import looks
 from analysis.measures.outcomes import end_keys
 from analysis.runs import Runs
 from analysis.runs.comparability import differences, studied
 from analysis.runs.completeness import incomplete
-from analysis.tables.final import final_table, what_is_shown, with_interval
+from analysis.tables.final import final_table, runs_of, what_is_shown, with_interval
 from dashboards.documents.claims import judged
-from dashboards.documents.result import next_step, states
+from dashboards.documents.result import next_step, states, with_mark
 from dashboards.documents.result import rows as answer_rows
 from dashboards.documents.shown import Seen, Shown
 from trainer import keys
@@ -41,7 +41,9 @@ def summary(shown: Shown) -> dict[str, Any]:
     ranked = _ranked(seen)
     state = states(seen, shown)
     answer = found["answer"]
-    lines = [[*row, state.get(variant, "")] for variant, row in zip(answer["variants"], answer["rows"], strict=True)]
+    marked = marks(_columns(seen)[:1]) if ranked else {}
+    rows = zip(answer["variants"], answer["rows"], strict=True)
+    lines = [[*row, with_mark(state.get(variant, ""), marked.get(variant, ""))] for variant, row in rows]
     told = {"title": answer["title"], "head": [*answer["head"], "state"], "rows": lines, "note": answer["note"]}
     return {**found, "answer": {**told, "next": next_step(seen, shown, ranked)}}
 
@@ -53,30 +55,38 @@ def _of(seen: Seen) -> dict[str, Any]:
         tested = [each for each in judged(seen) if each["verdict"] in TESTED]
     except ConfigError as error:
         mind, tested = [*mind, f"Claims could not be tested: {_first_line(error)}"], []
-    columns, names = _columns(seen), _names(seen.runs)
+    columns = _columns(seen)
+    names = {variant: variant for variant in seen.comparisons.variants} | _names(seen.runs)
+    mind += [f"{line[:1].upper()}{line[1:]}." for line in run_notes(columns)]
+    if not columns and len(seen.comparisons.variants) > 1:
+        mind.append(f"Variants could not be compared: {_compared(seen)[1]}.")
     if columns and (at_tokens := caveat(seen.comparisons, reference(seen.runs), names)):
         mind.insert(0, at_tokens)
     return {
-        "answer": answer_rows(seen, _ranked(seen), reference(seen.runs), names),
+        "answer": answer_rows(seen, columns[0] if columns else None, reference(seen.runs), names),
         "findings": [*_findings(columns, names, tested)],
         "mind": mind,
-        "beside": _beside(columns, names),
+        "beside": _beside(seen, names),
         "verdicts": sorted(tested, key=lambda each: TESTED.index(each["verdict"])),
         "results": _results(seen.runs),
     }
 
 
 @lru_cache(maxsize=1)
-def _columns(seen: Seen) -> Sequence[Column]:
-    """Empty if there is nothing to compare: only one variant, or no two runs with the same seed."""
+def _compared(seen: Seen) -> tuple[Sequence[Column], str]:
+    """The columns, or the reason why there is nothing to compare."""
     try:
-        return beside(seen.comparisons, reference(seen.runs))
-    except ConfigError:
-        return []
+        return beside(seen.comparisons, reference(seen.runs)), ""
+    except ConfigError as error:
+        return [], _first_line(error)
+
+
+def _columns(seen: Seen) -> Sequence[Column]:
+    return _compared(seen)[0]
 
 
 def _ranked(seen: Seen) -> Sequence[Ranked]:
-    """The differences in held-out accuracy at the end, or in the first other endpoint that was measured."""
+    """The differences at the headline endpoint."""
     columns = _columns(seen)
     return columns[0].ranked if columns else []
 
@@ -84,8 +94,10 @@ def _ranked(seen: Seen) -> Sequence[Ranked]:
 def _findings(
     columns: Sequence[Column], names: Mapping[str, str], tested: Sequence[Mapping[str, Any]]
 ) -> Iterator[str]:
+    if columns and not columns[0].is_headline:
+        yield "No metric is known to be an accuracy or a reward, so there is no main result."
     for column in columns:
-        if column is columns[0] or column.endpoint in ("entropy_late", "kl_late"):
+        if column.is_headline or column.endpoint in ("entropy_late", "kl_late"):
             yield told(column.ranked, names)
     if tested:
         counts = Counter(each["verdict"] for each in tested)
@@ -94,11 +106,13 @@ def _findings(
         yield f"Claims of papers, on these runs: {kinds}."
 
 
-def _beside(columns: Sequence[Column], names: Mapping[str, str]) -> dict[str, Any] | None:
+def _beside(seen: Seen, names: Mapping[str, str]) -> dict[str, Any] | None:
+    columns = _columns(seen)
     if not columns:
         return None
     head, rows = beside_rows(columns, names)
-    return {"head": head, "rows": rows, "note": NOTE}
+    others = not_shown(seen.comparisons, [column.endpoint for column in columns], "see the curves")
+    return {"head": head, "rows": rows, "note": " ".join(filter(None, (NOTE, others))), "marked": bool(marks(columns))}
 
 
 def _names(runs: Runs) -> dict[str, str]:
@@ -131,7 +145,7 @@ def _results(runs: Runs) -> dict[str, Any] | None:
     sets = dict(zip(table["set"], table["k"], strict=True))
     head = ["variant", *(f"{name.replace('_', ' ')}, average@{k}" for name, k in sets.items()), "runs"]
     rows = [
-        [str(method), *(with_interval(row) for row in part.to_dict("records")), str(part["runs"].max())]
+        [str(method), *(with_interval(row) for row in part.to_dict("records")), runs_of(part)]
         for (method, _), part in table.groupby(["method", "point"], sort=False)
     ]
     return {"head": head, "rows": rows, "note": f"Share correct: {what_is_shown(table)}."}

@@ -7,7 +7,7 @@ import plotly.graph_objects as go
 from layout import GRID, lay_out
 from scipy.stats import t
 
-from analysis.claims.compare import Comparisons
+from analysis.compare.comparisons import Comparisons
 from analysis.runs.archive import read_archive
 
 ROOT = Path(__file__).parents[2]

@@ -1,5 +1,5 @@
 """Shows where the trials of a sweep stand, and how long they take.
 
 May import: common, `trainer.config`, `trainer.forecast`, `trainer.record`, `trainer.tracking`, training loop,
-`trainer.cli`, `analysis.runs`, plans, `running`.
+`trainer.cli`, `analysis.runs`, `analysis.measures`, plans, `running`.
 """

@@ -15,7 +15,9 @@ from sweeps.progress.ledger import FINISHED, Row, Standing
 from sweeps.progress.results import results
 from sweeps.progress.table import Outcome, count_states, print_details, summary_table
 from sweeps.running.stopping import StopRequest
+from trainer import keys
 from trainer.commands import command
+from trainer.config.names import with_final
 from trainer.record.directory import State, TrialRecord
 from trainer.tracking.parent import finish_parent, mirror_sweep
 from trainer.tracking.store import Tracking
@@ -47,7 +49,8 @@ def print_end(
     """Prints the summary, failed trials with their logs, and how to continue. Returns the exit code."""
     sweep = rows[0].path.parent.name
     console.print(f"{sweep}: {count_states(rows)}", style="bold", highlight=False)
-    console.print(of, style="dim", highlight=False, markup=False, soft_wrap=True)
+    final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
+    console.print(with_final(of, final), style="dim", highlight=False, markup=False, soft_wrap=True)
     console.print(summary_table(rows, outcome))
     print_details(rows, console)
     if outcome is not None:

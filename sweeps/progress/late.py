@@ -1,11 +1,10 @@
-"""Calculates the results of finished trials: means over the last quarter of the steps, as in `minrl compare`."""
+"""Calculates the results of finished trials from their folders, with the endpoints of `minrl compare`."""
 
 from __future__ import annotations
 
-import statistics
 from collections.abc import Sequence
 
-from sweeps.progress.ledger import Row
+from sweeps.progress.ledger import FINISHED, Row
 from trainer import keys
 from trainer.record.directory import TrialRecord
 
@@ -16,15 +15,31 @@ Late = dict[str, dict[str, list[float]]]  # point -> metric -> one mean per tria
 
 
 def late_means(rows: Sequence[Row]) -> Late:
-    """The mean of each trial over the last quarter of the steps. Trials that ended before it are left out."""
-    lines = {row.path: TrialRecord(row.path).metric_lines() for row in rows}
-    last = max((line.step for each in lines.values() for line in each), default=0)
-    found: Late = {}
-    for row in rows:
-        metrics = found.setdefault(row.label, {})
-        late = [line.metrics for line in lines[row.path] if line.step > (1 - keys.LATE_SHARE) * last]
-        for key in [*sorted({key for each in late for key in each if key.startswith(HELD_OUT)}), *SHOWN]:
-            values = [each[key] for each in late if key in each]
-            if values:
-                metrics.setdefault(key, []).append(statistics.fmean(values))
+    """The mean of each finished trial over the last quarter of its steps (`late_by_run`), if it has one."""
+    ended = [row for row in rows if row.standing in FINISHED]
+    found: Late = {row.label: {} for row in ended}
+    points = [
+        (str(number), key, line.step, value)
+        for number, row in enumerate(ended)
+        for line in TrialRecord(row.path).metric_lines()
+        for key, value in line.metrics.items()
+        if key in SHOWN or key.startswith(HELD_OUT)
+    ]
+    if not points:
+        return found
+    import pandas as pd  # only here, because it takes a second, and `minrl status` needs none
+
+    # These import pandas, too.
+    from analysis.measures.outcomes import late_by_run
+    from analysis.runs import Runs
+
+    table = pd.DataFrame(
+        {"run_id": str(number), "state": str(row.standing), "finish_reason": row.reason, "trainer.steps": row.steps}
+        for number, row in enumerate(ended)
+    )
+    runs = Runs("", table, pd.DataFrame(points, columns=["run_id", "key", "step", "value"]), (), ())
+    for key in (*(key for key in runs.logged if key not in SHOWN), *SHOWN):
+        for row, value in zip(ended, late_by_run(runs, key), strict=True):
+            if pd.notna(value):
+                found[row.label].setdefault(key, []).append(float(value))
     return found

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 
 from sweeps.progress.late import HELD_OUT, Late, late_means
 from sweeps.progress.ledger import FINISHED, Row
-from sweeps.progress.table import common_and_own, count_states
+from sweeps.progress.table import common_and_own, count_states, not_done
 from trainer import keys
 from trainer.tracking.parent import Results
 
@@ -30,7 +30,7 @@ def results(rows: Sequence[Row], sweep: str, of: str, differing: Mapping[str, Ma
 
     differing: from `sweeps.plan.differences`. of: a description of their models and tasks.
     """
-    late = late_means([row for row in rows if row.standing in FINISHED])
+    late = late_means(rows)
     means = {
         keys.late(key, point): statistics.fmean(values)
         for point, metrics in late.items()
@@ -41,7 +41,7 @@ def results(rows: Sequence[Row], sweep: str, of: str, differing: Mapping[str, Ma
     parts = [
         plain(of),
         f"{ended} of {len(rows)} trials have ended ({count_states(rows)}).{go_on}",
-        *(["Means over the last quarter of the steps:", "\n".join(_table(late))] if means else []),
+        *(["Means over the last quarter of the steps:", "\n".join(_table(late, not_done(rows)))] if means else []),
         "What differs:",
         "\n".join(_fitting([f"- {line}" for line in _differences(differing)])),
         f"Next: `minrl figures {sweep}` draws the curves with their differences, `minrl dashboard {sweep}` "
@@ -55,18 +55,18 @@ def plain(text: str) -> str:
     return _MARKUP.sub(r"\\\1", html.escape(text, quote=False)).replace("@", "&#64;")
 
 
-def _table(late: Late) -> list[str]:
+def _table(late: Late, marks: Mapping[str, str]) -> list[str]:
     logged = {key: None for metrics in late.values() for key in metrics}
     headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}") for key in logged]
-    rows = [_row(point, metrics, list(logged)) for point, metrics in late.items()]
+    rows = [_row(point, metrics, list(logged), marks.get(point)) for point, metrics in late.items()]
     head = ["variant", "seeds", *map(plain, headings)]
     return [f"| {' | '.join(head)} |", "|---" + "|---:" * (len(head) - 1) + "|", *_fitting(rows)]
 
 
-def _row(point: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str]) -> str:
-    seeds = max(map(len, metrics.values()), default=0)
+def _row(point: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None) -> str:
+    seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
     cells = [f"{statistics.fmean(metrics[key]):.3f}" if key in metrics else "-" for key in logged]
-    return f"| {' | '.join([plain(point), str(seeds), *cells])} |"
+    return f"| {' | '.join([plain(point), seeds, *cells])} |"
 
 
 def _differences(differing: Mapping[str, Mapping[str, str]]) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from rich.console import Console
 from rich.table import Table
@@ -55,6 +55,7 @@ class Outcome:
 
     levels: accuracy, entropy and KL of each variant, as means over runs. differences: in accuracy from the variant
     `against`. is_tested: whether there are enough seeds for intervals. caveat: where the finding does not hold.
+    marks: what a variant's row must say about its runs.
     """
 
     against: str
@@ -63,6 +64,7 @@ class Outcome:
     finding: str
     is_tested: bool
     caveat: str | None = None
+    marks: Mapping[str, str] = field(default_factory=dict)
 
 
 def summary_table(rows: Sequence[Row], outcome: Outcome | None) -> Table:
@@ -74,25 +76,42 @@ def summary_table(rows: Sequence[Row], outcome: Outcome | None) -> Table:
         columns.insert(3, Text(f"minus\n{outcome.against}"))
     for column in columns:
         table.add_column(column, justify="right")
+    marks = {**not_done(rows), **(outcome.marks if outcome else {})}
+    if marks:
+        table.add_column("\nruns")
     by_label: dict[str, list[Row]] = {row.label: [] for row in rows}
     for row in rows:
         by_label[row.label] += [row] if row.standing in FINISHED else []
     late = late_means(rows) if outcome is None else {}
+    is_final = all(_is_evaluated(row) for ended in by_label.values() for row in ended)
     for label, ended in by_label.items():
         if outcome is None:
-            values = [*map(metric, _levels(ended, late.get(label, {})))]
+            values = [*map(metric, _levels(ended, late.get(label, {}), is_final))]
         else:
             accuracy, *others = map(metric, outcome.levels.get(label, [None] * len(SHOWN)))
             values = [accuracy, outcome.differences.get(label, ""), *others]
-        table.add_row(Text(label), str(len(ended)), metric(mean(map(_before, ended))), *values)
+        mark = [Text(marks.get(label, ""))] if marks else []
+        table.add_row(Text(label), str(len(ended)), metric(mean(map(_before, ended))), *values, *mark)
     return table
 
 
-def _levels(ended: Sequence[Row], late: Mapping[str, Sequence[float]]) -> Iterator[float | None]:
-    """The mean accuracy, entropy and KL of a variant's runs, calculated as in `minrl compare`."""
-    evaluated = [any(key.startswith(keys.final(keys.VAL_ALL, "average_at_")) for key in row.metrics) for row in ended]
+def not_done(rows: Sequence[Row]) -> dict[str, str]:
+    """``1 interrupted, 2 diverged``, for each variant that has trials which are not done."""
+    found: dict[str, list[Row]] = {}
+    for row in rows:
+        if row.standing is not Standing.done:
+            found.setdefault(row.label, []).append(row)
+    return {label: count_states(others) for label, others in found.items()}
+
+
+def _is_evaluated(row: Row) -> bool:
+    return any(key.startswith(keys.final(keys.VAL_ALL, keys.AVERAGE_AT)) for key in row.metrics)
+
+
+def _levels(ended: Sequence[Row], late: Mapping[str, Sequence[float]], is_final: bool) -> Iterator[float | None]:
+    """The mean accuracy, entropy and KL of a variant's runs. is_final: all variants have a final evaluation."""
     held_out = next((values for key, values in late.items() if key.startswith(HELD_OUT)), ())
-    yield mean(map(held_out_accuracy, (row.metrics for row in ended))) if all(evaluated) else mean(held_out)
+    yield mean(map(held_out_accuracy, (row.metrics for row in ended))) if is_final else mean(held_out)
     yield from (mean(late.get(key, ())) for key in SHOWN[1:])
 
 

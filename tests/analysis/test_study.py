@@ -224,7 +224,8 @@ def _public() -> Iterator[tuple[str, Any]]:
         found = getattr(analysis, name)
         yield name, found
         if inspect.isclass(found):
-            own = {key: value for key, value in vars(found).items() if not key.startswith("_")}
+            defaults = getattr(found, "__dataclass_fields__", {})  # the class describes its fields
+            own = {key: value for key, value in vars(found).items() if key[0] != "_" and key not in defaults}
             yield from ((f"{name}.{key}", value) for key, value in own.items())
 
 

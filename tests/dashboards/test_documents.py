@@ -136,7 +136,7 @@ def test_packages_whose_versions_differ_come_first() -> None:
 def test_every_document_is_json_without_nan(shown: Shown) -> None:
     metric = {"metric": keys.ACTOR_PG_LOSS}
     asked = {"curves": metric, "seeds": metric, "differences": metric, "contrast": {"of": "reinforce"}}
-    without = {"samples", "solved"}  # which this archive was written without
+    without = {"samples", "solved", "changes"}  # which this archive was written without
     for name in DOCUMENTS.keys() - without:
         json.dumps(answer(shown, name, asked.get(name, {})), allow_nan=False)
 

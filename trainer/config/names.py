@@ -26,12 +26,13 @@ _FAMILIES = {"qwen2": "Qwen2", "llama": "Llama"}
 class Names:
     """The names of one run, or of several similar ones; None if unknown.
 
-    `heldout` is the number of held-out problems used.
+    `heldout` is the number of held-out problems used during training, and `final` that of the final evaluation.
     """
 
     model: str | None = None
     task: str | None = None
     heldout: int | None = None
+    final: int | None = None
 
     def __str__(self) -> str:
         return told([self])
@@ -65,7 +66,16 @@ def told(all_names: Iterable[Names]) -> str:
     counts = [str(count) for count in sorted({names.heldout for names in found if names.heldout is not None})]
     problems = f"{' or '.join(counts)} held-out problem{'' if counts == ['1'] else 's'}" if counts else ""
     of_task = ", ".join(filter(None, (_listed(names.task for names in found), problems)))
-    return "; ".join(filter(None, (model, of_task)))
+    return with_final("; ".join(filter(None, (model, of_task))), (names.final for names in found))
+
+
+def with_final(description: str, counts: Iterable[float | None]) -> str:
+    """Adds the number of problems in the final evaluation to a text of `told` that ends with another number."""
+    final = " or ".join(str(int(count)) for count in sorted({count for count in counts if count is not None}))
+    during = re.search(r"(\d+(?: or \d+)*) held-out problems?$", description)
+    return (
+        f"{description} ({final} in the final evaluation)" if final and during and during[1] != final else description
+    )
 
 
 def model_name(path: str) -> str:

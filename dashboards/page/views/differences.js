@@ -60,7 +60,7 @@ export function differences(place, most) {
 function reading(told, shown) {
   if (told.too_few) return told.too_few;
   const none = howToSeeBands(shown.size);
-  return `Bands are 95% intervals at each step. Where a band does not include 0, the difference is probably real${none && `; ${none}`}`;
+  return `Bands are 95% intervals at each step by itself, over the runs that have reached it${none && `; ${none}`}`;
 }
 
 /** Compares one variant with the baseline in numbers, for details on a curve. */
@@ -78,7 +78,7 @@ async function beside(place) {
   const rest = [` minus ${against} `, budgets.length > 1 ? equal : ""];
   try {
     const found = await get("contrast", { ...asked, budget });
-    refill(place, h("p", {}, pick, ...rest), h("p", {}, h("b", {}, prose(found.sentence))), endpoints(found), settings(found));
+    refill(place, h("p", {}, pick, ...rest), h("p", {}, h("b", {}, prose(found.sentence))), endpoints(found), ...found.notes.map((each) => h("p", { class: "faint" }, each)), settings(found));
   } catch (error) {
     refill(place, h("p", {}, pick, ...rest), notShown(error));
   }
@@ -86,8 +86,13 @@ async function beside(place) {
 
 function endpoints({ rows }) {
   const interval = (row) => (row.low === null ? "–" : `${signed(row.low, 4)} to ${signed(row.high, 4)}`);
-  const cells = rows.map((row) => [row.endpoint + (row.unit === "share correct" ? "" : `, ${row.unit}`), signed(row.effect, 4), interval(row), chance(row.p), String(row.n)]);
-  return table(["endpoint", "difference", "95% interval", "p", "pairs"], cells, [1, 2, 3, 4]);
+  const marked = rows.some((row) => row.runs);
+  const cells = rows.map((row) => [
+    row.endpoint + (["share correct", ""].includes(row.unit) ? "" : `, ${row.unit}`),
+    ...[row.n ? signed(row.effect, 4) : "–", interval(row), chance(row.p), String(row.n)],
+    ...(marked ? [row.runs] : []),
+  ]);
+  return table(["endpoint", "difference", "95% interval", "p", "pairs", ...(marked ? ["runs"] : [])], cells, [1, 2, 3, 4]);
 }
 
 function settings({ settings: found, of, against }) {

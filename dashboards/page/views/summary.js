@@ -47,7 +47,7 @@ function answer({ title: of, head, rows, note, next }, finding) {
 
 function numbers(heading, found) {
   if (!found) return [];
-  const numeric = found.head.map((_, at) => at).slice(1);
+  const numeric = found.head.map((_, at) => at).slice(1, found.marked ? -1 : undefined);
   return [h("h3", {}, heading), table(found.head, found.rows, numeric), h("p", { class: "faint" }, found.note)];
 }
 

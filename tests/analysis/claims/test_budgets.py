@@ -9,10 +9,10 @@ import pytest
 
 from analysis.claims.budgets import budgets_table, changes
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.compare import Comparisons
 from analysis.claims.decision import Status
 from analysis.claims.judge import judge
 from analysis.claims.sentences import sentence
+from analysis.compare.comparisons import Comparisons
 from analysis.figures import METRIC_KEYS
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs

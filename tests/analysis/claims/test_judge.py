@@ -19,6 +19,7 @@ from analysis.claims.judge import judge
 from analysis.claims.reading import load_claims
 from analysis.claims.sentences import interval, needed, p_value, sentence
 from analysis.claims.verdicts import Finding, Verdict
+from analysis.compare.estimator import Doubt
 from analysis.runs import Runs
 from analysis.statistics.means import About, estimate
 from analysis.statistics.power import power_t, power_tost
@@ -301,20 +302,27 @@ def test_a_verdict_that_rests_on_diverged_runs_says_so(planted: Planted) -> None
     assert found[3].diverged == {"RAFT++": (0, 10), "GRPO": (3, 10)}
     assert found[4].without_carrying is None
     level = judged(planted({"raftpp": {}, "grpo": {}}, stopped=stopped, noise=0.001), only=3)[3]
-    assert (level.status, level.without_carrying) == (Status.supported, Status.undecided)
+    assert (level.status, level.doubt, level.needed) == (Status.undecided, Doubt.failed_runs, None)
+    assert "grpo: 3 diverged" in sentence(level)
 
 
 def test_kl_and_entropy_of_a_diverged_run_are_missing(planted: Planted) -> None:
     found = judged(planted({"raftpp": {}, "grpo": {}}, stopped={("grpo", 3): 12}), only=7)
     assert [finding.n for finding in found[7].findings] == [9, 9, 10]  # the early KL was measured
-    assert found[7].findings[0].pairs.lost == ("not measured for seed 3",)
+    assert found[7].findings[0].pairs.lost == (
+        "raftpp seed 3 (without a partner)",
+        "grpo seed 3 (diverged, last step 12)",
+    )
 
 
 def test_an_unfinished_run_is_left_out_and_named(planted: Planted) -> None:
     runs = planted({"raft": {}, "raftpp_no_clip": {}}, range(5))
     begun = runs.runs.assign(state=["running" if row == 0 else "done" for row in range(len(runs.runs))])
     finding = judged(replace(runs, runs=begun), only=5)[5].findings[0]
-    assert (finding.n, finding.pairs.lost) == (4, ("raft misses seed 0",))
+    assert (finding.n, finding.pairs.lost) == (
+        4,
+        ("raft seed 0 (not finished)", "raftpp_no_clip seed 0 (without a partner)"),
+    )
     none = replace(runs, runs=runs.runs.assign(state="running"))
     assert judged(none, only=5)[5].missing == ("no finished run of raftpp_no_clip, raft",)
 
@@ -362,7 +370,7 @@ def test_runs_on_bases_of_one_seed_and_other_weights_are_no_pairs(planted: Plant
     found = judged(old, new, only=(2, 4))
     assert found[2].status is not Status.not_tested
     assert found[4].status is Status.not_tested
-    assert "raftpp misses seeds 0-4 of base 100; reinforce misses seeds 0-4 of base 0" in str(
+    assert "raftpp seeds 0-4 of base 100 (not run); reinforce seeds 0-4 of base 0 (not run)" in str(
         found[4].findings[0].pairs.missing
     )
 

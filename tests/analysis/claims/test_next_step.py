@@ -14,11 +14,11 @@ from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
 from analysis.claims.cost import cost_of
 from analysis.claims.judge import judge
 from analysis.claims.next_step import _noise, with_next_steps
-from analysis.claims.pairs import Differences
 from analysis.claims.sentences import corrected_p, next_step, sentence
 from analysis.claims.terminal import overview
 from analysis.claims.verdicts import Verdict
-from analysis.claims.width import Width, Widths
+from analysis.compare.pairs import Differences
+from analysis.compare.width import Width, Widths
 from analysis.measures.evaluation_time import SAMPLING
 from analysis.runs import Runs
 from analysis.runs.slices import of_seeds

@@ -11,7 +11,7 @@ from analysis.claims.cost import Cost
 from analysis.claims.judge import judge
 from analysis.claims.needed import units_for_noise
 from analysis.claims.precision import fastest, responses_before_test
-from analysis.claims.width import Sampled, Widths
+from analysis.compare.width import Sampled, Widths
 from analysis.runs import Runs
 from tests.analysis.conftest import SCORE
 

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.compare import Comparisons
 from analysis.claims.judge import judge
 from analysis.claims.sensitivity import by_value, values_tables
 from analysis.claims.sentences import sentence
+from analysis.compare.comparisons import Comparisons
 from analysis.figures.sensitivity import no_axis, sensitivity
 from analysis.runs import Runs
 from analysis.runs.pool import pool

@@ -209,7 +209,7 @@ def test_the_caption_tells_of_unfinished_trials_and_uncommitted_code(pair: Runs)
     pair.runs.loc[0, "state"] = "running"
     pair.runs.loc[1, "git_dirty"] = True
     text = caption(pair)
-    assert "Of 4 trials 1 running: where one ends, the mean is over the others" in text
+    assert "not complete: GRPO: 1 not finished" in text
     assert text.endswith("Commit 0123456 (dirty).")
 
 

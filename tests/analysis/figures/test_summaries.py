@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.claims.compare import compare
+from analysis.compare.comparisons import compare
 from analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, figures_against
 from analysis.figures.divergence import COLLAPSED, DIVERGED, divergence_table
 from analysis.figures.effects import effect_table
@@ -60,7 +60,7 @@ def test_an_effect_is_paired_by_seed_and_has_a_paired_t_interval(filtered: Runs)
     assert accuracy["value"] == pytest.approx(0.2)
     assert accuracy["high"] - 0.2 == pytest.approx(T_3 * 0.1 / math.sqrt(3), rel=1e-6)
     assert sorted(pairs.loc[pairs["outcome"] == keys.REWARD_ACCURACY, "value"]) == pytest.approx([0.1, 0.2, 0.3])
-    assert table["outcome"].tolist() == [keys.REWARD_ACCURACY, AVERAGE, keys.ROLLOUT_KL_K3, keys.ROLLOUT_ENTROPY]
+    assert table["outcome"].tolist() == [AVERAGE, keys.REWARD_ACCURACY, keys.ROLLOUT_KL_K3, keys.ROLLOUT_ENTROPY]
     kl = table[table["outcome"] == keys.ROLLOUT_KL_K3].iloc[0]
     assert kl[["value", "low", "high"]].tolist() == pytest.approx([-0.4] * 3)
 

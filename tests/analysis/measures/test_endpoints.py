@@ -240,7 +240,7 @@ def test_endpoints_are_named_in_claims_and_told_in_tables_by_these_words() -> No
     [
         ("rollout/entropy", "nats"),
         ("val/all/pass_at_4", "share correct"),
-        ("val/hard/pass_at_4", ""),
+        ("val/hard/pass_at_4", "share correct"),
         ("rollout/entropy_of_mine", ""),
         ("actor/grad_norm", ""),
     ],

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.claims.beside import beside
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
-from analysis.claims.compare import Comparisons, compare
-from analysis.claims.contrast import contrast, sentence
 from analysis.claims.files import frame
 from analysis.claims.judge import judge
+from analysis.compare.beside import beside
+from analysis.compare.comparisons import Comparisons, compare
+from analysis.compare.contrast import contrast, sentence
 from analysis.figures.findings import difference_from
 from analysis.runs import Runs
 from tests.analysis.conftest import SCORE
@@ -65,7 +65,7 @@ def test_a_column_reads_one_evaluation_for_all_variants(runs: Runs) -> None:
     assert "score" not in [column.endpoint for column in all_of_them]
     some = beside(Comparisons([evaluated(runs, ["mine", "grpo"])]), "grpo")
     assert [column.endpoint for column in some][::4] == ["score", "final_score"]
-    assert [each.difference.of for each in some[-1].ranked] == ["mine"]
+    assert [(each.difference.of, each.difference.n) for each in some[-1].ranked] == [("mine", 4), ("far", 0)]
 
 
 def test_two_variants_in_detail_are_summed_up_by_it(runs: Runs) -> None:
@@ -87,10 +87,9 @@ def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> N
 
 
 def test_the_heading_of_a_figure_names_the_final_evaluation_because_its_curves_do_not_show_it(runs: Runs) -> None:
-    assert " in held-out accuracy (" in difference_from(runs, "grpo")
+    assert difference_from(runs, "grpo").startswith("In late held-out accuracy, ")
     heading = difference_from(evaluated(runs, ["grpo", "mine", "far"]), "grpo")
-    assert heading.startswith("mine ends 0.1")
-    assert " in the final evaluation (" in heading
+    assert heading.startswith("In final held-out accuracy, mine (+0.1")
 
 
 def test_sweeps_with_and_without_a_final_evaluation_are_compared_in_late_accuracy(planted: Planted) -> None:

@@ -6,6 +6,7 @@ import math
 from collections.abc import Mapping
 
 import pandas as pd
+import pytest
 
 from analysis.measures.outcomes import base_values, end_key, final_by_run, held_out_keys, late_by_run
 from analysis.runs import Runs
@@ -27,17 +28,29 @@ def runs_of(*histories: Mapping[str, Mapping[int, float]], states: tuple[str, ..
 def test_a_diverged_run_carries_its_last_evaluation_forward_and_an_unfinished_one_does_not() -> None:
     curves = ({0: 0.1, 4: 0.2, 8: 0.3}, {0: 0.1, 4: 0.4}, {0: 0.1, 4: 0.5})
     runs = runs_of(*({HELD_OUT: curve} for curve in curves), states=("done", "diverged", "running"))
-    final = final_by_run(runs, HELD_OUT).tolist()
+    final = late_by_run(runs, HELD_OUT).tolist()
     assert final[:2] == [0.3, 0.4]
     assert math.isnan(final[2])
     assert base_values(runs, HELD_OUT).to_dict() == {(0, 0): 0.1, (0, 1): 0.1, (0, 2): 0.1}
-    assert late_by_run(runs, HELD_OUT).tolist()[0] == 0.3
-    assert math.isnan(late_by_run(runs, HELD_OUT).tolist()[1])
 
 
 def test_a_run_that_a_stop_rule_ended_has_a_final_value() -> None:
     runs = runs_of({HELD_OUT: {0: 0.1, 8: 0.3}}, {HELD_OUT: {0: 0.1, 4: 0.5}})
+    runs.runs["finish_reason"] = ["done", "stop_at: val/all/average_at_4 reached 0.5"]
     assert final_by_run(runs, HELD_OUT).tolist() == [0.3, 0.5]
+
+
+def test_a_run_that_is_done_but_lacks_its_last_steps_has_no_late_value() -> None:
+    runs = runs_of({HELD_OUT: {0: 0.1, 8: 0.3}}, {HELD_OUT: {0: 0.1, 4: 0.5}})
+    runs.runs["finish_reason"] = "done"  # as MLflow has it
+    assert late_by_run(runs, HELD_OUT).tolist() == pytest.approx([0.3, math.nan], nan_ok=True)
+
+
+def test_a_finished_run_with_fewer_steps_has_its_own_last_quarter() -> None:
+    short, long = ({keys.ROLLOUT_ENTROPY: {step: float(step) for step in range(1, n + 1)}} for n in (20, 40))
+    runs = runs_of(short, long)
+    runs.runs["trainer.steps"] = [20, 40]
+    assert late_by_run(runs, keys.ROLLOUT_ENTROPY).tolist() == [18.0, 35.5]
 
 
 def test_a_held_out_set_is_read_at_its_largest_k_and_all_comes_first() -> None:

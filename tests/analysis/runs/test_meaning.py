@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from analysis.claims.compare import compare
+from analysis.compare.comparisons import compare
 from analysis.figures import METRIC_KEYS
 from analysis.runs import Runs
 from analysis.runs.load import load

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.claims.compare import compare
+from analysis.compare.comparisons import compare
 from analysis.measures.endpoints import ENDPOINTS
 from analysis.measures.histories import AfterStop, Histories
 from analysis.runs import Runs

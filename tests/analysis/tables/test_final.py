@@ -44,7 +44,7 @@ def test_the_markdown_has_a_column_a_set_and_the_papers_table_below(evaluated: S
     text = final_markdown(load(evaluated.uri, "s"))
     assert "| method | all, average@4 | hard, average@4 | runs |" in text
     assert "| GRPO | 0.500 ± 0.248 | 0.200 ± 0.000 | 3 |" in text
-    assert "| RAFT++ | 0.700 | - | 1 |" in text
+    assert "| RAFT++ | 0.700 | - | 1 (1 without a value) |" in text
     assert "| Qwen2.5-Math-7B-base | Reinforce-Rej | 0.819 | 0.442 | 0.431 | 0.564 |" in text
     assert "Reinforce-Rej" not in final_markdown(load(evaluated.uri, "s"), paper=False)
 

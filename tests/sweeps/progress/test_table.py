@@ -96,9 +96,35 @@ def test_without_mlflow_the_summary_has_the_same_estimators(tmp_path: Path) -> N
         record.append_metrics(step, {keys.ROLLOUT_ENTROPY: step / 8, keys.ROLLOUT_KL_K1: float(step > 6)})
     final = {keys.val(keys.VAL_ALL, keys.average_at(4)): 0.5, keys.final(keys.VAL_ALL, keys.average_at(32)): 0.25}
     console = Console(file=StringIO(), width=80)
-    console.print(summary_table([replace(ROW, path=tmp_path, standing=Standing.done, metrics=final)], None))
+    console.print(summary_table([replace(ROW, path=tmp_path, standing=Standing.done, steps=8, metrics=final)], None))
     last = console.file.getvalue().splitlines()[-1]  # type: ignore[attr-defined]
     assert last.split() == ["grpo", "1", "0.250", "0.938", "1.000"]  # (7 / 8 + 8 / 8) / 2
+
+
+def trial(folder: Path, accuracy: float, last: int, **fields) -> Row:
+    folder.mkdir()
+    for step in range(1, last + 1):
+        metrics = {keys.val(keys.VAL_ALL, keys.average_at(4)): accuracy, keys.ROLLOUT_ENTROPY: float(step)}
+        TrialRecord(folder).append_metrics(step, metrics)
+    return replace(ROW, path=folder, step=last, metrics={}, **fields)
+
+
+def closing(rows: list[Row]) -> list[list[str]]:
+    console = Console(file=StringIO(), width=100)
+    console.print(summary_table(rows, None))
+    return [line.split() for line in console.file.getvalue().splitlines()[2:]]  # type: ignore[attr-defined]
+
+
+def test_the_summary_names_an_unfinished_trial_and_does_not_average_it(tmp_path: Path) -> None:
+    done = trial(tmp_path / "a", 0.2, 8, steps=8, standing=Standing.done)
+    interrupted = trial(tmp_path / "b", 0.8, 7, steps=8, seed=1, standing=Standing.interrupted)
+    assert closing([done, interrupted]) == [["grpo", "1", "0.200", "7.500", "1", "interrupted"]]
+
+
+def test_a_variant_with_fewer_steps_has_its_own_late_means_in_the_summary(tmp_path: Path) -> None:
+    long = trial(tmp_path / "a", 0.2, 40, steps=40, standing=Standing.done)
+    short = trial(tmp_path / "b", 0.3, 20, steps=20, variant="short", standing=Standing.done)
+    assert closing([long, short]) == [["grpo", "1", "0.200", "35.500"], ["short", "1", "0.300", "18.000"]]
 
 
 def test_who_watches_a_sweep_reports_the_time_left_of_the_process_that_runs_it(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from analysis.claims.compare import PairedDifference, compare
+from analysis.compare.comparisons import PairedDifference, compare
 from analysis.runs import Runs
 from analysis.runs.pool import pool
 from sweeps.tuning.grid import best, grid_of, widened

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from analysis.claims.compare import Comparisons, compare
-from analysis.claims.contrast import TOLD, contrast, sentence, switched
-from analysis.claims.ranking import ranking
+from analysis.compare.comparisons import Comparisons, compare
+from analysis.compare.contrast import TOLD, contrast, sentence, switched
+from analysis.compare.ranking import ranking
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 from analysis.runs.source import open_source
@@ -31,7 +31,7 @@ def told(runs: Runs, of: str = "mine", against: str = "grpo") -> str:
 def test_every_endpoint_is_that_of_a_comparison_of_its_own(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05, KL: 0.2}}, range(5))
     found = contrast(Comparisons([runs], ["mine", "grpo"]), "mine", "grpo")
-    assert list(found) == list(TOLD)
+    assert (next(iter(found)), set(found)) == ("end_score", set(TOLD))
     for name, each in found.items():
         alone = compare([runs], "mine", "grpo", name)
         assert (each.effect, each.low, each.high, each.p, each.n) == (
@@ -105,8 +105,9 @@ def test_changes_of_one_setting_are_found_and_the_clearest_comes_first(three: Ru
 def test_a_change_without_a_pair_of_runs_is_told(three: Runs) -> None:
     state = three.runs["state"].mask(three.runs["variant"] == "slow", "running")
     found, left_out = switched(Comparisons([replace(three, runs=three.runs.assign(state=state))]))
-    assert [pair.against for pair, _ in found] == ["grpo"]
-    assert [line.partition(": ")[2] for line in left_out] == ["no finished run of slow; slow not finished"]
+    assert [pair.against for pair, _ in found] == ["grpo", "slow"]
+    assert (found[1][1].n, found[1][1].untested) == (0, "no finished run of slow; slow not finished")
+    assert any("slow" in line and "not finished" in line for line in left_out)
 
 
 def test_where_no_two_differ_in_one_setting_alone_the_nearest_are_named(three: Runs) -> None:

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from rich.table import Table
 
-from analysis.claims.compare import Comparisons, NoPairError, PairedDifference
+from analysis.compare import accounts
+from analysis.compare.comparisons import Comparisons
+from analysis.compare.difference import PairedDifference
+from analysis.measures import headlines
 from analysis.measures.budget import explained
-from analysis.measures.endpoints import ENDPOINTS
+from analysis.measures.endpoints import ENDPOINTS, SHARE
 from analysis.measures.ends import END
+from analysis.measures.metric_words import is_logged
 from analysis.measures.x_axis import XAxis
 from analysis.runs.comparability import Difference
 from analysis.runs.settings import Switch, no_switch, switches
 from analysis.statistics.means import ALPHA, LEAST
 from trainer.errors import ConfigError
 
-# The first of `HEADLINES` that was measured summarises a comparison. `TOLD` lists the rows of its table.
-HEADLINES = ("end_score", "accuracy_late")
+# The rows of the table for minrl's trainer. For other runs, their headlines come first.
 TOLD = (
     *("score_early", "end_score", "accuracy_early", "accuracy_late", "entropy_early", "entropy_late"),
     *("kl_early", "kl_late", "pass_at_k_early", "pass_at_k"),
@@ -35,49 +38,58 @@ def note(budget: XAxis) -> str:
 
 
 def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:
-    """`of` minus `against`, for each endpoint of `TOLD` that some pair has measured.
+    """`of` minus `against`: first the headlines, then each other endpoint of `TOLD` that some pair has measured.
 
     Raises `ConfigError` if the variants are not comparable, or if there is no such endpoint.
     """
-    found: dict[str, PairedDifference] = {}
-    why: list[NoPairError] = []
-    for name in TOLD:
-        try:
-            found[name] = comparisons.difference(of, against, name)
-        except NoPairError as error:
-            why.append(error)
-    if not found:
-        raise why[0]
-    return found
+    first = headlines.headlines(comparisons.runs)
+    tried = {name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*first, *TOLD])}
+    if not any(each.n for each in tried.values()):
+        comparisons.difference(of, against, next(iter(tried)))  # raises
+    return {name: each for name, each in tried.items() if each.n or name in first}
+
+
+def is_described(comparisons: Comparisons) -> bool:
+    """Whether `contrast` suits these runs: they have one headline, and endpoints of minrl's trainer."""
+    runs = comparisons.runs
+    return len(headlines.headlines(runs)) == 1 and any(is_logged(name, runs.logged) for name in TOLD)
+
+
+def run_notes(found: Mapping[str, PairedDifference]) -> list[str]:
+    """Lines that name every run which is not used or not complete."""
+    return accounts.merged({each.endpoint.removesuffix(each.budget.at_equal): each.notes for each in found.values()})
 
 
 def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDifference]], list[str]]:
     """Compares all pairs of variants that differ in exactly one setting, at the headline endpoint.
 
-    Returns the differences, largest standardised effect first, and a message for each pair of variants without a pair
-    of runs. Raises `ConfigError` if no two variants differ in one setting only, or if none of them has a pair of runs.
+    Returns the differences, largest standardised effect first, and lines about the runs and variants that are not
+    used. Raises `ConfigError` if no two variants differ in one setting only, or if none of them has a pair of runs.
     """
     pairs = switches(comparisons.runs)
     if not pairs:
         raise ConfigError(f"{no_switch(comparisons.runs)}; name any two by --of and --against")
-    why: list[str] = []
-    for name in HEADLINES:
-        found, why = [], []
-        for pair in pairs:
-            try:
-                found.append((pair, comparisons.difference(pair.of, pair.against, name)))
-            except NoPairError as error:
-                why.append(str(error))
-        if found:
-            return sorted(found, key=lambda row: -abs(row[1].standardised) if row[1].is_tested else 0.0), why
-    raise ConfigError(why[0])
+    name = next(iter(headlines.headlines(comparisons.runs)), END)
+    found = [(pair, comparisons.attempt(pair.of, pair.against, name)) for pair in pairs]
+    if not any(each.n for _, each in found):
+        comparisons.difference(pairs[0].of, pairs[0].against, name)  # raises
+    lines = list(dict.fromkeys(line for _, each in found for line in each.notes))
+    named = {variant for pair in pairs for variant in (pair.of, pair.against)}
+    if others := [variant for variant in comparisons.variants if variant not in named]:
+        lines.append(f"not in such a pair: {', '.join(others)}. --against VARIANT compares all variants")
+    return sorted(found, key=lambda row: -abs(row[1].standardised) if _counts(row[1]) else 0.0), lines
+
+
+def _counts(found: PairedDifference) -> bool:
+    return found.is_tested and not found.is_in_doubt
 
 
 def sentence(found: Mapping[str, PairedDifference]) -> str:
     """Summarises `contrast`: the headline endpoint, and which other late endpoints clearly differ."""
-    name = next((name for name in HEADLINES if name in found), next(iter(found)))
-    headline = found[name]
+    name, headline = next(iter(found.items()))
     of, against = headline.of, headline.against
+    if headline.untested is not None:
+        return f"There is no test of {of} and {against} in {headline.endpoint}: {headline.untested}."
     if not headline.is_tested:
         few = f"Fewer than {LEAST} pairs of runs cannot show a difference between {of} and {against}"
         return f"{few}: run more seeds."
@@ -87,6 +99,7 @@ def sentence(found: Mapping[str, PairedDifference]) -> str:
     else:
         text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
         text += f": {headline.effect:+.4f} ({_interval(headline)}, {_units(headline)})"
+        text += f" depends on {headline.doubt}" if headline.is_in_doubt else ""
     if len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [
@@ -109,28 +122,32 @@ def settings_table(keys: Sequence[Difference], of: str, against: str) -> Table:
     return table
 
 
+def in_order(found: Mapping[str, PairedDifference]) -> list[str]:
+    """The endpoints of a `contrast` and of `TOLD`, as tables list them."""
+    return [*(name for name in found if name not in TOLD), *TOLD]
+
+
 def endpoints_table(found: Mapping[str, PairedDifference]) -> Table:
     """One row per endpoint: the difference, its interval, p and the number of pairs; dashes if there is no pair."""
-    first = next(iter(found.values()))
-    table = plain_table(f"{first.of} - {first.against}{first.budget.at_equal}", numbers=_NUMBERS)
-    for name in TOLD:
-        read = "score" if name == END else name
-        heading = (
-            found[name].endpoint.removesuffix(first.budget.at_equal)
-            if name == END and name in found
-            else ENDPOINTS[read].heading
-        )
-        table.add_row(heading, *(_numbers(found[name]) if name in found else "----"))
+    first, marked = next(iter(found.values())), _marked(found.values())
+    table = plain_table(f"{first.of} - {first.against}{first.budget.at_equal}", numbers=_NUMBERS, after=marked)
+    for name in in_order(found):
+        if (each := found.get(name)) is None:
+            table.add_row(ENDPOINTS["score" if name == END else name].heading, *"----")
+            continue
+        words = each.endpoint.removesuffix(first.budget.at_equal)
+        heading = words if each.unit in ("", SHARE) else f"{words}, {each.unit}"
+        table.add_row(heading, *_numbers(each), *[each.marks] * len(marked))
     return table
 
 
 def switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> Table:
     """One row for each pair of `switched`, with its effect in standard deviations of the paired differences."""
-    table = plain_table("variants", numbers=(*_NUMBERS, "effect / sd"))
-    table.add_column("setting")
+    marked = _marked(each for _, each in found)
+    table = plain_table("variants", numbers=(*_NUMBERS, "effect / sd"), after=("setting", *marked))
     for pair, each in found:
         size = f"{each.standardised:+.2f}" if each.is_tested else "-"
-        table.add_row(f"{pair.of} - {pair.against}", *_numbers(each), size, _change(pair))
+        table.add_row(f"{pair.of} - {pair.against}", *_numbers(each), size, _change(pair), *[each.marks] * len(marked))
     return table
 
 
@@ -140,7 +157,14 @@ def narrow_switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> T
     for pair, each in found:
         table.add_row(f"{pair.of} - {pair.against}", *_numbers(each))
         table.add_row(_change(pair), style="dim")
+        if each.marks:
+            table.add_row(each.marks)
     return table
+
+
+def _marked(found: Iterable[PairedDifference]) -> tuple[str, ...]:
+    """The heading of the column of marks, if any row has one."""
+    return ("runs",) if any(each.marks for each in found) else ()
 
 
 def _change(pair: Switch) -> str:
@@ -150,20 +174,22 @@ def _change(pair: Switch) -> str:
 _NUMBERS = ("difference", "95% interval", "p", "n")
 
 
-def plain_table(*words: str, numbers: Sequence[str] = ()) -> Table:
-    """A table without lines. Columns in `numbers` come last and are right-aligned."""
+def plain_table(*words: str, numbers: Sequence[str] = (), after: Sequence[str] = ()) -> Table:
+    """A table without lines. Columns in `numbers` are right-aligned, and those in `after` follow them."""
     table = Table(box=None, pad_edge=False, header_style="bold")
     for word in words:
         table.add_column(word, overflow="fold")
     for name in numbers:
         table.add_column(name, justify="right", overflow="fold")
+    for word in after:
+        table.add_column(word, overflow="fold")
     return table
 
 
 def _numbers(found: PairedDifference) -> tuple[str, str, str, str]:
     tested = found.is_tested
     interval = f"{found.low:+.4f} to {found.high:+.4f}" if tested else "-"
-    return f"{found.effect:+.4f}", interval, f"{found.p:.2g}" if tested else "-", str(found.n)
+    return f"{found.effect:+.4f}" if found.n else "-", interval, f"{found.p:.2g}" if tested else "-", str(found.n)
 
 
 def _is_clear(found: PairedDifference) -> bool:

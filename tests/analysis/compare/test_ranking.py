@@ -9,9 +9,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from analysis.claims.beside import Column, beside_tables
-from analysis.claims.compare import Comparisons, PairedDifference, compare
-from analysis.claims.ranking import Ranked, ranking, told
+from analysis.compare.beside import Column, beside_tables
+from analysis.compare.comparisons import Comparisons, PairedDifference, compare
+from analysis.compare.ranking import Ranked, ranking, told
 from analysis.measures.x_axis import XAxis
 from analysis.runs.source import open_source
 from analysis.study import SHIPPED

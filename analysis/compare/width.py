@@ -8,7 +8,7 @@ from statistics import median
 
 import numpy as np
 
-from analysis.claims.pairs import Differences
+from analysis.compare.estimator import Differences
 from analysis.measures.evaluations import RECORDED, ByProblem, Drawn, Evaluations, by_problem
 from analysis.runs import Runs, is_custom, is_imported
 from analysis.runs.archive import ENDING

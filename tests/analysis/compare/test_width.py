@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from analysis.claims.compare import Comparisons
-from analysis.claims.pairs import Cells, Differences
-from analysis.claims.width import Width, Widths
+from analysis.compare.comparisons import Comparisons
+from analysis.compare.pairs import Cells, Differences
+from analysis.compare.width import Width, Widths
 from analysis.measures.evaluations import Drawn, by_problem
 from analysis.runs.archive import read_archive
 from analysis.runs.archiving import write_archive

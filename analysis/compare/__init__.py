@@ -1,0 +1,4 @@
+"""Compares variants: the one estimator behind all tables, figures and verdicts.
+
+May import: common, `statistics`, `runs`, `measures`.
+"""

@@ -1,0 +1,122 @@
+"""Records for each run of a comparison whether it is used, and why not, and puts this into words."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from analysis.measures.conditions import Condition, counted
+from analysis.runs.replicates import seed_range
+
+NO_PARTNER, NOT_MEASURED = "without a partner", "not measured"
+_WITH_STEP = (Condition.diverged, Condition.stopped, Condition.ended_early, Condition.on_target)
+
+
+@dataclass(frozen=True)
+class Account:
+    """One run of a comparison, or the place of one that does not exist (run_id is None).
+
+    base: the base model; None if all runs have the same. step: the run's last one; None without a value.
+    unused: "" if the run is used; otherwise its condition, `NO_PARTNER` or `NOT_MEASURED`.
+    gaps: it lacks values that the endpoint would use. thin: so many that readers must know.
+    length: the steps of a complete run. is_planned: whether the user has set them, as for minrl's trainer.
+    """
+
+    run_id: str | None
+    variant: str
+    point: str
+    base: str | None
+    seed: int
+    condition: Condition
+    step: int | None = None
+    unused: str = ""
+    gaps: bool = False
+    thin: bool = False
+    length: int = 0
+    is_planned: bool = True
+
+    @property
+    def used(self) -> bool:
+        return not self.unused
+
+
+def left_out(accounts: Iterable[Account]) -> tuple[str, ...]:
+    """The runs that are not used: ``raft seeds 3-4 (diverged at step 42)``, one text for each point and reason."""
+    return described((each, each.unused) for each in accounts if each.unused)
+
+
+def carried(accounts: Iterable[Account]) -> tuple[str, ...]:
+    """The runs that are used although they are not complete, written as in `left_out`."""
+    return described((each, each.condition) for each in accounts if each.used and each.condition != Condition.complete)
+
+
+def thin(accounts: Iterable[Account]) -> tuple[str, ...]:
+    """The runs that are used although they lack many steps, written as in `left_out`."""
+    chosen = (each for each in accounts if each.used and each.thin and each.condition == Condition.complete)
+    return described((each, "lacks steps") for each in chosen)
+
+
+def notes(accounts: Sequence[Account]) -> tuple[str, ...]:
+    """Lines that name every run that is not used, or not complete."""
+    return (
+        *(f"left out: {text}" for text in left_out(accounts)),
+        *(f"counted with the values so far: {text}" for text in (*carried(accounts), *thin(accounts))),
+    )
+
+
+def mark(accounts: Iterable[Account], variant: str, partners: bool = True) -> str:
+    """``2 diverged, 1 without a partner``, for the variant's row; "" if all of its runs are complete and used.
+
+    partners: also counts what concerns only this pair of variants. The baseline's row stands for many pairs.
+    """
+    own = [each for each in accounts if each.variant == variant and (partners or each.condition != Condition.not_run)]
+    complete = [each for each in own if each.condition == Condition.complete]
+    reasons = [each.unused or ("with gaps" if each.thin else "") for each in complete if partners or each.thin]
+    others = (f"{reasons.count(reason)} {reason}" for reason in dict.fromkeys(reasons) if reason)
+    return ", ".join(filter(None, (counted(each.condition for each in own), *others)))
+
+
+def marks(accounts: Sequence[Account]) -> list[str]:
+    """``raft: 2 diverged``, for each variant that has a `mark`."""
+    variants = dict.fromkeys(each.variant for each in accounts)
+    return [f"{variant}: {told}" for variant in variants if (told := mark(accounts, variant))]
+
+
+def described(reasons: Iterable[tuple[Account, str]]) -> tuple[str, ...]:
+    """One text for each point and reason, with the seeds of its runs."""
+    groups: dict[tuple[str, str], list[Account]] = {}
+    for account, reason in reasons:
+        groups.setdefault((account.point, reason), []).append(account)
+    return tuple(f"{point} {_seeds(of)} ({reason}{_steps(reason, of)})" for (point, reason), of in groups.items())
+
+
+def _steps(reason: str, accounts: Sequence[Account]) -> str:
+    steps = sorted({each.step for each in accounts if each.step is not None})
+    if reason not in _WITH_STEP or not steps:
+        return ""
+    return f", last step {steps[0]}" if len(steps) == 1 else f", last steps {steps[0]} to {steps[-1]}"
+
+
+def _seeds(accounts: Sequence[Account]) -> str:
+    """``seeds 0-4 of base 1``. The base model is left out if it is the only one, or has the number of the seed."""
+    by_base: dict[str | None, set[int]] = {}
+    for each in accounts:
+        by_base.setdefault(each.base, set()).add(each.seed)
+    if all(each.base in (None, str(each.seed)) for each in accounts) and len(by_base) > 1:
+        by_base = {None: {each.seed for each in accounts}}
+    return f"seed{'s' if len(accounts) > 1 else ''} {', '.join(_of_base(*each) for each in by_base.items())}"
+
+
+def _of_base(base: str | None, seeds: Iterable[int]) -> str:
+    return seed_range(seeds) + ("" if base is None else f" of base {base}")
+
+
+def merged(by_endpoint: Mapping[str, Iterable[str]]) -> list[str]:
+    """The lines about several endpoints, each once. A line that applies only to some begins with its endpoints."""
+    where: dict[str, dict[str, None]] = {}
+    for endpoint, lines in by_endpoint.items():
+        for line in lines:
+            where.setdefault(line, {})[endpoint] = None
+    return [
+        line if len(found) == len(by_endpoint) else f"{' and '.join(found)}: {line}" for line, found in where.items()
+    ]

@@ -1,0 +1,192 @@
+"""Compares every variant with one baseline late in training: one row per variant, one column per endpoint."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from math import isnan, nan
+
+import pandas as pd
+from rich.table import Table
+
+from analysis.compare import accounts
+from analysis.compare.comparisons import Comparisons, NoPairError
+from analysis.compare.contrast import plain_table
+from analysis.compare.difference import PairedDifference
+from analysis.compare.ranking import Ranked, ranking, size, told
+from analysis.measures import headlines
+from analysis.measures.budget import explained, has_budget
+from analysis.measures.endpoints import SHARE
+from analysis.measures.ends import END
+from analysis.measures.x_axis import XAxis
+from analysis.runs import Runs
+
+LATE = headlines.LATE
+NOTE = (
+    "First line: means over its runs. Below: mean differences between runs of the same seed and base model, "
+    "\N{PLUS-MINUS SIGN} half of the 95% interval. *: significant after correction for the whole column (Holm, 5%). "
+    "Late: mean over the last quarter of the steps."
+)
+_AT_BUDGET = (
+    "Mean differences between runs of the same seed and base model, \N{PLUS-MINUS SIGN} half of the 95% interval. "
+    "*: significant after correction for the whole column (Holm, 5%). "
+)
+NO_HEADLINE = "No metric is known to be an accuracy or a reward: name the main one with --metric."
+MARKS = "runs"  # the heading of the column that marks rows
+COLUMNS = ["endpoint", "of", "against", "effect", "low", "high", "unit", "p", "n", "significant", "runs", "notes"]
+_LISTED = 20  # more metrics that are not shown are named by their sections
+
+
+@dataclass(frozen=True)
+class Column:
+    """One endpoint: the baseline's mean, the differences of the other variants from it, and whether it sums them up."""
+
+    endpoint: str
+    level: float
+    ranked: Sequence[Ranked]
+    is_headline: bool = False
+
+
+def beside(comparisons: Comparisons, against: str, endpoints: Sequence[str] | None = None) -> list[Column]:
+    """The columns of all variants minus the baseline `against`, headlines first. Every variant is in every column.
+
+    endpoints: of which the first is the headline. By default they are chosen by meaning, and only a headline stays if
+    no variant can be compared in it.
+
+    Raises `NoPairError` if no variant has a pair of runs, and `ConfigError` if two variants are not comparable.
+    """
+    first = {*map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))}
+    names = dict.fromkeys(map(comparisons.endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget)))
+    found = [
+        Column(name, comparisons.level(against, name), ranking(comparisons, against, name), name in first)
+        for name in names
+    ]
+    if not any(map(_has_pairs, found)):
+        why = dict.fromkeys(line for column in found[:1] for each in column.ranked for line in each.difference.notes)
+        raise NoPairError("; ".join([f"no variant has a pair of runs with {against}", *why]))
+    return [column for column in found if endpoints or column.is_headline or _has_pairs(column)]
+
+
+def _has_pairs(column: Column) -> bool:
+    return any(each.difference.n for each in column.ranked)
+
+
+def shown_endpoints(runs: Runs, budget: XAxis = XAxis.step) -> Sequence[str]:
+    """The endpoints of a table if the user names none, without those that cannot be measured at this budget."""
+    return [name for name in headlines.columns(runs) if budget is XAxis.step or name == END or has_budget(name)]
+
+
+def findings(columns: Sequence[Column], names: Mapping[str, str]) -> list[str]:
+    """A sentence for each headline, or the advice to name one."""
+    return [told(column.ranked, names) for column in columns if column.is_headline] or [NO_HEADLINE]
+
+
+def note(budget: XAxis) -> str:
+    """Explains the table of `beside`."""
+    return NOTE if budget is XAxis.step else _AT_BUDGET + explained(budget)
+
+
+def run_notes(columns: Sequence[Column]) -> list[str]:
+    """Lines that name every run which is not used or not complete."""
+    lines = {
+        _heading(column, unit=False): [line for each in column.ranked for line in each.difference.notes]
+        for column in columns
+    }
+    return accounts.merged(lines)
+
+
+def not_shown(comparisons: Comparisons, endpoints: Sequence[str], hint: str = "choose with --metric") -> str | None:
+    """One line with the metrics that these endpoints do not measure, by the names that they were logged under."""
+    runs, theirs = comparisons.runs, {ours: name for name, ours in comparisons.names.items()}
+    left = [theirs.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_shown_by(key, endpoints)]
+    if len(left) > _LISTED:
+        sections = Counter(key.partition("/")[0] for key in left if "/" in key)
+        left = [f"{part}/*" if sections[part := key.partition("/")[0]] > 1 else key for key in left]
+    return f"Not shown ({hint}): {', '.join(sorted({*left}))}." if left else None
+
+
+def everyone(sources: Sequence[Runs], against: str) -> list[str]:
+    """All variants of the sources, also planned ones, and the baseline, which may be the untrained base model."""
+    planned = {str(trial["variant"]) for runs in sources for trial in runs.missing}
+    return sorted({str(variant) for runs in sources for variant in runs.runs["variant"].unique()} | planned | {against})
+
+
+def beside_frame(columns: Sequence[Column]) -> pd.DataFrame:
+    """One row per endpoint and variant, with `COLUMNS`. `p` is corrected for the number of variants (Holm)."""
+    return pd.DataFrame([_record(ranked) for column in columns for ranked in column.ranked], columns=COLUMNS)
+
+
+def _record(ranked: Ranked) -> dict[str, object]:
+    found = ranked.difference
+    test = {"p": ranked.p} if found.n else dict.fromkeys(("low", "high", "p"), nan)
+    return vars(found) | test | {"significant": ranked.is_clear, "runs": found.mark, "notes": "; ".join(found.notes)}
+
+
+def marks(columns: Sequence[Column]) -> dict[str, str]:
+    """What the row of each variant must say about its runs, such as ``2 diverged``. Complete variants are left out.
+
+    What concerns only some of the columns follows their headings.
+    """
+    against = columns[0].ranked[0].difference.against
+    by_variant: dict[str, dict[str, list[str]]] = {}
+    for column in columns:
+        own = {each.difference.of: each.difference.mark for each in column.ranked}
+        own[against] = accounts.mark(column.ranked[0].difference.accounts, against, partners=False)
+        for variant, mark in own.items():
+            by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
+    found = {}
+    for variant, (first, *others) in ((variant, [*each.items()]) for variant, each in by_variant.items()):
+        further = [f"{' and '.join(headings)}: {mark}" for mark, headings in others if mark]
+        found[variant] = "; ".join(filter(None, [first[0], *further]))
+    return {variant: mark for variant, mark in found.items() if mark}
+
+
+def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[list[str], list[list[str]]]:
+    """The header and the rows of a table as text. Each row begins with the name of a variant from `names`.
+
+    Rows are in the order of the first column. A dash means that a variant has no pair of runs. If any variant has
+    `marks`, they are the last column.
+    """
+    first = columns[0].ranked[0].difference
+    head = [f"minus {names[first.against]}{first.budget.at_equal}", *map(_heading, columns)]
+    rows = {first.against: ["-" if isnan(each.level) else f"{each.level:.4f}" for each in columns]}
+    for column in columns:
+        for each in column.ranked:
+            rows.setdefault(each.difference.of, []).append(difference_text(each))
+    marked = marks(columns)
+    if first.budget is not XAxis.step and first.against not in marked:  # each pair of runs has its own level
+        del rows[first.against]
+    last = {variant: [marked.get(variant, "")] if marked else [] for variant in rows}
+    return head + [MARKS] * bool(marked), [[names[variant], *row, *last[variant]] for variant, row in rows.items()]
+
+
+def beside_tables(columns: Sequence[Column], names: Mapping[str, str], most: int) -> list[Table]:
+    """`beside_rows` for the terminal, as tables with the same rows and `most` columns of numbers each."""
+    order = [each.difference.of for each in columns[0].ranked]
+    tables = []
+    for at in range(0, len(columns), most):
+        part = [_in_order(column, order) for column in columns[at : at + most]]
+        head, rows = beside_rows(part, names)
+        table = plain_table(head[0], numbers=head[1 : 1 + len(part)], after=head[1 + len(part) :])
+        for row in rows:
+            table.add_row(*row)
+        tables.append(table)
+    return tables
+
+
+def _in_order(column: Column, variants: Sequence[str]) -> Column:
+    ranked = sorted(column.ranked, key=lambda each: variants.index(each.difference.of))
+    return Column(column.endpoint, column.level, ranked, column.is_headline)
+
+
+def _heading(column: Column, unit: bool = True) -> str:
+    """The endpoint with its unit, which is left out for a share."""
+    found: PairedDifference = column.ranked[0].difference
+    endpoint = found.endpoint.removesuffix(found.budget.at_equal)
+    return endpoint if found.unit in ("", SHARE) or not unit else f"{endpoint}, {found.unit}"
+
+
+def difference_text(ranked: Ranked, digits: int = 4) -> str:
+    """``+0.0181 ± 0.0084 *``, with a star if it is significant. The interval is left out if there is no test."""
+    return size(ranked.difference, digits) + (" *" if ranked.is_clear else "  ")

@@ -1,0 +1,187 @@
+"""Compares any two variants as a claim does: paired by seed and base model, with an interval and a p-value."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from copy import copy
+from dataclasses import replace
+from typing import Any
+
+from analysis.compare.difference import PairedDifference, paired_difference
+from analysis.compare.estimator import Differences, looks_of
+from analysis.compare.pairs import Pairing, Variants
+from analysis.compare.request import Comparison, Kind
+from analysis.compare.width import Width, Widths
+from analysis.measures.budget import check_budget
+from analysis.measures.endpoints import ENDPOINTS, Endpoint, endpoint_of
+from analysis.measures.ends import END
+from analysis.measures.metric_words import WORDS, endpoint_named, imported_names, is_logged
+from analysis.measures.x_axis import XAxis
+from analysis.runs import Runs, slices
+from analysis.runs.comparability import studied
+from analysis.runs.pool import pool
+from analysis.runs.tuning import refuse_tuning
+from analysis.runs.untrained import with_untrained
+from trainer import former
+from trainer.errors import ConfigError, nearest
+
+__all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare"]
+
+Side = str | tuple[str, ...]  # a variant, or the mean of several
+
+
+class NoPairError(ConfigError):
+    """No seed has both variants measured at this endpoint. Another endpoint may work."""
+
+
+def compare(
+    sources: Sequence[Runs],
+    of: str,
+    against: str,
+    endpoint: str = END,
+    at: Mapping[str, Any] | None = None,
+    accept: bool = False,
+    budget: XAxis = XAxis.step,
+) -> PairedDifference:
+    """Compares the variants `of` and `against` over all `sources`. `endpoint` is a name that `endpoint_of` accepts.
+
+    at: keeps only runs at these values of the axes. Without it, a unit with runs at several values counts once, with
+    the mean of its differences.
+    budget: compares each pair of runs at the largest amount of this that both have spent (`analysis.measures.budget`).
+
+    Raises `ConfigError` for an unknown variant or metric, and if no unit has both variants. Unless `accept` is set, it
+    also raises `ConfigError` if the variants differ in a setting that none of the sweeps varies.
+    """
+    return Comparisons(sources, [of, against], at, accept, budget).difference(of, against, endpoint)
+
+
+class Comparisons:
+    """Makes many comparisons of the same runs, which are pooled and measured only once. So is each difference."""
+
+    def __init__(
+        self,
+        sources: Sequence[Runs],
+        variants: Collection[str] | None = None,
+        at: Mapping[str, Any] | None = None,
+        accept: bool = False,
+        budget: XAxis = XAxis.step,
+        checks: bool = True,
+    ) -> None:
+        """variants: all by default, also those that are only planned.
+
+        checks: whether to reject runs that differ in more than their sweeps vary, and those of `minrl tune`. The other
+        arguments are those of `compare`.
+        """
+        pooled = pool(sources, accept)
+        planned = [str(trial["variant"]) for trial in pooled.missing]
+        runs = with_untrained(slices.at(pooled, at or {}), variants or ())
+        there = list(map(str, runs.runs["variant"].unique()))
+        if variants is not None:
+            runs.check([name for name in variants if name not in {*pooled.runs["variant"], *planned}])
+            missing = tuple(trial for trial in runs.missing if trial["variant"] in variants)
+            chosen = [name for name in there if name in variants]
+            runs = replace(runs.select(chosen or variants), known_missing=missing)
+        self.runs, self._checks = runs, checks
+        others = [*pooled.runs["variant"].unique(), *planned]
+        self.variants = [name for name in dict.fromkeys(map(str, [*there, *others])) if name in (variants or [name])]
+        self._pairing = Pairing(runs, Variants({name: name for name in self.variants}), accept=accept, checks=checks)
+        self.budget = self._checked(budget)
+        self.sources, self.looks, self.names = sources, looks_of(sources), imported_names(sources)
+        self._varied = studied(sources)
+        self._widths = Widths(sources)
+        self._known: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
+
+    def at_budget(self, budget: XAxis) -> Comparisons:
+        """The same runs at another budget than steps. Raises `ConfigError` if no run has logged it."""
+        found = copy(self)
+        found.budget, found._known = self._checked(budget), {}
+        return found
+
+    def _checked(self, budget: XAxis) -> XAxis:
+        if budget is not XAxis.step:
+            self._pairing.subtraction.budget(budget)
+        return budget
+
+    def level(self, variant: str, endpoint: str) -> float:
+        """The mean over a variant's runs, in the endpoint's unit; NaN if none was measured.
+
+        Also NaN at another budget than steps, because each pair of runs has its own.
+        """
+        if self.budget is not XAxis.step:
+            return float("nan")
+        endpoint = self.endpoint(endpoint)
+        return self._pairing.level(variant, self.measured(endpoint))
+
+    def endpoint(self, name: str, variant: str | None = None) -> str:
+        """The endpoint or metric that `name` stands for.
+
+        end_score becomes the evaluation that all of the runs have, or all runs of `variant`.
+        """
+        name = former.metric(endpoint_named(name, self.runs.logged, self.names))
+        if self.budget is not XAxis.step and name == END:
+            return "score"  # the final evaluation exists only at the end of a run
+        check_budget(name, self.budget)
+        return self._pairing.endpoint(name, variant)
+
+    def measured(self, endpoint: str) -> Endpoint:
+        """The endpoint with this name. Raises `ConfigError` if there is none, and no such metric."""
+        runs = self.runs
+        if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged):
+            near = nearest(endpoint, [*ENDPOINTS, *runs.logged, *WORDS, *self.names], most=3)
+            known = ", ".join(ENDPOINTS)
+            raise ConfigError(
+                f"{endpoint!r} is neither an endpoint nor a metric of these runs{near}; endpoints: {known}"
+            )
+        found = endpoint_of(endpoint)
+        if runs.has_one_step:  # a table of final scores has no early and late steps
+            return replace(found, words=found.words.removeprefix("late "))
+        return found
+
+    def difference(self, of: str, against: str, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
+        """Like `compare`, but raises `NoPairError` if no unit has both variants measured."""
+        found = self.attempt(of, against, endpoint, at)
+        if not found.n:
+            raise NoPairError(f"{of} and {against} cannot be compared in {found.endpoint}: {found.untested}")
+        return found
+
+    def attempt(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
+        """Like `difference`, but without a pair of runs the result has n = 0, and the reason."""
+        if of == against:
+            raise ConfigError(f"{of} is compared with itself: name two variants")
+        if self._checks:
+            refuse_tuning(self.runs)
+        endpoint = self.endpoint(endpoint)
+        asked = (of, against, endpoint, *(at or {}).items())
+        if asked not in self._known:
+            measured, pairs = self.measured(endpoint), self._differences(of, against, endpoint, at)
+            first, second = (" and ".join(_variants(side)) for side in (of, against))
+            self._known[asked] = paired_difference(first, second, measured, self.budget, pairs, self.looks)
+        return self._known[asked]
+
+    def noise(self, of: Collection[str], against: str) -> str | None:
+        """How much a more precise evaluation would narrow the intervals of held-out accuracy.
+
+        of: the variants that are compared with `against`. None if it would help little, or if the evaluations are not
+        recorded.
+        """
+        if self.budget is not XAxis.step:
+            return None
+        endpoint = self.endpoint(END)
+        self._widths.read(endpoint, [self._differences(each, against, endpoint) for each in of])
+        return self._widths.advice([self.width(each, against) for each in of], [*of, against])
+
+    def width(self, of: str, against: str) -> Width | None:
+        """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
+        endpoint = self.endpoint(END)
+        return self._widths.of(endpoint, self._differences(of, against, endpoint))
+
+    def _differences(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> Differences:
+        self.runs.check([name for name in (*_variants(of), *_variants(against)) if name not in self.variants])
+        asked = Comparison(
+            endpoint, _variants(of), _variants(against), Kind.description, at=at or {}, budget=self.budget
+        )
+        return self._pairing.differences(asked, self._varied)
+
+
+def _variants(side: Side) -> tuple[str, ...]:
+    return (side,) if isinstance(side, str) else side

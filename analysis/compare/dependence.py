@@ -1,0 +1,110 @@
+"""Finds the differences from a baseline that depend on the budget, or on the value of an axis.
+
+A result at another budget counts as different only if the difference at equal steps is outside the interval there.
+Without this rule, small changes around p = 5% would be listed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from rich.table import Table
+
+from analysis.compare.comparisons import Comparisons
+from analysis.compare.contrast import plain_table
+from analysis.compare.ranking import Ranked, ranking
+from analysis.measures.ends import END
+from analysis.measures.metric_words import is_logged
+from analysis.measures.x_axis import XAxis
+from analysis.runs.frames import as_written
+from analysis.runs.slices import averaged_axes
+from trainer.values import few
+
+# These show whether a difference moves. The final evaluation has no value at another budget, so its own noise would
+# look like a change.
+_ENDPOINTS = ("score", "accuracy_late")
+
+
+def changes(comparisons: Comparisons, against: str, budget: XAxis = XAxis.generated_tokens) -> str | None:
+    """The variants whose difference from the baseline has another sign or significance at equal `budget` than steps.
+
+    None if no variant changes, if `comparisons` are not at equal steps, or if no run has logged the budget.
+    """
+    pairs = _changed(comparisons, against, budget)
+    found = [f"{each.difference.of} {_size(each)} \N{RIGHTWARDS ARROW} {_size(other)}" for each, other in pairs]
+    if not found:
+        return None
+    return f"Results change{budget.at_equal} (--budget {budget}): {', '.join(found)} (*: significant)."
+
+
+def caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> str | None:
+    """`changes` without numbers, to follow a finding. `names` are those of the variants."""
+    found = [names[each.difference.of] for each, _ in _changed(comparisons, against, XAxis.generated_tokens)]
+    if not found:
+        return None
+    return f"At equal generated tokens instead of steps, the result changes for {few(found, 3)}."
+
+
+def _changed(comparisons: Comparisons, against: str, budget: XAxis) -> list[tuple[Ranked, Ranked]]:
+    """Each difference that changes, at equal steps and at equal `budget`."""
+    logged = comparisons.runs.logged
+    endpoint = next((name for name in _ENDPOINTS if is_logged(name, logged)), None)
+    if comparisons.budget is not XAxis.step or budget.key not in logged or endpoint is None:
+        return []
+    others = {each.difference.of: each for each in ranking(comparisons.at_budget(budget), against, endpoint)}
+    # Users read the result of the final evaluation first, which can be significant where the late one is not.
+    finals = {each.difference.of: each for each in ranking(comparisons, against, END)} if endpoint == "score" else {}
+    changed = []
+    for late in ranking(comparisons, against, endpoint):
+        other = others.get(late.difference.of)
+        if other and late.difference.n and not other.difference.low <= late.difference.effect <= other.difference.high:
+            at_steps = (late, finals.get(late.difference.of, late))
+            changed += [(each, other) for each in at_steps if _side(each) != _side(other)][:1]
+    return changed
+
+
+def _side(ranked: Ranked) -> int:
+    """1 if significantly above the baseline, -1 if below, 0 if neither."""
+    return (1 if ranked.difference.effect > 0 else -1) if ranked.is_clear else 0
+
+
+def _size(ranked: Ranked) -> str:
+    return f"{ranked.difference.effect:+.3f}{'*' if ranked.is_clear else ''}"
+
+
+def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Table]:
+    """One table for each axis that the comparisons average over: differences from `against` at each of its values.
+
+    The last column counts the values at which a difference is significant. p-values are corrected for the number of
+    variants, not for the number of values.
+    """
+    tables = []
+    for axis, values in averaged_axes(comparisons.runs).items():
+        ranked = [ranking(comparisons, against, endpoint, {axis: value}) for value in values]
+        found = [{each.difference.of: each for each in at_one if each.difference.n} for at_one in ranked]
+        variants = dict.fromkeys(name for at_one in found for name in at_one)
+        if not variants:
+            continue
+        words = next(each.difference.endpoint for at_one in ranked for each in at_one)
+        table = plain_table(
+            f"minus {against}", numbers=[f"{axis.rsplit('.', 1)[-1]} = {as_written(v)}" for v in values]
+        )
+        table.title, table.title_justify = f"{words[:1].upper()}{words[1:]}, by {axis} (*: significant)", "left"
+        table.add_column("significant")
+        for variant in variants:
+            cells = [at_one.get(variant) for at_one in found]
+            table.add_row(variant, *map(_cell, cells), _count([each for each in cells if each is not None]))
+        tables.append(table)
+    return tables
+
+
+def _cell(found: Ranked | None) -> str:
+    return "-" if found is None else f"{found.difference.effect:+.3f}{'*' if found.is_clear else ' '}"
+
+
+def _count(found: Sequence[Ranked]) -> str:
+    """``above at 3 of 3``."""
+    clear = [each.difference.effect > 0 for each in found if each.is_clear]
+    sides = {"above": clear.count(True), "below": clear.count(False)}
+    told = " and ".join(f"{side} at {number}" for side, number in sides.items() if number)
+    return f"{told or '0'} of {len(found)}"

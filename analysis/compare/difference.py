@@ -1,0 +1,154 @@
+"""The result of one comparison, as all tables, figures and Python users get it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from math import inf, isfinite, nan
+
+import pandas as pd
+
+from analysis.compare import accounts
+from analysis.compare.accounts import Account
+from analysis.compare.estimator import Checked, Differences, Doubt, estimated, two_sided
+from analysis.measures.endpoints import Endpoint
+from analysis.measures.headlines import more_is_better
+from analysis.measures.x_axis import XAxis
+from analysis.statistics.looks import Looks
+from analysis.statistics.means import ALPHA, LEAST, as_float, estimate, subject
+
+RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused"]
+_SPARSE = "too few evaluations"
+
+
+@dataclass(frozen=True, repr=False)
+class PairedDifference:
+    """The mean of `of` minus `against` over units. A unit is a seed on a base model.
+
+    endpoint: a description of what was measured.
+    unit: the unit of `effect`, `low` and `high` ("share correct", "nats", "steps"; "" if the metric has none).
+    low, high: the two-sided 95% t interval.
+    p: two-sided, not corrected for other comparisons. If runs have failed, it is that of the test in which they count
+    against the difference, so it can be large although the interval excludes 0 (docs/comparing.md).
+    n: the number of units.
+    units: a data frame with n rows and the columns base (text), seed (int) and difference.
+    left_out: the runs that are not used or lack steps, with the reasons.
+    budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
+    notes: lines with everything that readers must know about the runs.
+    untested: why there is no test although there may be enough units; otherwise None.
+    doubt: what raises p, "failed runs" or "values between evaluations"; None if nothing does.
+    worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
+    accounts, found: the records behind `runs`, and the estimate; both may change between releases.
+
+    With fewer than `LEAST` units the interval is infinite and p = 1. The interval applies to these base models only, or
+    to all models trained the same way, depending on the design (`analysis.statistics.means`).
+    """
+
+    of: str
+    against: str
+    endpoint: str
+    unit: str
+    effect: float
+    low: float
+    high: float
+    p: float
+    n: int
+    units: pd.DataFrame
+    left_out: tuple[str, ...]
+    budget: XAxis
+    notes: tuple[str, ...] = ()
+    untested: str | None = None
+    doubt: Doubt | None = None
+    worst: float = nan
+    accounts: tuple[Account, ...] = ()
+    found: Checked | None = field(default=None, compare=False)
+
+    @property
+    def is_tested(self) -> bool:
+        """Whether there is an interval and a p-value: this needs enough units [n]. Raises nothing."""
+        return isfinite(self.low)
+
+    @property
+    def unchecked_p(self) -> float:
+        """The p-value of the mean and its interval. It differs from `p` only if there is a `doubt`. Raises nothing."""
+        return self.p if self.doubt is None or self.found is None else two_sided(self.found.unchecked)
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the interval of the mean excludes 0, but `doubt` takes the significance away. Raises nothing."""
+        return self.unchecked_p < ALPHA <= self.p
+
+    @property
+    def runs(self) -> pd.DataFrame:
+        """One row for each run of both variants, and for each run that is missing. Raises nothing.
+
+        Columns: run_id (missing: NA), variant, point, base (text; NA if all have the same), seed (int), condition
+        (complete, diverged, stopped, ended early, ...), step (the last one), used (bool), unused (the reason, or "").
+        """
+        rows = [vars(each) | {"used": each.used, "condition": str(each.condition)} for each in self.accounts]
+        return pd.DataFrame(rows, columns=RUN_COLUMNS).astype({"step": "Int64", "unused": str})
+
+    @property
+    def mark(self) -> str:
+        """``2 diverged``: the runs of `of` that are not complete or not used, for its row. Raises nothing."""
+        told = accounts.mark(self.accounts, self.of)
+        return ", ".join(filter(None, (told, _SPARSE if self.untested and self.n else "")))
+
+    @property
+    def marks(self) -> str:
+        """``raft: 2 diverged; grpo: 1 missing``: the same for both sides, for a row of both. Raises nothing."""
+        return "; ".join([*accounts.marks(self.accounts), *([_SPARSE] if self.untested and self.n else [])])
+
+    @property
+    def by_base(self) -> dict[str, float]:
+        """The mean difference on each base model, in `unit`. Raises nothing."""
+        means = self.units.groupby("base", sort=False)["difference"].mean()
+        return {str(base): float(mean) for base, mean in means.items()}
+
+    @property
+    def standardised(self) -> float:
+        """The mean difference divided by the standard deviation of the units' differences (Cohen's d_z).
+
+        NaN for one unit. If all differences are equal, it is infinite, or 0 if they are 0. Raises nothing.
+        """
+        if self.n < 2:
+            return nan
+        bases = list(self.units["base"])
+        spread = as_float(estimate(self.units["difference"], bases, subject(bases)).sd)
+        return self.effect / spread if spread else inf * self.effect if self.effect else 0.0
+
+    def __repr__(self) -> str:
+        """One line for a terminal or a notebook."""
+        unit = f" {self.unit}" if self.unit else ""
+        told = f"{self.of} - {self.against}, {self.endpoint}: {self.effect:+.4f}{unit}"
+        if self.is_tested:
+            doubt = f" (it depends on {self.doubt})" if self.is_in_doubt else ""
+            told += f" (95% {self.low:+.4f} to {self.high:+.4f}), p = {self.p:.2g}{doubt}"
+        elif self.untested is None:
+            told += f" (fewer than {LEAST} pairs have no interval)"
+        return "; ".join([f"{told}, n = {self.n}", *self.notes])
+
+
+def paired_difference(
+    of: str, against: str, endpoint: Endpoint, budget: XAxis, pairs: Differences, looks: Looks
+) -> PairedDifference:
+    """The result for these differences. Without any, the effect is NaN, and `untested` has the reason."""
+    found = estimated(pairs, looks) if len(pairs.values) else None
+    low, high, p, doubt = -inf, inf, 1.0, None
+    if found is not None and found.is_shown and pairs.sparse is None:
+        (low, high), p, doubt = map(as_float, found.interval()), two_sided(found), found.doubt(two_sided)
+    lowered = [each for check, each in (found.checks if found else ()) if check.above and not check.below]
+    notes = pairs.notes if pairs.sparse is None else (f"not tested: {pairs.sparse}", *pairs.notes)
+    return PairedDifference(
+        *(of, against, endpoint.words + budget.at_equal, endpoint.unit),
+        *(nan if found is None else as_float(found.mean), low, high, p),
+        n=len(pairs.values),
+        units=pd.DataFrame({"base": list(pairs.bases), "seed": list(pairs.seeds), "difference": pairs.values}),
+        left_out=(*pairs.lost, *accounts.thin(pairs.accounts)),
+        budget=budget,
+        notes=notes or (() if pairs.missing is None else (f"not compared: {pairs.missing}",)),
+        untested=pairs.missing or pairs.sparse,
+        doubt=doubt,
+        worst=as_float(lowered[0].mean) if lowered and more_is_better(endpoint) else nan,
+        accounts=pairs.accounts,
+        found=found,
+    )

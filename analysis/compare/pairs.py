@@ -1,0 +1,314 @@
+"""Pairs runs and subtracts them.
+
+A unit is a seed on one base model. Two runs form a pair if base model, seed and the values of all axes agree. A unit
+with runs at several values of an axis counts once, with the mean of its differences, because its runs share their
+prompts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Any, Protocol
+
+import numpy as np
+import pandas as pd
+
+from analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out
+from analysis.compare.estimator import SEED, Cells, Differences
+from analysis.compare.request import Comparison
+from analysis.compare.subtraction import Sides, Subtraction, by_unit
+from analysis.measures.budget import is_measurable
+from analysis.measures.conditions import Condition, planned_point
+from analysis.measures.endpoints import Endpoint
+from analysis.measures.ends import Ends
+from analysis.measures.histories import AfterStop, Histories
+from analysis.measures.pair_endpoints import PairEndpoint
+from analysis.measures.x_axis import XAxis
+from analysis.runs import Runs, is_imported
+from analysis.runs.comparability import check_comparable
+from analysis.runs.frames import means
+from analysis.runs.names import Names, kinds_of
+from analysis.runs.replicates import BASE_SEED as BASE
+from analysis.runs.slices import would_be_at
+from analysis.runs.untrained import is_untrained, with_untrained
+from trainer import keys
+from trainer.errors import ConfigError, nearest
+
+__all__ = ["SEED", "Cells", "Design", "Differences", "Pairing", "Variants", "has_value", "no_run_of", "place"]
+
+
+class Design(Protocol):
+    """roles: the variant for each name in comparisons. reference: the settings at which runs are compared, if they
+    have several values. settings: those by whose values comparisons choose their runs."""
+
+    @property
+    def roles(self) -> Mapping[str, str]: ...
+    @property
+    def reference(self) -> Mapping[str, Any]: ...
+    @property
+    def settings(self) -> Sequence[str]: ...
+
+
+@dataclass(frozen=True)
+class Variants:
+    """The `Design` of comparisons without a claims file."""
+
+    roles: Mapping[str, str]
+    reference: Mapping[str, Any] = field(default_factory=dict)
+    settings: Sequence[str] = ()
+
+
+@dataclass(frozen=True)
+class _Paired:
+    """The runs of some variants.
+
+    cells: all run ids, with one row per base model, seed and value of the axes, and one column per variant.
+    ended: the same for the runs that have ended. Variants without such a run have no column.
+    rows: run_id, variant, point, base model and seed of each run. gaps: the places without a run.
+    """
+
+    cells: pd.DataFrame
+    ended: pd.DataFrame
+    rows: Sequence[tuple[str, str, str, str | None, int]]
+    gaps: Sequence[Account]
+
+
+class Pairing:
+    """Pairs the runs of a pool."""
+
+    def __init__(
+        self, pool: Runs, catalogue: Design, after_stop: AfterStop = "carry", accept: bool = False, checks: bool = True
+    ) -> None:
+        """checks: whether variants that differ in too many settings are an error, or with `accept` a warning."""
+        pool = with_untrained(pool, catalogue.roles.values())
+        self.catalogue, self.axes, self.accept = catalogue, pool.axes, accept
+        self.histories = Histories(pool, after_stop)
+        self.subtraction = Subtraction(self.histories)
+        self._ends = Ends(self.histories)
+        table = pool.runs.set_index("run_id").astype({"variant": object, "state": object})
+        if BASE not in table:
+            table = table.assign(**{BASE: 0})
+        self._pool, self._checks, self._settings = pool, checks, table
+        self._checked: set[tuple[str, ...]] = set()
+        names = ["variant", "point", "state", "sweep", *self._key(), *catalogue.reference, *catalogue.settings]
+        self._all = table[[name for name in dict.fromkeys(names) if name in table]]
+        self.table = _ended(self._all)
+        self._rows = self._all.groupby("variant", sort=False).indices  # by variant
+        self._cells: dict[tuple[object, ...], _Paired] = {}
+        self._settled: dict[str, str] = {}
+
+    def differences(self, comparison: Comparison, may_differ: Collection[str]) -> Differences:
+        """`of` minus `against`, for all units that have both, with an account of every run.
+
+        Raises `ConfigError` if the variants differ in a setting that is not in `may_differ`.
+        """
+        sides = self._labels(comparison)
+        labels = [label for side in sides for label in side]
+        paired = self._paired(labels, comparison.at, tuple(may_differ))
+        if absent := _absent(labels, paired.ended):
+            begun = sorted(set(absent) & set(self._rows) - set(self.table["variant"]))
+            missing = no_run_of(absent, place(comparison.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
+            accounts = self._accounts(comparison, paired, set())
+            return Differences(np.empty(0), (), (), accounts, absent=tuple(absent), missing=missing)
+        if not has_value(comparison):
+            return Differences(np.empty(0), (), (), missing=f"{comparison.measured.words} is not defined")
+        whole = paired.ended.dropna()
+        values = pd.Series(self.subtraction.subtract(comparison, whole, sides), index=whole.index, dtype=float)
+        used, values = whole[values.notna()], values.dropna()
+        accounts = self._accounts(comparison, paired, set(used.to_numpy().ravel()))
+        if values.empty:
+            missing = f"no seed has all of its runs with this measured: {'; '.join(left_out(accounts))}"
+            return Differences(np.empty(0), (), (), accounts, missing=missing)
+        bent, sparse = self.subtraction.interpolation(comparison, used, sides, values)
+        checks = (
+            *self.subtraction.failures(comparison, paired.cells, sides, values.reindex(paired.cells.index)),
+            *bent,
+        )
+        remarks = self._lengths(comparison, used, sides)
+        return Differences(
+            *by_unit(values), accounts, checks, sparse=sparse, remarks=remarks, cells=Cells(used, *sides)
+        )
+
+    def settled(self, comparison: Comparison, may_differ: Collection[str]) -> Comparison:
+        """Replaces end_score by the evaluation that the compared runs have (`Ends`). Raises like `differences`."""
+        of, against = self._labels(comparison)
+        whole = self._paired([*of, *against], comparison.at, tuple(may_differ)).ended.dropna()
+        return replace(comparison, endpoint=self._ends.endpoint(comparison.endpoint, set(whole.to_numpy().ravel())))
+
+    def endpoint(self, name: str, variant: str | None = None) -> str:
+        """The same for all finished runs, for tables that compare them in one column, or for those of one variant."""
+        if variant is not None:
+            return self._ends.endpoint(name, self.table.index[self.table["variant"] == variant])
+        if name not in self._settled:
+            self._settled[name] = self._ends.endpoint(name, self.table.index)
+        return self._settled[name]
+
+    def compared(self, comparison: Comparison, may_differ: Collection[str]) -> pd.DataFrame:
+        """The ids of the compared runs: one row per unit and value of the axes, one column per variant.
+
+        Raises `ConfigError` like `differences`, and if a variant has no run.
+        """
+        labels = [label for side in self._labels(comparison) for label in side]
+        cells = self._paired(labels, comparison.at, tuple(may_differ)).ended
+        if absent := _absent(labels, cells):
+            near = nearest(absent[0], sorted(set(self.table["variant"])))
+            raise ConfigError(f"there is no trial of {', '.join(absent)}{place(comparison.at)}{near}")
+        return cells.dropna()
+
+    def level(self, variant: str, endpoint: Endpoint) -> float:
+        """The endpoint's mean over the finished runs of a variant; NaN if none was measured."""
+        values = self.subtraction.values(replace(endpoint, words=""))
+        return float(values[self.table.index[self.table["variant"] == variant]].mean())
+
+    def ended(self, roles: Collection[str], state: str) -> dict[str, tuple[int, int]]:
+        """For each role, the number of runs with this final state, and of all runs that have ended."""
+        ends = {role: self.table["state"][self.table["variant"] == self.catalogue.roles[role]] for role in roles}
+        return {role: (int((states == state).sum()), len(states)) for role, states in ends.items()}
+
+    def kinds(self, roles: Collection[str]) -> tuple[Names, ...]:
+        """The models and tasks of these roles' runs."""
+        return tuple(kinds_of(self._pool, [self.catalogue.roles[role] for role in roles]))
+
+    def _labels(self, comparison: Comparison) -> Sides:
+        """The variants on both sides."""
+        of, against = ([self.catalogue.roles[role] for role in side] for side in (comparison.of, comparison.against))
+        return of, against
+
+    def _key(self) -> list[str]:
+        return [BASE, SEED, *(axis for axis in self.axes if axis not in (BASE, SEED))]
+
+    def _paired(self, labels: Sequence[str], at: Mapping[str, Any], may_differ: tuple[str, ...]) -> _Paired:
+        asked = (may_differ, *sorted(labels), *at.items())  # most tests of a claim use the same runs
+        if asked not in self._cells:
+            chosen, held = self._chosen(labels, at)
+            ended = _ended(chosen)
+            if self._checks and set(ended["variant"]) == set(labels):
+                self._check(ended, may_differ)
+            cells = whole = self._pivot(ended)
+            if len(ended) < len(chosen):
+                both = pd.concat([ended, chosen.drop(index=ended.index)])
+                cells = self._pivot(both[~both.duplicated(["variant", *self._key()])])
+            several = chosen[BASE].nunique() > 1
+            bases = [str(base) if several else None for base in chosen[BASE]]
+            rows = list(zip(chosen.index, chosen["variant"], chosen["point"], bases, chosen[SEED], strict=True))
+            self._cells[asked] = _Paired(cells, whole, rows, self._gaps(labels, held, cells, several))
+        return self._cells[asked]
+
+    def _pivot(self, chosen: pd.DataFrame) -> pd.DataFrame:
+        return chosen.assign(run=chosen.index.astype(object)).pivot(index=self._key(), columns="variant", values="run")
+
+    def _chosen(self, labels: Sequence[str], at: Mapping[str, Any]) -> tuple[pd.DataFrame, dict[str, Any]]:
+        """The runs of these variants at the values in `at`, and all values by which they were chosen.
+
+        For other settings it takes only the runs at the reference value, if every variant has finished runs there.
+        """
+        of_variants = [self._rows[label] for label in set(labels) if label in self._rows]
+        chosen, held = self._all.iloc[np.sort(np.concatenate(of_variants)) if of_variants else []], dict(at)
+        for key, value in at.items():
+            chosen = chosen[means(chosen[key], value)] if key in chosen else chosen.iloc[:0]
+        for key, value in self.catalogue.reference.items():
+            if key in chosen and key not in at:
+                at_reference = chosen[means(chosen[key], value)]
+                if set(_ended(at_reference)["variant"]) == set(_ended(chosen)["variant"]):
+                    chosen, held[key] = at_reference, value
+        return chosen, held
+
+    def _gaps(
+        self, labels: Sequence[str], held: Mapping[str, Any], cells: pd.DataFrame, several: bool
+    ) -> list[Account]:
+        """The planned trials of these variants that have no run, and the other places in `cells` without one."""
+        found = [
+            _planned(self._pool, trial)
+            for trial in self._pool.missing
+            if trial["variant"] in labels and would_be_at(trial, held, self._settings)
+        ]
+        planned = {(each.point, each.seed) for each in found}
+        for variant in map(str, cells):
+            for base, seed, *values in cells.index[cells[variant].isna()]:
+                point = planned_point(self._pool, variant, dict(zip(self._key()[2:], values, strict=True)))
+                if (point, seed) not in planned:
+                    found.append(Account(None, variant, point, str(base) if several else None, seed, Condition.not_run))
+        return [replace(each, unused=each.condition) for each in found]
+
+    def _accounts(self, comparison: Comparison, paired: _Paired, used: Collection[str]) -> tuple[Account, ...]:
+        known = self.subtraction.conditions(comparison)
+        complete = {run for run, *_ in paired.rows if known[run]["condition"] == Condition.complete}
+        sides = len({*comparison.roles})
+        paired_up = {run for row in paired.ended.to_numpy() if len({*row} & complete) == sides for run in row}
+        found = []
+        for run, variant, point, base, seed in paired.rows:
+            row = known[run]
+            condition, step = Condition(row["condition"]), None if np.isnan(row["step"]) else int(row["step"])
+            why = (NOT_MEASURED if run in paired_up else NO_PARTNER) if run in complete else condition
+            unused = "" if run in used else why
+            rest = unused, row["gaps"], row["thin"], row["length"], row["is_planned"]
+            found.append(Account(run, variant, point, base, int(seed), condition, step, *rest))
+        return (*found, *paired.gaps)
+
+    def _lengths(self, comparison: Comparison, used: pd.DataFrame, sides: Sides) -> tuple[str, ...]:
+        """A remark if the variants train for different numbers of steps, which decide what is early and late."""
+        horizon = self.histories.horizon
+        lengths = {variant: set(horizon[used[variant]]) for side in sides for variant in side}
+        if comparison.budget is not XAxis.step or len({frozenset(each) for each in lengths.values()}) < 2:
+            return ()
+        told = ", ".join(f"{variant} {' or '.join(map(str, sorted(each)))}" for variant, each in lengths.items())
+        return (f"compared after different numbers of steps: {told}",)
+
+    @cached_property
+    def _varying(self) -> pd.DataFrame:
+        return _varying(_ended(self._settings))
+
+    def _check(self, chosen: pd.DataFrame, may_differ: tuple[str, ...]) -> None:
+        """Raises `ConfigError` if settings differ within a variant, or between two variants and not in `may_differ`."""
+        chosen = chosen[~is_untrained(chosen.index)]  # the untrained model has none of these settings
+        if is_imported(self._pool):  # settings of another trainer, which the import has already checked
+            may_differ = ("*",)
+        variants = sorted(set(chosen["variant"]))
+        groups = {variant: ([variant], self.axes) for variant in variants}
+        groups[" and ".join(variants)] = (variants, (*self.axes, *may_differ))
+        for members, allowed in groups.values():
+            of_group = chosen[chosen["variant"].isin(members)].index
+            asked = (*of_group, *allowed)
+            if asked not in self._checked:  # many claims use the same runs
+                table = self._varying.loc[of_group].reset_index()
+                check_comparable(replace(self._pool, runs=table), allowed, self.accept)
+                self._checked.add(asked)
+
+
+def _planned(runs: Runs, trial: Mapping[str, Any]) -> Account:
+    point = planned_point(runs, trial["variant"], trial["axes"])
+    return Account(None, trial["variant"], point, None, trial["seed"], Condition.missing)
+
+
+def _ended(table: pd.DataFrame) -> pd.DataFrame:
+    return table[table["state"].isin(keys.ENDED)]
+
+
+def has_value(comparison: Comparison) -> bool:
+    """Whether the endpoint of a comparison can be measured at its budget."""
+    measured = comparison.measured
+    return comparison.budget is XAxis.step or isinstance(measured, PairEndpoint) or is_measurable(measured)
+
+
+def _absent(labels: Sequence[str], cells: pd.DataFrame) -> list[str]:
+    return [label for label in dict.fromkeys(labels) if label not in cells]
+
+
+def no_run_of(labels: Collection[str], where: str) -> str:
+    return f"no finished run of {', '.join(labels)}{where}"
+
+
+def place(at: Mapping[str, Any]) -> str:
+    return "".join(f" at {key} = {value}" for key, value in at.items())
+
+
+def _varying(table: pd.DataFrame) -> pd.DataFrame:
+    """The columns in which runs differ, and those that identify a run. Fewer columns make comparisons faster.
+
+    The hashes of the code are removed, because `judge` warns about them once.
+    """
+    naming = [name for name in ("variant", "point", "sweep", "seed", "model", "task") if name in table]
+    differing = [name for name in table if name not in naming and table[name].nunique(dropna=False) > 1]
+    return table[[*naming, *differing]].assign(code_hash=None)

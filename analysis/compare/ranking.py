@@ -1,0 +1,135 @@
+"""Compares every variant with a baseline at one endpoint, and sorts them into above, below and unclear."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from math import inf, isnan
+from typing import Any
+
+from analysis.compare.comparisons import Comparisons
+from analysis.compare.difference import PairedDifference
+from analysis.statistics.holm import holm
+from analysis.statistics.means import ALPHA, LEAST
+
+PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
+
+
+@dataclass(frozen=True)
+class Ranked:
+    """A difference among several. p is corrected for their number (Holm).
+
+    is_in_doubt: it would be significant, but it depends on `PairedDifference.doubt`.
+    """
+
+    difference: PairedDifference
+    p: float
+    is_in_doubt: bool = False
+
+    @property
+    def is_clear(self) -> bool:
+        return self.p < ALPHA
+
+
+def ranking(comparisons: Comparisons, against: str, endpoint: str, at: Mapping[str, Any] | None = None) -> list[Ranked]:
+    """All other variants, largest difference first. Failed runs count as 0 for this order.
+
+    Variants without a pair of runs come last, with n = 0. at: only runs at these values of the axes.
+
+    Raises `ConfigError` if two variants are not comparable.
+    """
+    found = [comparisons.attempt(of, against, endpoint, at) for of in comparisons.variants if of != against]
+    return sorted(corrected(found), key=lambda each: -_place(each.difference))
+
+
+def corrected(found: Sequence[PairedDifference]) -> list[Ranked]:
+    """The differences in the same order, corrected for the number of those that have a pair of runs."""
+    compared = [each for each in found if each.n]
+    both = zip(holm([each.p for each in compared]), holm([each.unchecked_p for each in compared]), strict=True)
+    ranked = []
+    for each in found:
+        p, unchecked = next(both) if each.n else (1.0, 1.0)
+        ranked.append(Ranked(each, float(p), each.doubt is not None and unchecked < ALPHA <= p))
+    return ranked
+
+
+def _place(found: PairedDifference) -> float:
+    return -inf if not found.n else found.effect if isnan(found.worst) else found.worst
+
+
+def told(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool = False) -> str:
+    """Summarises a `ranking` in a sentence, with the variants' names from `names`.
+
+    It names differences that are significant after the correction, and variants that could not be tested fairly.
+    intervals: adds half of the 95% interval to each difference, for a sentence without its table.
+    """
+    first = ranked[0].difference
+    against, endpoint = names[first.against], first.endpoint
+    plain = [each for each in ranked if each.difference.untested is None and not each.is_in_doubt]
+    tested = [each for each in plain if each.difference.is_tested]
+    exceptions = _exceptions(ranked, names, intervals)
+    if plain and not any(each.difference.is_tested for each in ranked):
+        size = _largest(plain, names)
+        chance = f"Fewer than {LEAST} pairs of runs cannot show whether this is chance"
+        return f"In {endpoint}, {'; '.join([size, *exceptions])}. {chance}."
+    few, clear = len(plain) - len(tested), [each for each in tested if each.is_clear]
+    sides = {
+        "above": [each for each in clear if each.difference.effect > 0],
+        "below": [each for each in clear if each.difference.effect < 0],
+    }
+    shown = [f"{_named(of, names, intervals)} {_are(of)} {side} {against}" for side, of in sides.items() if of]
+    parts, rest = [", and ".join(shown)] if shown else [], len(tested) - len(clear)
+    if clear and rest:
+        parts.append(f"{rest} more {'is' if rest == 1 else 'are'} not clearly different")
+    elif rest:
+        one = _named(tested, names, intervals) if intervals else names[tested[0].difference.of]
+        parts.append(
+            f"{f'none of {rest} variants is' if rest > 1 else f'{one} is not'} clearly different from {against}"
+        )
+    untested = [f"{few} more {'has' if few == 1 else 'have'} too few runs for a test"] if few else []
+    return f"In {endpoint}, {'; '.join([*parts, *exceptions, *untested])}."
+
+
+def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> list[str]:
+    """Names the differences in doubt, and the variants that have no test for another reason than few runs."""
+    against, found = names[ranked[0].difference.against], []
+    for doubt in dict.fromkeys(each.difference.doubt for each in ranked if each.is_in_doubt):
+        of = [each for each in ranked if each.is_in_doubt and each.difference.doubt is doubt]
+        differences = f"difference{'s' * (len(of) > 1)} of {_named(of, names, intervals)}"
+        found.append(f"the {differences} depend{'s' * (len(of) == 1)} on {doubt}")
+    untested = [each.difference for each in ranked if each.difference.untested is not None]
+    if sparse := [names[each.of] for each in untested if each.n]:
+        found.append(f"evaluations are too far apart to test {listed(sparse)}")
+    if alone := [names[each.of] for each in untested if not each.n]:
+        found.append(f"{listed(alone)} cannot be compared with {against}")
+    return found
+
+
+def _largest(ranked: Sequence[Ranked], names: Mapping[str, str]) -> str:
+    largest = max(ranked, key=lambda each: abs(each.difference.effect)).difference
+    of, against, distance = names[largest.of], names[largest.against], f"{abs(largest.effect):.3f}"
+    if float(distance) == 0:
+        return f"{of} and {against} are equal to three digits"
+    return f"{of} is {distance} {'above' if largest.effect > 0 else 'below'} {against}"
+
+
+def size(found: PairedDifference, digits: int = 3) -> str:
+    """``+0.018 ± 0.008``, with half of the 95% interval if there is one; a dash without a pair of runs."""
+    if not found.n:
+        return "-"
+    half = f" {PLUS_MINUS} {(found.high - found.low) / 2:.{digits}f}" if found.is_tested else ""
+    return f"{found.effect:+.{digits}f}{half}"
+
+
+def _named(found: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> str:
+    differences = [each.difference for each in found]
+    return listed([f"{names[each.of]} ({size(each) if intervals else f'{each.effect:+.3f}'})" for each in differences])
+
+
+def listed(words: Sequence[str]) -> str:
+    """``a, b and c``."""
+    return " and ".join([", ".join(words[:-1]), words[-1]] if len(words) > 1 else words)
+
+
+def _are(found: Sequence[Ranked]) -> str:
+    return "is" if len(found) == 1 else "are"

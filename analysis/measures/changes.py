@@ -1,0 +1,68 @@
+"""Finds the problems that are solved more or less often in one evaluation than in another, beyond chance.
+
+Each problem gets Fisher's exact test on its correct and wrong responses, summed over the runs. The tests are corrected
+for the number of problems (Holm), so two evaluations of the same models list any problem in at most 5% of cases.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import numpy as np
+import pandas as pd
+
+from analysis.statistics.holm import holm
+from analysis.statistics.means import ALPHA, Array
+
+LARGE = 0.5  # the smallest change that is listed, as a share of a problem's responses
+RULE = (
+    f"A problem is listed if its share of correct responses differs by {100 * LARGE:.0f} points or more, and sampling "
+    "cannot explain this (Fisher's exact test, corrected for all problems)."
+)
+_RUN = ["base", "seed"]
+
+
+@dataclass(frozen=True)
+class Changes:
+    """The ids of the problems that are solved more often, and less often. note: the rule, or why it can find none."""
+
+    better: tuple[str, ...]
+    worse: tuple[str, ...]
+    note: str
+
+
+def in_training(solved: pd.DataFrame) -> Changes:
+    """The last evaluation compared with the first, for the rows of `read_solved` of one point."""
+    first, last = (solved[solved["step"] == step] for step in (solved["step"].min(), solved["step"].max()))
+    return _changes(last, first.merge(last[_RUN].drop_duplicates()))  # without runs that have not come as far
+
+
+def between_variants(solved: pd.DataFrame, other: pd.DataFrame) -> Changes:
+    """The last evaluation of one point compared with that of another."""
+    mine, theirs = (each[each["step"] == each["step"].max()] for each in (solved, other))
+    return _changes(mine, theirs)
+
+
+def _changes(first: pd.DataFrame, second: pd.DataFrame) -> Changes:
+    sums = [each.groupby("problem_id", sort=False)[["correct", "responses"]].sum() for each in (first, second)]
+    both = sums[0].join(sums[1], how="inner", rsuffix="_other")
+    if both.empty:
+        return Changes((), (), "The two evaluations have no problem in common.")
+    correct, size, other_correct, other_size = both.to_numpy(dtype=float).T
+    if len(both) * _fisher(size, size, np.zeros_like(size), other_size).min() > ALPHA:
+        few = f"{size.max():.0f} responses to each problem are too few to tell a change from sampling"
+        return Changes((), (), f"{few}: add seeds, or raise evaluation.k.")
+    change = correct / size - other_correct / other_size
+    is_real = (holm(_fisher(correct, size, other_correct, other_size)) <= ALPHA) & (np.abs(change) >= LARGE - 1e-9)
+    better, worse = (tuple(map(str, both.index[is_real & (sign * change > 0)])) for sign in (1, -1))
+    return Changes(better, worse, RULE)
+
+
+def _fisher(correct: Array, size: Array, other_correct: Array, other_size: Array) -> Array:
+    """Twice the smaller one-sided p-value of each problem."""
+    from scipy.stats import hypergeom  # only here, because it takes half a second
+
+    table = (size + other_size, correct + other_correct, size)
+    return np.asarray(
+        np.minimum(1.0, 2 * np.minimum(hypergeom.cdf(correct, *table), hypergeom.sf(correct - 1, *table)))
+    )

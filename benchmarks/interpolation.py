@@ -1,0 +1,62 @@
+"""Measures how often equal learning curves get a star at equal tokens, if the steps of one variant cost more.
+
+python -m benchmarks.interpolation
+"""
+
+from __future__ import annotations
+
+import argparse
+
+import numpy as np
+import pandas as pd
+
+from analysis.compare.comparisons import compare
+from analysis.measures.x_axis import XAxis
+from analysis.runs import Runs
+from analysis.statistics.means import ALPHA
+from trainer import keys
+
+STEPS, EVERY, SEEDS = 50, 10, 10
+NOISE = 0.01  # of one evaluation
+FACTORS = (1, 1.5, 2, 2.5, 3, 4, 8)
+SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
+
+
+def equal_curves(factor: float, rng: np.random.Generator, noise: float = NOISE, every: int = EVERY) -> Runs:
+    """Two variants with the same accuracy at equal tokens. It rises from 0.2 to 0.6, and flattens."""
+    rows, points = [], []
+    for variant, cost in (("cheap", 1.0), ("dear", factor)):
+        for seed in range(SEEDS):
+            run = {"run_id": f"{variant}-{seed}", "variant": variant, "point": variant, "seed": seed}
+            rows.append(run | {"sweep": "made", "state": "done", "code_hash": "0"})
+            for step in range(STEPS + 1):
+                points.append(run | {"step": step, "key": keys.PERF_GENERATED_TOKENS, "value": cost * step})
+                if step % every == 0:
+                    accuracy = 0.6 - 0.4 * np.exp(-cost * step / 25) + rng.normal(0, noise)
+                    points.append(run | {"step": step, "key": SCORE, "value": accuracy})
+    return Runs("made", pd.DataFrame(rows), pd.DataFrame(points), (), ("cheap", "dear"))
+
+
+def rates(factor: float, studies: int) -> tuple[float, float, float]:
+    """The shares of studies with a test, with a star, and with an interval that excludes 0."""
+    rng = np.random.default_rng([0, int(10 * factor)])
+    found = [
+        compare([equal_curves(factor, rng)], "dear", "cheap", budget=XAxis.generated_tokens) for _ in range(studies)
+    ]
+    plain = [each.found.unchecked.interval() for each in found if each.found is not None]
+    shares = ([each.is_tested for each in found], [each.p < ALPHA for each in found], [a * b > 0 for a, b in plain])
+    tested, starred, excluding = (float(np.mean(each)) for each in shares)
+    return tested, starred, excluding
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--studies", type=int, default=500)
+    studies = parser.parse_args().studies
+    print("| A step costs | Tested | False stars | With straight lines alone |\n|---|---|---|---|")
+    for factor in FACTORS:
+        print(f"| {factor:g} times as much | {' | '.join(f'{share:.0%}' for share in rates(factor, studies))} |")
+
+
+if __name__ == "__main__":
+    main()
