@@ -43,14 +43,26 @@ class TrialProcess:
         self.kill()
 
     def begin(self, job: Job) -> None:
+        """Sends the job to the process. If a new process dies before it has the job, `wait` reports that."""
+        self._keeps = not job.config.resources.gpus
+        if self._running is not None and not self._send(job):  # it died while it was idle, which is no trial's fault
+            self.kill()
         if self._running is None:
             here, there = multiprocessing.Pipe()
             process = multiprocessing.get_context("spawn").Process(target=_serve, args=(there,))
             process.start()
             there.close()
             self._running = process, here
-        self._keeps = not job.config.resources.gpus
-        self._running[1].send(job)
+            self._send(job)
+
+    def _send(self, job: Job) -> bool:
+        """Returns False if the process is dead."""
+        assert self._running is not None
+        try:
+            self._running[1].send(job)
+        except ConnectionError:
+            return False
+        return True
 
     def wait(self, seconds: float) -> End | None:
         """The trial's end; None if it still runs after so many `seconds`."""
@@ -60,7 +72,7 @@ class TrialProcess:
             return None
         try:
             end: End = jobs.recv()
-        except EOFError:
+        except (EOFError, OSError):  # OSError if it died before it had read the job, or within its answer
             end = End(DIED, again=True)
         if end.again or not self._keeps:
             self.kill()
