@@ -10,6 +10,8 @@ import importlib
 import locale
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Annotated, Any, NoReturn
 
 import typer
@@ -71,6 +73,27 @@ class LazyGroup(TyperGroup):
         name, listed, rest = super().resolve_command(ctx, args)
         return name, (_load(name) if name in COMMANDS else listed), rest
 
+    def make_context(self, *arguments: Any, **options: Any) -> Any:
+        with _escaped_usage_errors():
+            return super().make_context(*arguments, **options)
+
+    def invoke(self, ctx: Any) -> Any:
+        with _escaped_usage_errors():
+            return super().invoke(ctx)
+
+
+@contextmanager
+def _escaped_usage_errors() -> Iterator[None]:
+    """Typer prints these errors with its own console, which would let colours in the user's arguments through."""
+    try:
+        yield
+    except Exception as error:
+        if hasattr(error, "format_message") and hasattr(error, "message"):  # their class depends on Typer's version
+            from trainer.terminal import spelt  # here, as packages are imported when a command runs
+
+            error.message = spelt(error.message)
+        raise
+
 
 app = typer.Typer(
     cls=LazyGroup,
@@ -78,7 +101,8 @@ app = typer.Typer(
     no_args_is_help=True,
     rich_markup_mode="rich",
     pretty_exceptions_enable=False,
-    context_settings={"help_option_names": ["-h", "--help"]},
+    # color: or `typer.echo` would silently remove sequences from text in a pipe, before `guarded` can escape them
+    context_settings={"help_option_names": ["-h", "--help"], "color": True},
     epilog="Start with [bold]minrl sweep quickstart[/], then [bold]minrl dashboard quickstart[/].",
 )
 

@@ -1,38 +1,39 @@
 r"""Prints text from users, data and models without executing the control sequences in it.
 
 A problem's id, a note or an exception may contain sequences that clear the screen, write to the clipboard or reverse a
-line. `guarded` prints them escaped (``\x1b``), wherever in the program they come from. Imports without torch.
+line. `guarded` prints them escaped (``\x1b``), wherever in the program they come from. This includes
+colours: minrl's own are styles of `open_console`, and never part of a text. Imports without torch.
 """
 
 from __future__ import annotations
 
 import re
 import sys
+import traceback
 from collections.abc import Callable, Iterable, Iterator, Sized
 from contextlib import contextmanager
+from functools import cache
+from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
-    from rich.console import Console
+    from rich.console import Console, ConsoleOptions, RenderableType, RenderHook
+    from rich.file_proxy import FileProxy
+    from rich.segment import Segment
+    from rich.text import Text
 
 T = TypeVar("T")
 Progress = Callable[[int, int], None]  # arguments: how many are done, of how many
 
-# The only sequences in minrl's own output: colours, and on a terminal those that redraw a line.
-_OWN = r"\x1b\[[\d;]*m"
-_REDRAWN = r"\x1b\[\?25[lh]|\x1b\[\d*[AK]"
-_HIDDEN = r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
-_ANYWHERE = re.compile(rf"({_OWN})|{_HIDDEN}")
-_ON_A_TERMINAL = re.compile(rf"({_OWN}|{_REDRAWN})|{_HIDDEN}")
+_HIDDEN = r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
+_COLOURS = r"\x1b\[[\d;]*m"
+_REDRAWING = r"\r|\x1b\[\?25[lh]|\x1b\[\d*[AK]"
+_TQDM = r"\A\r|\A(?:\x1b\[A)+\Z"  # progress bars of downloads, which move the cursor in separate writes
 
 
-def spelt(text: str, redraws: bool = False) -> str:
-    r"""`text` with control characters escaped as ``\x1b``.
-
-    With `redraws`, sequences that redraw a terminal line stay.
-    """
-    pattern = _ON_A_TERMINAL if redraws else _ANYWHERE
-    return pattern.sub(lambda found: found[1] or _named(found[0]), text)
+def spelt(text: str, but: str = "") -> str:
+    r"""`text` with control characters escaped as ``\x1b``. Sequences that match the regular expression `but` stay."""
+    return re.sub(f"({but or '(?!)'})|{_HIDDEN}", lambda found: found[1] or _named(found[0]), text)
 
 
 def inert(text: str, but: str = "") -> str:
@@ -45,13 +46,54 @@ def _named(character: str) -> str:
 
 
 def open_console(**options: Any) -> Console:
-    """Rich's console for everything that a command prints.
+    """Rich's console for everything that a command prints. It escapes the text, and then adds minrl's colours.
 
     It reads no markup, because a folder may be named ``runs [old]``.
     """
-    from rich.console import Console  # here, because it takes time that `minrl --help` does not need
+    return _console_class()(markup=False, **options)
 
-    return Console(markup=False, **options)
+
+@cache
+def _console_class() -> type[Console]:
+    from rich.console import Console  # here, because it takes time that `minrl --version` does not need
+    from rich.file_proxy import FileProxy
+
+    class EscapingConsole(Console):
+        """Escapes text before the layout, so that columns are as wide as what they show."""
+
+        def render_str(self, text: str, **options: Any) -> Text:
+            return super().render_str(spelt(text), **options)
+
+        def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+            _escape_texts(renderable)
+            for segment in super().render(renderable, options):
+                yield segment if segment.control else segment._replace(text=spelt(segment.text))
+
+        def push_render_hook(self, hook: RenderHook) -> None:
+            """A live display has just installed streams that would turn sequences into colours. It removes them."""
+            super().push_render_hook(hook)
+            if isinstance(sys.stdout, FileProxy):
+                sys.stdout = _Guarded(sys.stdout)
+            if isinstance(sys.stderr, FileProxy):
+                sys.stderr = _Guarded(sys.stderr, _TQDM)
+
+    return EscapingConsole
+
+
+def _escape_texts(renderable: object) -> None:
+    """Escapes a `Text`, or those in a table, in place. Styles stay on their characters."""
+    from rich.table import Table  # here, for the same reason
+    from rich.text import Span, Text
+
+    if isinstance(renderable, Table):
+        for column in renderable.columns:
+            for cell in (column.header, *column.cells, column.footer):
+                _escape_texts(cell)
+    elif isinstance(renderable, Text) and (escaped := spelt(plain := renderable.plain)) != plain:
+        spans = [
+            Span(len(spelt(plain[:start])), len(spelt(plain[:end])), style) for start, end, style in renderable.spans
+        ]
+        renderable.plain, renderable.spans = escaped, spans
 
 
 @contextmanager
@@ -88,11 +130,23 @@ def followed(items: Iterable[T], what: str, total: int | None = None) -> Iterato
 class _Guarded:
     """A stream that escapes text with `spelt`, and otherwise behaves like the one that it wraps."""
 
-    def __init__(self, stream: IO[str]) -> None:
-        self._stream = stream
+    def __init__(self, stream: IO[str] | FileProxy, but: str = "") -> None:
+        self._stream, self._but = stream, but
+        self._encoding = getattr(stream, "encoding", None)
+
+    @property
+    def rich_proxied_file(self) -> _Guarded:
+        """The stream that rich's consoles write to instead of this one. Only it lets colours through."""
+        stream: Any = self._stream
+        while hasattr(stream, "rich_proxied_file"):
+            stream = stream._stream if isinstance(stream, _Guarded) else stream.rich_proxied_file
+        return _Guarded(stream, f"{_COLOURS}|{_REDRAWING}" if stream.isatty() else _COLOURS)
 
     def write(self, text: str) -> int:
-        self._stream.write(spelt(text, redraws=self._stream.isatty()))
+        escaped = spelt(text, self._but)
+        if self._encoding == "ascii":
+            escaped = escaped.encode("ascii", "backslashreplace").decode()
+        self._stream.write(escaped)
         return len(text)
 
     def writelines(self, lines: Iterator[str]) -> None:
@@ -100,15 +154,24 @@ class _Guarded:
             self.write(line)
 
     def __getattr__(self, name: str) -> Any:
+        if name == "buffer" and self._encoding in (None, "ascii"):  # `typer.echo` would write there, unescaped
+            raise AttributeError(name)
         return getattr(self._stream, name)
 
 
 @contextmanager
 def guarded() -> Iterator[None]:
-    """Escapes everything that is printed within the block with `spelt`."""
+    """Escapes everything that is printed within the block with `spelt`, and the traceback of an error that ends it."""
     streams = sys.stdout, sys.stderr
-    sys.stdout, sys.stderr = (_Guarded(stream) for stream in streams)
+    sys.stdout, sys.stderr = _Guarded(sys.stdout), _Guarded(sys.stderr, _TQDM)
     try:
         yield
+    except Exception:
+        sys.excepthook = _print_traceback  # Python prints it after this block has ended
+        raise
     finally:
         sys.stdout, sys.stderr = streams
+
+
+def _print_traceback(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+    sys.stderr.write(spelt("".join(traceback.format_exception(kind, error, trace))))

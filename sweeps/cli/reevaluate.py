@@ -43,8 +43,6 @@ def reevaluate_command(
     to resume. Exit codes: 0 success, 1 a trial could not be evaluated, 2 invalid
     input, 130 after Ctrl-C, 143 after SIGTERM.
     """
-    from rich.console import Console
-
     from sweeps.progress.ledger import named_sweep, read_ledger
     from sweeps.reevaluation import reevaluate
     from sweeps.repair.syncing import sync
@@ -54,8 +52,9 @@ def reevaluate_command(
     from trainer.cli.consent import with_consent
     from trainer.errors import ConfigError
     from trainer.record.directory import TrialRecord
+    from trainer.terminal import open_console
 
-    console = Console()
+    console = open_console()
     records = [TrialRecord(row.path) for row in read_ledger(runs_dir / named_sweep(sweep, runs_dir))]
     allowed = with_consent(allow_code or [], [each.config().task.name for each in records if each.exists], runs_dir)
     size = Size(k, problems, tuple(overrides or ()))

@@ -132,7 +132,7 @@ def _evaluate(asked: Asked, show: int, out: Path | None, as_json: bool) -> None:
     planned = plan(asked)
     console = open_console(stderr=as_json)
     for line in describe(planned):
-        print(line, flush=True, file=console.file)
+        console.out(line, highlight=False)
     with shown_standing(console, planned) as listen:
         found = appraise(planned, listen)
     if as_json:
@@ -149,4 +149,4 @@ def _evaluate(asked: Asked, show: int, out: Path | None, as_json: bool) -> None:
         except OSError as error:  # the disk may be full by now, or gone
             print(f"error: --out {out} could not be written: {error.strerror or error}", file=sys.stderr)
             raise typer.Exit(1) from error
-        print(out, file=console.file)
+        console.out(out, highlight=False)

@@ -115,7 +115,7 @@ def _teller(name: str, console: Console) -> OnStanding:
         now = time.monotonic()
         if now - told >= LINE_EVERY_S:
             told = now
-            print(f"{name}: {standing_line(standing, now - since)}", flush=True, file=console.file)
+            console.out(f"{name}: {standing_line(standing, now - since)}", highlight=False)
 
     return tell
 
