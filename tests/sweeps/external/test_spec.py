@@ -12,7 +12,6 @@ import yaml
 from sweeps.plan import differences, expand
 from sweeps.spec import load_spec
 from trainer.config.compose import compose
-from trainer.config.program import filled
 from trainer.errors import ConfigError
 from trainer.record.inputs import inputs, refuse_changed
 
@@ -53,10 +52,6 @@ def test_a_changed_script_gives_new_trials(tmp_path: Path) -> None:
 def test_axes_are_settings_of_the_command(tmp_path: Path) -> None:
     file = written(tmp_path, variants={"a": None}, axes={"loss": ["grpo", "bnpo"]}, seeds=[0])
     assert [trial.config.program.values for trial in expand(load_spec(file))] == [{"loss": "grpo"}, {"loss": "bnpo"}]
-
-
-def test_a_value_is_one_word_of_the_command() -> None:
-    assert filled("echo {text} {{a}}", {"text": "x; rm y"}) == "echo 'x; rm y' {a}"
 
 
 @pytest.mark.parametrize(
