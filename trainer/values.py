@@ -9,7 +9,9 @@ from __future__ import annotations
 import json
 import math
 import re
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -29,27 +31,32 @@ _ADVICE = {  # advice by PyYAML's message
     "cannot start any token": "indent with spaces, and put a text that begins with such a character in quotes",
     "expected ',' or": "a comma or a closing bracket is missing",
 }
+_USUAL_NUMBER = re.compile(r"[-+]?((0|[1-9]\d*)(\.0*)?|0?\.\d+|[1-9]\d*\.\d*[1-9]|\d+(\.\d*)?[eE][-+]?\d{1,3})")
 _WHOLE = 1e21  # smaller floats without a fraction are written as integers
 
 
-def read_yaml(path: Path) -> Any:
-    """The content of a file, with all keys as text.
+class Unquoted(str):
+    """A value that a YAML file has without quotes, as it is written there: ``1e-6``, ``True``, ``grpo``."""
+
+
+def read_yaml(path: Path, as_text: bool = False) -> Any:
+    """The content of a file, with all keys as text. With `as_text`, values without quotes are `Unquoted`.
 
     Raises `ConfigError` with file and line if it is not YAML, and for duplicate keys, of which YAML would keep the
     last.
     """
     try:
-        return parse_yaml(decoded(path.read_bytes()))
+        return parse_yaml(decoded(path.read_bytes()), as_text)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror}") from error
     except ConfigError as error:
         raise ConfigError(f"{path}: {error}") from error
 
 
-def parse_yaml(text: str) -> Any:
+def parse_yaml(text: str, as_text: bool = False) -> Any:
     """The content of a YAML text. Like `read_yaml`, but an error names only the line."""
     try:
-        return yaml.load(text, Loader=_Loader)
+        return yaml.load(text, Loader=_TextLoader if as_text else _Loader)
     except yaml.MarkedYAMLError as error:
         line = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         problem = str(error.problem or error.context)
@@ -97,6 +104,28 @@ def written(value: object) -> str:
         if value.is_integer() and abs(value) < _WHOLE:
             return str(int(value))
     return str(value)
+
+
+def only_spelling(text: str) -> bool:
+    """Whether `written` changes at most the spelling of a number, boolean or null.
+
+    That holds for ``1e-6``, ``1.0``, ``0.50`` and ``True``. It loses more of texts that may be versions or ids:
+    ``1.10``, ``0042``, ``0x1F``, ``12e4567``.
+    """
+    if written(text) == text or scalar(text) is None or isinstance(scalar(text), bool):
+        return True
+    return bool(_USUAL_NUMBER.fullmatch(text)) and Decimal(text) == Decimal(written(text))
+
+
+def kept_as_text(text: str) -> str:
+    """A value of an axis that `written` leaves alone: ``1.10`` gets quotes, so that it does not become 1.1."""
+    return text if written(text) == text else f"'{text}'"
+
+
+def kept_apart(texts: Collection[str]) -> dict[str, str]:
+    """`kept_as_text` for the texts that `written` would confuse with another, such as ``1.10`` with ``1.1``."""
+    alike = Counter(map(written, set(texts)))
+    return {text: kept_as_text(text) for text in texts if alike[written(text)] > 1 and not only_spelling(text)}
 
 
 def settings(values: Mapping[str, object]) -> list[str]:
@@ -165,3 +194,10 @@ class _Loader(yaml.SafeLoader):
 _PLAIN = "!plain"
 _Loader.add_constructor(_PLAIN, lambda loader, node: scalar(node.value))
 _Loader.add_constructor("tag:yaml.org,2002:str", lambda loader, node: encodable(node.value))
+
+
+class _TextLoader(_Loader):
+    pass
+
+
+_TextLoader.add_constructor(_PLAIN, lambda loader, node: Unquoted(node.value) if node.value else None)

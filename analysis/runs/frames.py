@@ -15,7 +15,7 @@ from analysis.stores import StoredRun
 from analysis.stores.points import Points
 from trainer import keys
 from trainer.config import defaults
-from trainer.values import scalar, settings, written
+from trainer.values import kept_apart, kept_as_text, scalar, settings, written
 
 _MISSING = ("", "null", "None")  # how MLflow stores a parameter that is not set
 TEXT = (
@@ -113,6 +113,11 @@ def means(column: pd.Series[Any], value: Any) -> pd.Series[bool]:
     return column.map(as_written).eq(as_written(value))
 
 
+def as_recorded(column: pd.Series[Any], value: Any) -> Any:
+    """The value to look for: the text ``1.10`` means itself if the column has it as text, and otherwise 1.1."""
+    return text if isinstance(value, str) and means(column, text := kept_as_text(value)).any() else value
+
+
 def _plain(value: Any) -> Any:
     """Converts values of pandas and numpy to plain Python."""
     return None if pd.isna(value) else value.item() if isinstance(value, np.generic) else value
@@ -140,6 +145,8 @@ def _parse(written: Sequence[str | None]) -> Any:
     """
     distinct = list(dict.fromkeys(written))
     place = {text: index for index, text in enumerate(distinct)}
+    apart = kept_apart(list(filter(None, distinct)))
+    distinct = [apart.get(text or "", text) for text in distinct]
     return _parse_distinct(distinct).take(np.array([place[text] for text in written]))
 
 
