@@ -10,11 +10,11 @@ from typing import Any
 import pandas as pd
 
 from analysis.runs import Runs
-from analysis.runs.frames import as_written, means, point_names
+from analysis.runs.frames import as_recorded, as_written, means, point_names
 from analysis.runs.pool import metrics_of
 from analysis.runs.replicates import BASE_SEED, seed_range
 from trainer.errors import ConfigError, nearest
-from trainer.values import parse_yaml
+from trainer.values import parse_yaml, written
 
 log = logging.getLogger(__name__)
 
@@ -28,6 +28,7 @@ def at(runs: Runs, values: Mapping[str, Any]) -> Runs:
         return runs
     check_settings(runs, values)
     table = runs.runs
+    values = {key: as_recorded(table[key], value) if key in table else value for key, value in values.items()}
     for key, value in values.items():
         table, there = table[means(table[key], value)], table[key]
         if table.empty:
@@ -133,7 +134,8 @@ def read_values(given: Sequence[str]) -> dict[str, Any]:
         if not key or not mark or not value:
             raise ConfigError(f"{each!r} is not KEY=VALUE: write it like rollout.n=4")
         try:
-            values[key] = parse_yaml(value)
+            parsed = parse_yaml(value)
+            values[key] = parsed if written(value) == value else value  # 1.10 may be a version, see `as_recorded`
         except ConfigError as error:
             raise ConfigError(f"{each!r}: the value is not valid YAML: write it like rollout.n=4") from error
     return values
