@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from sweeps.external import plan as external
+from sweeps.external.spec import setting
 from sweeps.spec import SPECS_DIR, Scalar, SweepSpec
 from sweeps.spec_values import MOST_TRIALS
 from trainer.config import ProgramConfig, TrialConfig, is_trained_first
@@ -49,6 +50,16 @@ class Trial:
         return self.identity.folder
 
 
+@dataclass(frozen=True)
+class _Point:
+    """A variant at one value of each axis, with the configuration of each seed. settings: those of a custom trainer."""
+
+    variant: str
+    axes: Mapping[str, Scalar]
+    configs: Mapping[int, TrialConfig]
+    settings: Sequence[str] = ()
+
+
 def expand(
     spec: SweepSpec,
     seeds: Iterable[int] | None = None,
@@ -71,14 +82,16 @@ def expand(
             f"{spec.source}: these are {number:,} trials, and a sweep has {MOST_TRIALS:,} at most: split it"
         )
     points = list(_points(spec, wanted, missing, runs_dir))
-    trials = [_trial(spec, variant, axes, configs[seed]) for seed in wanted for variant, axes, configs in points]
+    trials = [_trial(spec, point, seed) for seed in wanted for point in points]
     seen: dict[str, Trial] = {}
     for trial in trials:
         first = seen.setdefault(trial.identity.trial_id, trial)
         if first is not trial:
+            spelling = first.config.program.values != trial.config.program.values
+            advice = "write their numbers in quotes" if spelling else "change what it overrides"
             raise ConfigError(
                 f"{spec.source}: {first.identity.run_name} and {trial.identity.run_name} are the same trial "
-                "(equal configurations): remove one, or change what it overrides"
+                f"(equal configurations): remove one, or {advice}"
             )
     return trials
 
@@ -91,12 +104,12 @@ def first_wanted(spec: SweepSpec, trials: Iterable[Trial]) -> list[Trial]:
 
 def _points(
     spec: SweepSpec, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None
-) -> Iterator[tuple[str, dict[str, Scalar], dict[int, TrialConfig]]]:
+) -> Iterator[_Point]:
     """For each variant and combination of axis values, the configuration of each seed."""
     common = [f"scale={spec.scale}", *spec.overrides]
     settings = [f"resources.{name}={number}" for name, number in spec.resources.items()]
     if spec.program is not None:
-        yield from _external_points(spec, spec.program, settings, seeds)
+        yield from _external_points(spec, spec.program, settings, seeds, runs_dir)
         return
     settings += spec.stop.settings
     before = checks(runs_dir)  # of models, packages and tasks
@@ -115,21 +128,25 @@ def _points(
                     _tell_missing(partial(check, config), missing)
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            yield variant, axes, configs
+            yield _Point(variant, axes, configs)
 
 
 def _external_points(
-    spec: SweepSpec, program: ProgramConfig, reserved: Sequence[str], seeds: Sequence[int]
-) -> Iterator[tuple[str, dict[str, Scalar], dict[int, TrialConfig]]]:
+    spec: SweepSpec, program: ProgramConfig, reserved: Sequence[str], seeds: Sequence[int], runs_dir: Path | None
+) -> Iterator[_Point]:
     """`_points` for a sweep with a custom trainer."""
-    for variant, settings in spec.variants.items():
-        for values in itertools.product(*spec.axes.values()):
-            axes = dict(zip(spec.axes, values, strict=True))
+    folder = runs_dir.resolve() if runs_dir else Path("runs")
+    for variant, own in spec.variants.items():
+        for values in itertools.product(*map(external.axis, spec.axes.values())):
+            at = dict(zip(spec.axes, values, strict=True))
+            settings = [*spec.overrides, *own, *(setting(key, passed) for key, (passed, _) in at.items())]
             try:
-                configs = external.configs(program, [*spec.overrides, *settings], axes, reserved, seeds)
+                configs = external.configs(program, settings, {}, reserved, seeds)
+                for resumes in (False, True):  # rejects values that cannot be passed
+                    external.command_of(configs[seeds[0]], variant, folder, resumes)
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            yield variant, axes, configs
+            yield _Point(variant, {key: recorded for key, (_, recorded) in at.items()}, configs, settings)
 
 
 def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
@@ -142,12 +159,13 @@ def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
             missing.append(str(error))
 
 
-def _trial(spec: SweepSpec, variant: str, given: Mapping[str, Scalar], config: TrialConfig) -> Trial:
+def _trial(spec: SweepSpec, point: _Point, seed: int) -> Trial:
     """A trial, with the axes' values taken from its configuration, where they have the types of the schema."""
+    config = point.configs[seed]
     settings = flatten(config)
-    axes = {key: settings.get(key, value) for key, value in given.items()}
-    ids = ids_of(config)
-    return Trial(TrialIdentity(spec.name, variant, config.seed, ids.trial, axes), config, ids.base)
+    axes = {key: settings.get(key, value) for key, value in point.axes.items()}
+    ids = ids_of(config if spec.program is None else external.identified(config, point.settings))
+    return Trial(TrialIdentity(spec.name, point.variant, config.seed, ids.trial, axes), config, ids.base)
 
 
 def bases_of(trials: Iterable[Trial]) -> dict[str, TrialConfig]:
@@ -173,7 +191,8 @@ def differences(trials: Sequence[Trial]) -> dict[str, dict[str, str]]:
     }
     names = sorted({key for row in rows.values() for key in row})
     differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
-    return {label: {key: written(row.get(key)) for key in differing} for label, row in rows.items()}
+    text = written if trials[0].config.program.command is None else str  # a command gets its values as text
+    return {label: {key: text(row.get(key)) for key in differing} for label, row in rows.items()}
 
 
 def of_what(trials: Sequence[Trial]) -> str:

@@ -94,7 +94,8 @@ class SweepSpec:
     budget_s, grace_s: in seconds, None for no limit.
     allowed_code: modules that the command line allows the file to use, wherever they are. Not part of the file.
     about: the first sentence of the comment at the beginning of the file, which describes the sweep.
-    program: set for a custom trainer. variants, overrides and axes then contain its settings, such as ``lr=1e-5``.
+    program: set for a custom trainer. variants, overrides and axes then contain its settings, such as ``lr=1e-5``,
+        with all values as text.
     """
 
     source: str
@@ -178,7 +179,7 @@ def _parse(content: Any, source: str) -> SweepSpec:
             raise ConfigError(f"{key} is missing: a sweep needs {', '.join(REQUIRED)}")
     program = program_of(content, Path(source).parent)
     if program is not None:
-        content = with_settings(content)
+        content = {**content, **with_settings(read_yaml(Path(source), as_text=True))}
     return SweepSpec(
         source=source,
         name=_name(content["name"]),

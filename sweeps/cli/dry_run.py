@@ -7,6 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from sweeps.external.plan import command_of
 from sweeps.plan import Trial, bases_of, differences, of_what, read_plan
 from sweeps.preparation import Submission
 from sweeps.progress.machine_plan import print_machine_plan
@@ -47,6 +48,15 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     console.print(matrix(rows, console.width))
     print_differences(differences(trials), console)
     print_estimates(needs, console)
+    if external:
+        _print_command(next(iter(to_run), trials[0]), submission, console)
+
+
+def _print_command(trial: Trial, submission: Submission, console: Console) -> None:
+    """Prints the command of one trial as the shell gets it, without line breaks that would spoil a copy."""
+    identity, path = trial.identity, (submission.sweep_dir / trial.directory).resolve()
+    console.out(f"{identity.run_name} runs in {trial.config.program.folder}:", style="italic", highlight=False)
+    console.out(command_of(trial.config, identity.variant, path), highlight=False)
 
 
 def _print_needs(

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import typer
 
+from sweeps.external.spec import setting
 from sweeps.spec import SPECS_DIR, SweepSpec
+from trainer.config.program import placeholders
 from trainer.errors import ConfigError
 from trainer.files import write_atomically
 from trainer.record.identity import digest, program_code
@@ -21,11 +23,12 @@ ALLOW_COMMAND = "--allow-command"
 def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     """Shows the command and asks the user, if there is a terminal. Raises `ConfigError` without consent.
 
-    The runs folder stores the answer for this command with the same files.
+    The runs folder stores the answer for this command with the same files, and the same values where they choose code.
     """
     program = spec.program
     assert program is not None
-    mark = f"command {digest([program_code(program), program.resume])}"
+    code = _values_that_run(spec)
+    mark = f"command {digest([program_code(program), program.resume, *code])}"
     if Path(spec.source).parent == SPECS_DIR or mark in entries(runs_dir / ALLOWED):
         return
     if not allowed:
@@ -39,8 +42,23 @@ def ask(spec: SweepSpec) -> None:
     source, program = spec.source, spec.program
     assert program is not None
     commands = [inert(each) for each in (program.command, program.resume) if each]
+    code = [inert(each) for each in _values_that_run(spec)]
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
-        raise ConfigError(f"{source} runs the command `{commands[0]}`: add {ALLOW_COMMAND} if you trust it")
-    typer.echo("\n  ".join([f"{source} runs in {program.folder}:", *commands]), err=True)
+        values = f" with {', '.join(code)}" if code else ""
+        raise ConfigError(f"{source} runs the command `{commands[0]}`{values}: add {ALLOW_COMMAND} if you trust it")
+    typer.echo(
+        "\n  ".join([f"{source} runs in {program.folder}:", *commands, *(f"with {each}" for each in code)]), err=True
+    )
     if not typer.confirm("Run it?", err=True):
         raise ConfigError("the command was not run")
+
+
+def _values_that_run(spec: SweepSpec) -> list[str]:
+    """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
+    assert spec.program is not None
+    commands = spec.program.command or "", spec.program.resume or ""
+    names = {each.name for command in commands for each in placeholders(command) if each.place.runs}
+    settings = [*spec.overrides, *(each for own in spec.variants.values() for each in own)]
+    settings += [setting(name, value) for name, values in spec.axes.items() for value in values]
+    settings += [setting("variant", label) for label in spec.variants]
+    return sorted({str(each) for each in settings if each.partition("=")[0] in names})

@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+import re
+import shlex
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
-from sweeps.external.spec import with_values
+from sweeps.external.spec import NumberSetting, setting, with_values
 from trainer.config import ProgramConfig, TrialConfig
 from trainer.config.compose import compose
-from trainer.values import written
+from trainer.config.program import filled, placeholders
+from trainer.config.shell import Place, Quotes
+from trainer.values import Unquoted, kept_as_text, only_spelling, scalar, written
 
 MODEL = "external"  # placeholder for a model that minrl neither creates nor reads
+OUTPUT = "output"  # {dir}: the folder within the trial's folder for the command's files
+UNCHANGED = "passed unchanged"  # among the values of an id; no setting can have this name
+
+Scalar = str | int | float | bool | None
 
 
 def keys_in_config(program: ProgramConfig | None, settings: Sequence[str]) -> list[str]:
@@ -31,8 +41,68 @@ def configs(
 
     Raises `ConfigError` for a setting that the command does not use.
     """
-    given = dict(each.partition("=")[::2] for each in settings)
-    values = with_values(program, {**given, **{name: written(value) for name, value in axes.items()}})
+    given = dict(each.partition("=")[::2] for each in (*settings, *(setting(*item) for item in axes.items())))
+    values = with_values(program, given)
     common = compose([f"model.path={MODEL}", *reserved])
     common = replace(common, program=values, trainer=replace(common.trainer, steps=0))
     return {seed: replace(common, seed=seed) for seed in seeds}
+
+
+def command_of(config: TrialConfig, variant: str, path: Path, resumes: bool = False) -> str:
+    """What the shell runs for the trial in the folder `path`. Raises `ConfigError` like `filled`."""
+    names = {"seed": str(config.seed), "dir": str(path / OUTPUT), "variant": variant}
+    command = config.program.resume if resumes else config.program.command
+    return filled(command or "", {**config.program.values, **names})
+
+
+def axis(values: Sequence[Scalar]) -> list[tuple[Scalar, Scalar]]:
+    """Each value of an axis for the command, and in the names and records of trials.
+
+    Numbers that differ only in their spelling count as text here, so that they are different trials.
+    """
+    texts = {value for value in values if isinstance(value, str)}
+    alike = Counter(map(written, texts))
+    confused = {text for text in texts if alike[written(text)] > 1 and written(text) != text}
+    found: list[tuple[Scalar, Scalar]] = []
+    for value in values:
+        if not isinstance(value, str):
+            found.append((value, value))
+        elif isinstance(value, Unquoted) and value not in confused and only_spelling(value):
+            found.append((value, scalar(value)))
+        else:
+            name = kept_as_text(str(value))
+            while name in {kept_as_text(other) for other in texts - {value}} and (name == value or value[0] == "'"):
+                name = f"'{name}'"
+            found.append((str(value), name))
+    return found
+
+
+def identified(config: TrialConfig, settings: Iterable[str]) -> TrialConfig:
+    """The configuration from which the trial's id is computed.
+
+    It is the same for all spellings of a number. If releases up to 0.2.0 passed a value wrongly, it has a mark, so that
+    their trials are not taken for done.
+    """
+    program = config.program
+    values = dict(program.values)
+    for name, last in {each.partition("=")[0]: each for each in settings}.items():
+        if isinstance(last, NumberSetting):
+            values[name] = written(values[name])
+    known = {**values, "seed": str(config.seed), "variant": "a", "dir": "/"}
+    if not all(_arrived(each.place, known[each.name]) for each in placeholders(program.command or "")):
+        values[UNCHANGED] = ""
+    return replace(config, program=replace(program, values=values))
+
+
+def _arrived(place: Place, value: str) -> bool:
+    """Whether the trainer got the value if it was quoted with `shlex.quote`, whatever was around its place."""
+    inner, quoted = place.inner, shlex.quote(value)
+    if any(each is not None and each.after_name for each in (place, inner)) and re.match(r"\w", quoted):
+        return False
+    if quoted == value or place.parser is not None or place.quotes is Quotes.comment:
+        return True
+    if place.quotes is Quotes.single:  # the two pairs of quotes cancel each other
+        return not re.search(r"""[\s'"\\$`;&|<>()]""", value) and (inner is None or value != "")
+    if inner is not None:
+        return place.quotes is Quotes.double and inner.quotes is Quotes.none and not re.search(r"""['"\\$`]""", value)
+    return place.quotes is Quotes.none and not place.escaped

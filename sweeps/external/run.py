@@ -15,8 +15,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from sweeps.external.logs import Logs
+from sweeps.external.plan import OUTPUT, command_of
 from trainer.config import TrialConfig
-from trainer.config.program import filled
 from trainer.errors import ConfigError, RankDiedError
 from trainer.record.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
 from trainer.record.environment import environment
@@ -27,7 +27,6 @@ from trainer.record.sums import write_sums
 from trainer.tracking.background import BackgroundMirror
 from trainer.tracking.store import Tracking
 
-OUTPUT = "output"  # {dir}: the folder within the trial's folder for the command's files
 GUARD = Path(__file__).with_name("guard.py")
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
@@ -68,9 +67,7 @@ class _Run:
         self._program, self._record, self._printed = config.program, record, printed
         self._output = record.path / OUTPUT
         self._output.mkdir(exist_ok=True)
-        names = {"seed": str(config.seed), "dir": str(self._output), "variant": record.identity().variant}
-        command = config.program.resume if resumes else config.program.command
-        self._command = filled(command or "", {**config.program.values, **names})
+        self._command = command_of(config, record.identity().variant, record.path, resumes)
         self._logs = Logs(config.program.metrics, self._output, printed)
         self._lines = {line.step: line for line in record.repair_metrics()}
         self._mirror = BackgroundMirror(tracking, record) if tracking else None

@@ -8,7 +8,7 @@ from typing import Any
 
 from trainer.config.program import OWN_FIELDS, ProgramConfig, check_fields, fields_of
 from trainer.errors import ConfigError, nearest
-from trainer.values import written
+from trainer.values import Unquoted, only_spelling, scalar, written
 
 LOGS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
 OF_MINRL = ("scale", "stop")  # keys that only apply to minrl's trainer
@@ -31,7 +31,7 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
         if "${" in content.get(key, ""):
             raise ConfigError(f"{key}: write $NAME instead of ${{NAME}}, as braces hold settings")
         fields_of(content.get(key, ""))
-    if "{seed}" not in content["command"]:
+    if "seed" not in fields_of(content["command"]):
         raise ConfigError("command must use {seed}, e.g. --seed {seed}: otherwise all trials of a variant are the same")
     return ProgramConfig(
         command=content["command"].strip(),
@@ -42,11 +42,24 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
 
 
 def with_settings(content: Mapping[str, Any]) -> dict[str, Any]:
-    """Converts the command's settings in a sweep file to overrides: ``[loss_type=grpo]``."""
-    variants = content["variants"]
+    """The keys with the command's settings, from a sweep file that was read as text (`read_yaml`).
+
+    Those of variants become overrides: ``[loss_type=grpo]``. All values stay as they are written.
+    """
+    variants, axes = content["variants"], _or_none(content.get("axes"))
     if isinstance(variants, dict):
         variants = {label: _settings(given, f"variants.{label}") for label, given in variants.items()}
-    return {**content, "variants": variants, "overrides": _settings(content.get("overrides"), "overrides")}
+    return {"variants": variants, "overrides": _settings(content.get("overrides"), "overrides"), "axes": axes}
+
+
+class NumberSetting(str):
+    """A setting such as ``lr=1e-6`` whose value is a number, a boolean or null. Its spelling is not part of an id."""
+
+
+def setting(name: str, value: object) -> str:
+    """``name=value``, with the value as it is written."""
+    is_number = isinstance(value, Unquoted) and written(value) != value and only_spelling(value)
+    return (NumberSetting if is_number else str)(f"{name}={value if isinstance(value, str) else written(value)}")
 
 
 def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramConfig:
@@ -62,14 +75,18 @@ def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramC
     return ProgramConfig(program.command, program.resume, program.metrics, program.folder, dict(settings))
 
 
-def _settings(given: Any, where: str) -> list[str]:
-    if given is None:
+def _or_none(given: Any) -> Any:
+    return None if isinstance(given, Unquoted) and scalar(given) is None else given
+
+
+def _settings(given: Any, where: str) -> list[Any]:
+    if _or_none(given) is None:
         return []
-    if isinstance(given, list):
-        return given
+    if isinstance(given, list):  # a number in it is no setting
+        return [scalar(each) if isinstance(each, Unquoted) else each for each in given]
     if not isinstance(given, dict) or not all(isinstance(value, str | int | float) for value in given.values()):
         raise ConfigError(f"{where} must map the command's settings to values, {EXAMPLE}, not {given!r}")
-    return [f"{name}={written(value)}" for name, value in given.items()]
+    return [setting(name, value) for name, value in given.items()]
 
 
 def _logs(given: Any) -> str | None:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 BASE_SEED = "model.base_seed"  # null means the trial's own seed
 
-_RECORDED: dict[str, TrialConfig] = {}  # by recorded content without seeds
+_RECORDED: dict[str, TrialConfig] = {}  # by recorded content without seeds, because OmegaConf is slow
 _KEY = re.compile(r"^[+~]{0,2}([A-Za-z_][\w./]*)")
 
 
@@ -86,10 +86,11 @@ def to_dict(config: TrialConfig) -> dict[str, Any]:
 
 
 def from_dict(content: Mapping[str, Any]) -> TrialConfig:
-    """The inverse of `to_dict`, for recorded configurations. Raises `ConfigError` for invalid content.
-
-    OmegaConf is slow, so the result is cached for all trials that differ only in their seeds.
-    """
+    """The inverse of `to_dict`, for recorded configurations. Raises `ConfigError` for invalid content."""
+    program = content.get("program") if isinstance(content, Mapping) else None
+    if isinstance(program, Mapping) and isinstance(values := program.get("values"), Mapping) and values:
+        config = from_dict({**content, "program": {**program, "values": {}}})  # OmegaConf would read ${...} and ???
+        return replace(config, program=replace(config.program, values={str(k): str(v) for k, v in values.items()}))
     _refuse_interpolation(str(content), "the recorded configuration")
     content = dict(content)  # a damaged file may contain only text
     seed, model = content.get("seed"), content.get("model")
