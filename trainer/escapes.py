@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import html
 import re
+import zlib
 from typing import TYPE_CHECKING
 
 from trainer.terminal import spelt
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
     import pandas as pd
 
 LONGEST_LABEL = 60  # characters of a label in a figure
+LONGEST_FILE_NAME = 200  # bytes; file systems allow 255
+_NOT_IN_A_FILE_NAME = re.compile(r"^[.-]|[^\w .,+=()%:#-]")
 _FORMULA = re.compile(r"[=+\-@\t\r]")
 _NUMBER = re.compile(r"[-+]?(?:\d[\d.,]*|\.\d+)(?:[eE][-+]?\d+)?%?")
 
@@ -48,8 +51,18 @@ def for_chat(text: str) -> str:
 def for_figure(text: str) -> str:
     """A label for Plotly, which interprets HTML and %{x}.
 
-    Long labels are shortened in the middle. Can be applied twice.
+    Long labels are shortened in the middle, where a mark keeps them apart. Can be applied twice.
     """
-    text, half = html.unescape(text), (LONGEST_LABEL - 3) // 2
-    short = text if len(text) <= LONGEST_LABEL else f"{text[:half]}...{text[-half:]}"
+    text, half = html.unescape(text), (LONGEST_LABEL - 10) // 2
+    short = text if len(text) <= LONGEST_LABEL else f"{text[:half]}...{_mark(text)[:4]}...{text[-half:]}"
     return html.escape(short, quote=False).replace("%{", "&#37;{")
+
+
+def for_file_name(text: str) -> str:
+    """The name of one file or folder. If characters must be replaced or cut, a mark keeps different texts apart."""
+    name = _NOT_IN_A_FILE_NAME.sub("_", text).encode()[:LONGEST_FILE_NAME].decode(errors="ignore")
+    return name if name == text and text else f"{name}-{_mark(text)}"
+
+
+def _mark(text: str) -> str:
+    return f"{zlib.crc32(text.encode(errors='backslashreplace')):08x}"

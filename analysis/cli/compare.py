@@ -26,6 +26,7 @@ from analysis.cli.tables import SeedName, VariantName, open_with_tables
 from analysis.measures.x_axis import XAxis
 from trainer.cli.options import RunsDir, TrackingUri
 from trainer.errors import ConfigError
+from trainer.escapes import for_file_name
 from trainer.files import local_path, output_path, write_atomically
 from trainer.terminal import progress_bar
 
@@ -122,7 +123,8 @@ def compare_command(
     from analysis.compare.contrast import is_described
     from analysis.compare.require import parse
     from analysis.figures import METRIC_KEYS
-    from analysis.runs import ALL_KEYS
+    from analysis.imports.cells import variant_named
+    from analysis.runs import ALL_KEYS, is_imported
     from analysis.runs.slices import averaged, read_values
     from analysis.runs.source import label
     from analysis.runs.tuning import tuned
@@ -146,6 +148,9 @@ def compare_command(
         keys = ALL_KEYS if metric or require else METRIC_KEYS
         found = open_with_tables(sweeps, runs_dir, tracking_uri, keys, progress, variant, seed, metric or ())
     found = with_seeds(found, only_seeds)
+    if any(map(is_imported, found)):
+        known = {str(name) for runs in found for name in runs.runs["variant"]}
+        of, against = (name if name in (None, "base") else variant_named(str(name), known) for name in (of, against))
     for runs in found:
         warn_if_incomplete(runs)
         warn_of_import(runs)
@@ -169,7 +174,7 @@ def compare_command(
     if of is None or metric or not is_described(comparisons):
         _beside(comparisons, against, markdown, metric, csv)
         return
-    folder = out or runs_dir / "compare" / label(sweeps) / f"{of}-{against}".replace("/", "_")
+    folder = out or runs_dir / "compare" / label(sweeps) / for_file_name(f"{of}-{against}")
     _two(comparisons, of, against, folder, png, markdown)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from analysis.imports import LoggedRun
-from analysis.imports.cells import Asked, cells, setting
+from analysis.imports.cells import Asked, axis_values, cells, name_warnings
 from analysis.imports.checks import named, warnings_of
 from analysis.imports.endings import state_of, with_divergence
 from analysis.imports.study import Cell, Imported, as_study
@@ -53,6 +53,7 @@ def assemble(name: str, runs: Sequence[LoggedRun], wanted: Wanted) -> tuple[Impo
     if not wanted.one_seed:
         _check_seeds(chosen)
     lasting, once, settings = warnings_of(chosen)
+    lasting = [*name_warnings(runs, wanted.asked), *lasting]
     failed, unknown = _without_metrics(empty, placed, wanted)
     lasting += [f"left out {run.name!r} ({Path(run.source).name}): it has no metric" for run in unknown]
     longest = max(cell.run.last_step for cell in chosen)
@@ -61,7 +62,7 @@ def assemble(name: str, runs: Sequence[LoggedRun], wanted: Wanted) -> tuple[Impo
 
 
 def _placed(runs: Sequence[LoggedRun], wanted: Wanted) -> list[Cell]:
-    axes = {axis: setting(runs, axis, "--axis") for axis in wanted.axes}
+    axes = {axis: axis_values(runs, axis) for axis in wanted.axes}
     return [
         Cell(run, variant, seed, {axis: values[place] for axis, values in axes.items()})
         for place, (run, (variant, seed)) in enumerate(zip(runs, cells(runs, wanted.asked), strict=True))

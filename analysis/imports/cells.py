@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
+import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from analysis.imports import LoggedRun
 from trainer.errors import ConfigError, nearest
 from trainer.tables import name_key
-from trainer.values import few
+from trainer.terminal import inert
+from trainer.values import few, kept_as_text, only_spelling, written
 
 VARIANTS = ("variant", "algorithm", "algo", "method", "loss_type", "adv_estimator", "advantage_estimator")
 SEEDS = ("seed", "random_seed", "train_seed", "training_seed")
@@ -19,8 +21,6 @@ _NAMED_SEED = re.compile(_EDGE + r"(?:seed|s)[-_=: ]?(\d+)(?=$|[-_./, ])", re.IG
 _BARE_SEED = re.compile(r"(?<=[-_./ ])(\d{1,6})$")
 _STAMP = re.compile(r"[-_. ]?\d{8}[-_T]?\d{4,6}(?=$|[-_./ ])")  # start time, which many scripts append
 _ENDS = "-_./,: "
-_NOT_IN_A_LABEL = re.compile(r"[^\w .,+=()%/:#-]+")
-_LONGEST = 80  # characters, as for the variants of a sweep
 
 
 @dataclass(frozen=True)
@@ -34,23 +34,80 @@ class Asked:
 
 def cells(runs: Sequence[LoggedRun], asked: Asked) -> list[tuple[str, int]]:
     """The variant and seed of each run. If they are unknown, raises `ConfigError` with the option that sets them."""
-    named = _by_pattern(runs, asked.pattern) if asked.pattern else [of_name(run.name) for run in runs]
-    variants = _variants(runs, asked.variant, [variant for variant, _ in named])
-    seeds = _seeds(runs, asked.seed, [seed for _, seed in named])
-    return list(zip(_one_spelling([label_of(name) for name in variants]), seeds, strict=True))
+    found = _as_logged(runs, asked)
+    merged = _merged(found)
+    return [(merged.get(variant, variant), seed) for variant, seed in found]
+
+
+def name_warnings(runs: Sequence[LoggedRun], asked: Asked) -> list[str]:
+    """Reports the spellings that `cells` merges, and similar names that may be one variant."""
+    found = _as_logged(runs, asked)
+    merged = _merged(found)
+    warnings = [
+        f"{other!r} counts as {name!r}, because they differ only in case or spaces: rename it if it is another variant"
+        for other, name in merged.items()
+    ]
+    kept = [(merged.get(variant, variant), seed) for variant, seed in found]
+    return warnings + [
+        f"{few([*map(repr, names)], 4)} count as different variants: use one spelling if they are the same"
+        for names in _alike(kept, lambda name: name_key(name).rstrip(".,;"))
+    ]
 
 
 def label_of(name: str) -> str:
-    """Replaces characters that terminals, web pages, folders or spreadsheets treat specially, such as ``=``."""
-    return _NOT_IN_A_LABEL.sub("_", name).lstrip("=@. ")[:_LONGEST].rstrip() or "unnamed"
+    """The name as it is written, with accents in one form (NFC) and control characters escaped."""
+    return inert(unicodedata.normalize("NFC", name).strip()) or "unnamed"
 
 
-def _one_spelling(variants: Sequence[str]) -> list[str]:
-    """Merges spellings such as ``GRPO`` and ``grpo``. The most frequent one is used."""
-    spelled: dict[str, Counter[str]] = {}
-    for name in variants:
-        spelled.setdefault(name_key(name).rstrip(".,;"), Counter())[name] += 1
-    return [spelled[name_key(name).rstrip(".,;")].most_common(1)[0][0] for name in variants]
+def variant_named(name: str, known: Collection[str]) -> str:
+    """The one of the `known` variants that a user means by this name; `name` itself if there is none, or several."""
+    if name in known:
+        return name
+    for form in (label_of, _spelling, _former_label):
+        if len(same := [variant for variant in known if form(variant) == form(label_of(name))]) == 1:
+            return same[0]
+    return name
+
+
+def _former_label(name: str) -> str:
+    """The label that earlier releases made of a name. Scripts and imported studies may still have it."""
+    return re.sub(r"[^\w .,+=()%/:#-]+", "_", name).lstrip("=@. ")[:80].rstrip()
+
+
+def axis_values(runs: Sequence[LoggedRun], name: str) -> list[str]:
+    """The value of an axis for each run. Equal numbers get one spelling; ``1.10`` and ``0042`` stay text."""
+    first: dict[str, str] = {}
+    texts = [label_of(text) for text in setting(runs, name, "--axis")]
+    return [first.setdefault(written(text), text) if only_spelling(text) else kept_as_text(text) for text in texts]
+
+
+def _as_logged(runs: Sequence[LoggedRun], asked: Asked) -> list[tuple[str, int]]:
+    named = _by_pattern(runs, asked.pattern) if asked.pattern else [of_name(run.name) for run in runs]
+    variants = _variants(runs, asked.variant, [variant for variant, _ in named])
+    seeds = _seeds(runs, asked.seed, [seed for _, seed in named])
+    return list(zip(map(label_of, variants), seeds, strict=True))
+
+
+def _merged(found: Sequence[tuple[str, int]]) -> dict[str, str]:
+    """The most frequent spelling for each other one, such as ``grpo`` for ``GRPO``."""
+    return {other: names[0] for names in _alike(found, _spelling) for other in names[1:]}
+
+
+def _spelling(name: str) -> str:
+    return " ".join(name.lower().split())
+
+
+def _alike(found: Sequence[tuple[str, int]], key: Callable[[str], str]) -> list[list[str]]:
+    """Groups of names with the same key, the most frequent first.
+
+    A group in which two names have the same seed is left out: its names are meant to differ.
+    """
+    groups: dict[str, list[tuple[str, int]]] = {}
+    for name, seed in found:
+        groups.setdefault(key(name), []).append((name, seed))
+    distinct = [group for group in groups.values() if len(set(group)) == len({seed for _, seed in group})]
+    counted = [Counter(name for name, _ in group) for group in distinct]
+    return [[name for name, _ in names.most_common()] for names in counted if len(names) > 1]
 
 
 def _variants(runs: Sequence[LoggedRun], asked: str | None, named: Sequence[str | None]) -> list[str]:

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from analysis.imports.cells import Asked
+from analysis.imports.cells import VARIANTS, Asked
 from analysis.imports.numbers import is_missing, numbers
 from analysis.stores.points import Floats, Ints
 from trainer.errors import ConfigError, nearest
@@ -31,18 +31,29 @@ class Columns:
 
 
 class Frame:
-    """A table and its source. Rows are numbered as in the file."""
+    """A table and its source. Rows are numbered as in the file. variant: the user's name of the column of variants."""
 
-    def __init__(self, frame: pd.DataFrame, source: str) -> None:
+    def __init__(self, frame: pd.DataFrame, source: str, variant: str | None = None) -> None:
         unnamed = [name for name in frame.columns if str(name).startswith("Unnamed: ")]  # row numbers written by pandas
         self.table, self.source = frame.drop(columns=unnamed), source
         self.names = [str(name) for name in self.table.columns]
-        self._by_key = {name_key(name): name for name in reversed(self.names)}
+        self._by_key: dict[str, list[str]] = {}
+        for name in self.names:
+            self._by_key.setdefault(name_key(name), []).append(name)
+        self._variants = {name_key(name) for name in ((variant,) if variant else VARIANTS)}
         self._numbers: dict[str, Floats | None] = {}
 
     def first(self, known: Iterable[str]) -> str | None:
-        """The first column with one of these names."""
-        return next((self._by_key[key] for name in known if (key := name_key(name)) in self._by_key), None)
+        """The first column with one of these names. Raises `ConfigError` if several columns fit a name equally."""
+        for name in known:
+            if name in self.names:
+                return name
+            found = self._by_key.get(name_key(name), [])
+            if len(found) > 1:
+                raise ConfigError(f"{self.source}: {name!r} may be the column {found[0]!r} or {found[1]!r}: rename one")
+            if found:
+                return found[0]
+        return None
 
     def filled(self, known: Iterable[str]) -> str | None:
         """Like `first`, but prefers a column without empty cells."""
@@ -51,9 +62,7 @@ class Frame:
 
     def named(self, name: str, option: str) -> str:
         """The column that the user named. Raises `ConfigError` if it does not exist."""
-        if name in self.names:
-            return name
-        if (found := self._by_key.get(name_key(name))) is not None:
+        if (found := self.first((name,))) is not None:
             return found
         near = nearest(name, self.names, most=3)
         raise ConfigError(f"{self.source} has no column {name!r} ({option}){near}; it has {self.listed()}")
@@ -99,16 +108,18 @@ class Frame:
         return found.astype(np.int64)
 
     def texts(self, name: str) -> np.ndarray[Any, np.dtype[np.object_]]:
-        """The cells as text, with None for missing ones. Whole numbers are written without decimals."""
+        """The cells as text, with None for missing ones. Whole numbers lose their decimals, except as variants."""
         column = self.table[name]
         codes, values = pd.factorize(column)
-        told = np.array([_text(value) for value in values] + [None], dtype=object)
+        told = np.array([_text(value, name_key(name) in self._variants) for value in values] + [None], dtype=object)
         return np.asarray(told[codes])
 
 
-def _text(value: Any) -> str | None:
+def _text(value: Any, exact: bool) -> str | None:
     if is_missing(value):
         return None
+    if exact and isinstance(value, str):
+        return value.strip()
     if isinstance(value, float | np.floating) and float(value).is_integer():
         return str(int(value))
     text = " ".join(str(value).split())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from trainer.values import written
+from trainer.values import only_spelling, written
 
 LONGEST = 300  # characters; longer values are texts, not settings
 _MODEL = ("model", "model_name", "model_name_or_path", "_name_or_path", "model.path", "model/path")
@@ -21,9 +21,14 @@ def flat(content: Any, prefix: str = "") -> dict[str, str]:
         name = f"{prefix}{key}"
         if isinstance(value, Mapping):
             found |= flat(value, f"{name}.")
-        elif value is not None and len(text := str(value) if isinstance(value, list) else written(value)) <= LONGEST:
+        elif value is not None and len(text := _text(value)) <= LONGEST:
             found[name] = text
     return found
+
+
+def _text(value: object) -> str:
+    exact = isinstance(value, list) or (isinstance(value, str) and not only_spelling(value))  # "1.10" is not 1.1
+    return str(value) if exact else written(value)
 
 
 def with_model(settings: Mapping[str, str]) -> dict[str, str]:

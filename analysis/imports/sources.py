@@ -20,6 +20,7 @@ from analysis.imports.tables import runs_of
 from analysis.imports.wandb_server import project_of, read_project
 from trainer.errors import ConfigError
 from trainer.files import local_path
+from trainer.terminal import inert
 
 Item = TypeVar("Item")
 Progress = Callable[[int, int], None]  # arguments: files read so far, files to read
@@ -71,18 +72,13 @@ def read_source(given: str, options: Options) -> list[LoggedRun]:
     return [
         replace(
             run,
-            name=_printable(name),
-            settings={_printable(key): _printable(value) for key, value in with_model(run.settings).items()},
-            metrics={_printable(key): series for key, series in run.metrics.items()},
+            name=inert(name),
+            settings={inert(key): inert(value) for key, value in with_model(run.settings).items()},
+            metrics={inert(key): series for key, series in run.metrics.items()},
             started_ms=run.started_ms or written,
         )
         for run, name in zip(found, names, strict=True)
     ]
-
-
-def _printable(text: str) -> str:
-    """Removes control characters, which could change colours or clear the terminal."""
-    return text if text.isprintable() else "".join(letter if letter.isprintable() else " " for letter in text).strip()
 
 
 def read_table(path: Path, columns: Columns) -> list[LoggedRun]:

@@ -41,7 +41,7 @@ _SETTING = re.compile(
 
 def runs_of(table: pd.DataFrame, source: str, columns: Columns) -> list[LoggedRun]:
     """The runs of a table. Raises `ConfigError` if it is unclear to which run a row or column belongs."""
-    frame, asked = Frame(table, source), columns.asked
+    frame, asked = Frame(table, source, columns.asked.variant), columns.asked
     variant = frame.named(asked.variant, "--variant") if asked.variant else frame.first(VARIANTS)
     seed = frame.named(asked.seed, "--seed") if asked.seed else frame.first(SEEDS)
     step = frame.named(columns.step, "--step") if columns.step else frame.filled(STEPS)
