@@ -1,0 +1,95 @@
+"""Terminal, figures, dashboard and `Study` give the same numbers and name the same variants, for all included sweeps."""
+
+from __future__ import annotations
+
+import re
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from analysis.figures import SUMMARIES
+from analysis.figures.differences import reference
+from analysis.figures.findings import variant_names
+from analysis.runs.archive import BUILT_IN
+from analysis.runs.manifest import read_manifest
+from analysis.study import open_study
+from analysis.tables.final import final_table
+from dashboards.documents import answer
+from dashboards.documents.shown import Shown
+from tests.conftest import Minrl
+
+PM = "\N{PLUS-MINUS SIGN}"
+
+
+def included() -> list[str]:
+    """All sweeps that compare variants. Those of `minrl tune` test nothing."""
+    found = []
+    for path in sorted(BUILT_IN.glob("*.zip")):
+        with zipfile.ZipFile(path) as archive:
+            sweeps = read_manifest(path, archive)["sweeps"]
+        plans = {each["name"]: each["plan"] for each in sweeps if not each["name"].endswith("_tuning")}
+        found += [f"{path.name}:{name}" for name, plan in plans.items() if len(plan["variants"]) > 1]
+    return found
+
+
+def named(sentence: str, names: dict[str, str]) -> dict[str, str]:
+    """The variants in a finding, with the text in their brackets."""
+    if not re.search(r"(?:is|are) (?:above|below) ", sentence):
+        return {}
+    found = {
+        name: re.search(rf"(?:, | and ){re.escape(shown)} \(([-+][^)]*)\)", sentence) for name, shown in names.items()
+    }
+    return {name: match[1] for name, match in found.items() if match}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sweep", included())
+def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
+    study = open_study(sweep, tmp_path)
+    shown = Shown([sweep], tmp_path)
+    runs = shown.seen().runs
+    against, labels = reference(runs), {str(name): str(name) for name in runs.runs["variant"]}
+    table = study.beside(against)
+    rows = table[table["endpoint"] == table["endpoint"].iloc[0]].set_index("of")
+    assert set(rows.index) == labels.keys() - {against}
+
+    def cells(digits: int) -> dict[str, str]:
+        halves = {
+            of: f" {PM} {(row.high - row.low) / 2:.{digits}f}" if row.n >= 3 else "" for of, row in rows.iterrows()
+        }
+        return {of: f"{row.effect:+.{digits}f}{halves[of]}{' *' * row.significant}" for of, row in rows.iterrows()}
+
+    starred = {of: cell.removesuffix(" *") for of, cell in cells(3).items() if cell.endswith("*")}
+    effects = {of: cell.partition(" ")[0] for of, cell in starred.items()}
+
+    printed = minrl("compare", sweep, "--against", against, "--markdown").stdout
+    lines = [[cell.strip() for cell in line.split("|")[1:3]] for line in printed.splitlines() if line.startswith("|")]
+    assert dict(lines[3 : 3 + len(rows)]) == cells(4)
+    assert named(" ".join(printed.split()).partition(" In ")[2].partition(". ")[0], labels) == effects
+
+    finding = study.figure("differences", against=against).layout.meta["finding"]
+    assert finding.startswith(f"In {rows['endpoint'].iloc[0]}, ")
+    assert named(finding, variant_names(labels)) == starred
+
+    summary = answer(shown, "summary", {})
+    assert [row[3] for row in summary["answer"]["rows"][1:]] == [*cells(3).values()]
+    assert [row[1].strip() for row in summary["beside"]["rows"][1:]] == [*cells(4).values()]
+    legend = dict(zip([against, *rows.index], (row[0] for row in summary["answer"]["rows"]), strict=True))
+    assert named(summary["findings"][0], legend) == effects
+
+    for of, row in rows.iterrows():
+        alone = study.compare(of, against)
+        assert (alone.effect, alone.low, alone.high) == pytest.approx((row.effect, row.low, row.high))
+    if not runs.axes:
+        levels = final_table(runs).query("set == 'all'").set_index("point")["mean"]
+        assert [levels[of] - levels[against] for of in rows.index] == pytest.approx(rows["effect"].tolist())
+
+
+def test_the_figure_of_effects_has_the_intervals_of_a_comparison() -> None:
+    study = open_study("tiny.zip:positive_only_base1")
+    drawing = SUMMARIES["effects"](Shown(["tiny.zip:positive_only_base1"], Path("nowhere")).seen().runs)
+    drawn = drawing.data.set_index(["outcome", "effect"]).loc["val/all/average_at_4", "clip-higher - RAFT++"]
+    found = study.compare("raftpp_clip_higher", "raftpp")
+    assert drawn[["mean", "low", "high"]].tolist() == pytest.approx([found.effect, found.low, found.high])
+    assert "corrected" not in drawing.heading.finding + drawing.figure.layout.meta["caption"]
