@@ -55,7 +55,12 @@ def for_figure(text: str) -> str:
     """
     text, half = html.unescape(text), (LONGEST_LABEL - 10) // 2
     short = text if len(text) <= LONGEST_LABEL else f"{text[:half]}...{_mark(text)[:4]}...{text[-half:]}"
-    return html.escape(short, quote=False).replace("%{", "&#37;{")
+    return as_plotly_text(short)
+
+
+def as_plotly_text(text: str) -> str:
+    """Text of any length in which Plotly finds neither HTML nor %{x}."""
+    return html.escape(text, quote=False).replace("%{", "&#37;{")
 
 
 def for_file_name(text: str) -> str:

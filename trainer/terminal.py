@@ -48,9 +48,9 @@ def _named(character: str) -> str:
 def open_console(**options: Any) -> Console:
     """Rich's console for everything that a command prints. It escapes the text, and then adds minrl's colours.
 
-    It reads no markup, because a folder may be named ``runs [old]``.
+    It reads no markup and no emoji codes, because a folder may be named ``runs [old]``, and a variant ``a:b:c``.
     """
-    return _console_class()(markup=False, **options)
+    return _console_class()(markup=False, emoji=False, **options)
 
 
 @cache

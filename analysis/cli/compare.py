@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from analysis.cli.comparisons import print_all, print_switches, print_two
 from analysis.cli.options import (
     At,
     Budget,
@@ -19,7 +20,6 @@ from analysis.cli.options import (
     warn_of_import,
     warn_of_system_texts,
     with_seeds,
-    write_figures,
 )
 from analysis.cli.requirements import check, only_other
 from analysis.cli.tables import SeedName, VariantName, open_with_tables
@@ -27,16 +27,8 @@ from analysis.measures.x_axis import XAxis
 from trainer.cli.options import RunsDir, TrackingUri
 from trainer.errors import ConfigError
 from trainer.escapes import for_file_name
-from trainer.files import local_path, output_path, write_atomically
+from trainer.files import local_path, output_path
 from trainer.terminal import progress_bar
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
-    from analysis.compare.beside import Column
-    from analysis.compare.comparisons import Comparisons
-
-WIDEST = 250  # characters; in files and pipes, each row is one line
 
 
 def compare_command(
@@ -167,152 +159,12 @@ def compare_command(
         comparisons = compared([new, against])
         raise typer.Exit(check(comparisons, new, against, required, expect_runs))
     if against is None:
-        _all(compared(None), markdown, metric)
+        print_switches(compared(None), markdown, metric)
         return
     variants = [of, against] if of else everyone(found, against)
     comparisons = compared(variants)
     if of is None or metric or not is_described(comparisons):
-        _beside(comparisons, against, markdown, metric, csv)
+        print_all(comparisons, against, markdown, metric, csv)
         return
     folder = out or runs_dir / "compare" / label(sweeps) / for_file_name(f"{of}-{against}")
-    _two(comparisons, of, against, folder, png, markdown)
-
-
-def _all(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
-    from analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
-    from analysis.figures.differences import reference
-    from analysis.measures.headlines import headlines
-    from analysis.runs import is_imported
-    from analysis.runs.settings import no_switch
-    from trainer.terminal import open_console
-
-    console = open_console()
-    why = no_switch(comparisons.runs)
-    if (why is not None or metrics or len(headlines(comparisons.runs)) != 1) and len(comparisons.variants) > 1:
-        if why is not None and not is_imported(comparisons.runs):
-            console.print(f"{why}; so here is every variant minus one:\n", highlight=False)
-        _beside(comparisons, reference(comparisons.runs), markdown, metrics)
-        return
-    found, left_out = switched(comparisons)
-    console.print(f"Variants that differ in one setting, by {found[0][1].endpoint}:")
-    table = switches_table(found)
-    if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
-        table = narrow_switches_table(found)
-    _print(table, markdown)
-    console.print(note(comparisons.budget), style="dim", highlight=False)
-    for line in left_out:
-        console.print(line, highlight=False)
-    _print_not_shown(comparisons, headlines(comparisons.runs)[:1])
-
-
-def _beside(
-    comparisons: Comparisons, against: str, markdown: bool, metrics: Sequence[str] | None, csv: Path | None = None
-) -> None:
-    from analysis.compare.beside import beside, beside_frame, beside_tables, findings, note, run_notes
-    from analysis.compare.dependence import changes
-    from trainer.escapes import to_csv
-    from trainer.terminal import open_console
-
-    found = beside(comparisons, against, metrics)
-    names = {variant: variant for variant in comparisons.variants}
-    console = open_console(highlight=False)
-    width = WIDEST if markdown or not console.is_terminal else console.width
-    for table in beside_tables(found, names, len(found)) if markdown else _fitting(found, names, width):
-        _print(table, markdown)
-        console.print()
-    console.print("\n".join(findings(found, names)), style="bold")
-    if (changed := changes(comparisons, against)) is not None:
-        console.print(changed)
-    for line in run_notes(found):
-        console.print(line)
-    console.print(f"\n{note(comparisons.budget)}", style="dim")
-    _print_not_shown(comparisons, [column.endpoint for column in found])
-    console.print()
-    _by_value(comparisons, against, found[0].endpoint)
-    _print_noise(comparisons, [each.difference.of for each in found[0].ranked if each.difference.is_tested], against)
-    if csv is not None:
-        write_atomically(csv, to_csv(beside_frame(found)))
-        console.print(str(csv), soft_wrap=True)
-
-
-def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[Table]:
-    """As few tables as possible that fit `width`."""
-    from analysis.compare.beside import beside_tables
-    from trainer.terminal import open_console
-
-    wide = open_console(width=100 * WIDEST)
-    for most in range(len(columns), 1, -1):
-        tables = beside_tables(columns, names, most)
-        if all(wide.measure(table).maximum <= width for table in tables):
-            return tables
-    return beside_tables(columns, names, 1)
-
-
-def _two(comparisons: Comparisons, of: str, against: str, folder: Path, png: bool, markdown: bool) -> None:
-    from analysis.compare.contrast import contrast, endpoints_table, note, run_notes, sentence, settings_table
-    from analysis.compare.dependence import changes
-    from analysis.figures.differences import differences
-    from analysis.runs.settings import differing, studied_settings
-    from analysis.runs.untrained import has_untrained
-    from trainer.terminal import open_console
-
-    found = contrast(comparisons, of, against)
-    drawing = differences(comparisons.runs, comparisons.budget, against)
-    keys = differing(studied_settings(comparisons.runs), of, against)
-    console = open_console()
-    equal = (
-        "base is what a run starts from"
-        if has_untrained(comparisons.runs)
-        else f"{of} and {against} have equal settings"
-    )
-    if keys:
-        _print(settings_table(keys, of, against), markdown)
-    else:
-        console.print(f"{equal}.")
-    console.print()
-    _print(endpoints_table(found), markdown)
-    console.print(f"\n{sentence(found)}", style="bold", highlight=False)
-    if (changed := changes(comparisons, against)) is not None:
-        console.print(changed, highlight=False)
-    for line in run_notes(found):
-        console.print(line, highlight=False)
-    console.print(f"\n{note(comparisons.budget)}", style="dim", highlight=False)
-    _print_not_shown(comparisons, [*found])
-    console.print()
-    _by_value(comparisons, against, next(iter(found)))
-    _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
-    write_figures([drawing], folder, png=png)
-
-
-def _by_value(comparisons: Comparisons, against: str, endpoint: str) -> None:
-    from analysis.compare.dependence import by_value
-    from trainer.terminal import open_console
-
-    for table in by_value(comparisons, against, endpoint):
-        open_console(highlight=False).print(table, "", sep="\n")
-
-
-def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str]) -> None:
-    from analysis.compare.beside import not_shown
-    from trainer.terminal import open_console
-
-    if (line := not_shown(comparisons, [*map(comparisons.endpoint, endpoints)])) is not None:
-        open_console(highlight=False).print(line, style="dim")
-
-
-def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> None:
-    from trainer.terminal import open_console
-
-    if (line := comparisons.noise(of, against)) is not None:
-        open_console(highlight=False).print(line)
-
-
-def _print(table: Table, markdown: bool) -> None:
-    from rich import box
-
-    from trainer.terminal import open_console
-
-    if markdown:
-        table.box, table.pad_edge = box.MARKDOWN, True
-    console = open_console()
-    (console if console.is_terminal and not markdown else open_console(width=WIDEST)).print(table)
+    print_two(comparisons, of, against, folder, png, markdown)

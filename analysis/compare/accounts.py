@@ -40,9 +40,15 @@ class Account:
         return not self.unused
 
 
-def left_out(accounts: Iterable[Account]) -> tuple[str, ...]:
-    """The runs that are not used: ``raft seeds 3-4 (diverged at step 42)``, one text for each point and reason."""
-    return described((each, each.unused) for each in accounts if each.unused)
+def left_out(accounts: Sequence[Account]) -> tuple[str, ...]:
+    """The runs that are not used: ``raft seeds 3-4 (diverged, last step 42)``, one text for each point and reason."""
+    variants = dict.fromkeys(each.variant for each in accounts)
+
+    def reason(run: Account) -> str:
+        others = " or ".join(name for name in variants if name != run.variant)
+        return f"{NO_PARTNER} in {others}" if run.unused == NO_PARTNER and others else run.unused
+
+    return described((each, reason(each)) for each in accounts if each.unused)
 
 
 def carried(accounts: Iterable[Account]) -> tuple[str, ...]:
@@ -60,7 +66,7 @@ def notes(accounts: Sequence[Account]) -> tuple[str, ...]:
     """Lines that name every run that is not used, or not complete."""
     return (
         *(f"left out: {text}" for text in left_out(accounts)),
-        *(f"counted with the values so far: {text}" for text in (*carried(accounts), *thin(accounts))),
+        *(f"used although not complete: {text}" for text in (*carried(accounts), *thin(accounts))),
     )
 
 
@@ -112,11 +118,18 @@ def _of_base(base: str | None, seeds: Iterable[int]) -> str:
 
 
 def merged(by_endpoint: Mapping[str, Iterable[str]]) -> list[str]:
-    """The lines about several endpoints, each once. A line that applies only to some begins with its endpoints."""
+    """The `notes` of several endpoints, each once. Those that apply only to some endpoints follow their names."""
     where: dict[str, dict[str, None]] = {}
     for endpoint, lines in by_endpoint.items():
         for line in lines:
             where.setdefault(line, {})[endpoint] = None
-    return [
-        line if len(found) == len(by_endpoint) else f"{' and '.join(found)}: {line}" for line, found in where.items()
-    ]
+    groups: dict[tuple[str, str], list[str]] = {}
+    for line, found in where.items():
+        kind, _, runs = line.partition(": ")
+        groups.setdefault((kind, "" if len(found) == len(by_endpoint) else f" in {listed([*found])}"), []).append(runs)
+    return [f"{kind}{endpoints}: {'; '.join(runs)}" for (kind, endpoints), runs in groups.items()]
+
+
+def listed(words: Sequence[str]) -> str:
+    """``a, b and c``."""
+    return " and ".join([", ".join(words[:-1]), words[-1]] if len(words) > 1 else words)

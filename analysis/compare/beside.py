@@ -137,7 +137,7 @@ def marks(columns: Sequence[Column]) -> dict[str, str]:
             by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
     found = {}
     for variant, (first, *others) in ((variant, [*each.items()]) for variant, each in by_variant.items()):
-        further = [f"{' and '.join(headings)}: {mark}" for mark, headings in others if mark]
+        further = [f"{accounts.listed(headings)}: {mark}" for mark, headings in others if mark]
         found[variant] = "; ".join(filter(None, [first[0], *further]))
     return {variant: mark for variant, mark in found.items() if mark}
 

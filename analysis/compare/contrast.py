@@ -11,6 +11,7 @@ from analysis.compare.comparisons import Comparisons
 from analysis.compare.difference import PairedDifference
 from analysis.measures import headlines
 from analysis.measures.budget import explained
+from analysis.measures.conditions import Condition
 from analysis.measures.endpoints import ENDPOINTS, SHARE
 from analysis.measures.ends import END
 from analysis.measures.metric_words import is_logged
@@ -38,7 +39,7 @@ def note(budget: XAxis) -> str:
 
 
 def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:
-    """`of` minus `against`: first the headlines, then each other endpoint of `TOLD` that some pair has measured.
+    """`of` minus `against`: first the headlines, then each other endpoint of `TOLD` that the runs have.
 
     Raises `ConfigError` if the variants are not comparable, or if there is no such endpoint.
     """
@@ -46,7 +47,13 @@ def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, Paire
     tried = {name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*first, *TOLD])}
     if not any(each.n for each in tried.values()):
         comparisons.difference(of, against, next(iter(tried)))  # raises
-    return {name: each for name, each in tried.items() if each.n or name in first}
+    return {name: each for name, each in tried.items() if each.n or name in first or _is_lost(comparisons, name, each)}
+
+
+def _is_lost(comparisons: Comparisons, name: str, found: PairedDifference) -> bool:
+    """Whether an endpoint has no pair because runs have ended before it."""
+    ended = (Condition.diverged, Condition.stopped, Condition.ended_early)
+    return is_logged(name, comparisons.runs.logged) and any(each.condition in ended for each in found.accounts)
 
 
 def is_described(comparisons: Comparisons) -> bool:
@@ -99,7 +106,7 @@ def sentence(found: Mapping[str, PairedDifference]) -> str:
     else:
         text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
         text += f": {headline.effect:+.4f} ({_interval(headline)}, {_units(headline)})"
-        text += f" depends on {headline.doubt}" if headline.is_in_doubt else ""
+        text += f", because this depends on {headline.doubt}" if headline.is_in_doubt else ""
     if len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from math import inf, isnan
 from typing import Any
 
+from analysis.compare.accounts import listed
 from analysis.compare.comparisons import Comparisons
 from analysis.compare.difference import PairedDifference
 from analysis.statistics.holm import holm
@@ -79,15 +80,19 @@ def told(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool = F
     }
     shown = [f"{_named(of, names, intervals)} {_are(of)} {side} {against}" for side, of in sides.items() if of]
     parts, rest = [", and ".join(shown)] if shown else [], len(tested) - len(clear)
-    if clear and rest:
-        parts.append(f"{rest} more {'is' if rest == 1 else 'are'} not clearly different")
+    if rest and (clear or exceptions):
+        others = (
+            f"{rest} more {'is' if rest == 1 else 'are'} not clearly different{'' if clear else f' from {against}'}"
+        )
+        parts = [*parts, *exceptions, others]
     elif rest:
         one = _named(tested, names, intervals) if intervals else names[tested[0].difference.of]
-        parts.append(
-            f"{f'none of {rest} variants is' if rest > 1 else f'{one} is not'} clearly different from {against}"
-        )
+        subject = f"none of {rest} variants is" if rest > 1 else f"{one} is not"
+        parts.append(f"{subject} clearly different from {against}")
+    else:
+        parts += exceptions
     untested = [f"{few} more {'has' if few == 1 else 'have'} too few runs for a test"] if few else []
-    return f"In {endpoint}, {'; '.join([*parts, *exceptions, *untested])}."
+    return f"In {endpoint}, {'; '.join([*parts, *untested])}."
 
 
 def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> list[str]:
@@ -124,11 +129,6 @@ def size(found: PairedDifference, digits: int = 3) -> str:
 def _named(found: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> str:
     differences = [each.difference for each in found]
     return listed([f"{names[each.of]} ({size(each) if intervals else f'{each.effect:+.3f}'})" for each in differences])
-
-
-def listed(words: Sequence[str]) -> str:
-    """``a, b and c``."""
-    return " and ".join([", ".join(words[:-1]), words[-1]] if len(words) > 1 else words)
 
 
 def _are(found: Sequence[Ranked]) -> str:

@@ -7,7 +7,7 @@ import re
 import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from html import escape
+from html import unescape
 from typing import Any, Literal
 
 import pandas as pd
@@ -15,6 +15,7 @@ import plotly.graph_objects as go
 from plotly.subplots import make_subplots
 
 from analysis.figures.style import FAINT_INK, FONT, GRID, INK, Look
+from trainer.escapes import as_plotly_text
 
 WIDTH = 1080  # pixels; fits two columns of a paper at twice the resolution, or the window of a laptop
 _LEFT, _LEGEND_ROW, _ROW_GAP = 66, 21, 62
@@ -146,7 +147,7 @@ def set_texts(figure: go.Figure, width: int, inner: int) -> None:
     for name, (y, shift) in places.items():
         if lines[name]:
             size, _, colour = _TEXTS[name]
-            text = "<br>".join(escape(line, quote=False) for line in lines[name])
+            text = "<br>".join(as_plotly_text(line) for line in lines[name])
             text = f"<b>{text}</b>" if name == "title" else text
             texts.append({"name": name, "text": text, "y": y, "yshift": shift, "font": {"size": size, "color": colour}})
     figure.layout.annotations = [*others, *(flush | text for text in texts)]
@@ -181,10 +182,11 @@ def name_rows(figure: go.Figure, names: Mapping[str, str], columns: int) -> None
 
 def broken(name: str) -> list[str]:
     """Breaks a row's name between words. A setting stays with its value (``n = 8``) if both fit on a line."""
+    name = unescape(name)  # or a line could end within ``&lt;``
     settings = re.findall(r"\S+ = \S+", name)
     for setting in (each for each in settings if len(each) <= _NAME_LETTERS):
         name = name.replace(setting, setting.replace(" ", "\N{NO-BREAK SPACE}"))
-    return textwrap.wrap(name, _NAME_LETTERS, break_on_hyphens=False)
+    return [*map(as_plotly_text, textwrap.wrap(name, _NAME_LETTERS, break_on_hyphens=False))]
 
 
 def add_legend(

@@ -146,6 +146,7 @@ def _variant_looks(variants: Sequence[str], colour_alone: bool = False) -> dict[
     # If a preset has several spellings, only one gets its look.
     spelled = {canonical(variant): variant for variant in exact_last}
     known = {variant: Look(*_KNOWN[name]) for name, variant in spelled.items() if name in _KNOWN}
+    known = {own: look for own, look in known.items() if look.name == own or look.name not in variants}
     of_paper = {variant for variant in known if canonical(variant) in _PAPER}
     found: dict[str, Look] = {}
     # The sort is stable.

@@ -72,7 +72,8 @@ def of_seeds(frame: Frame, variant: str, seeds: dict[str, str]) -> list[LoggedRu
             raise ConfigError(f"{frame.row(place)} has no {variant}: fill it in")
         for column, seed in seeds.items():
             metrics, _ = ordered({VALUE: (np.array([FINAL]), frame.floats(column)[place : place + 1])})
-            if metrics or str(frame.table[column].iloc[place]).strip().lower() == "nan":  # an empty cell is no run
+            cell = frame.table[column].iloc[place]
+            if metrics or (isinstance(cell, str) and cell.strip().lower() == "nan"):  # an empty cell is no run
                 runs.append(LoggedRun(f"{name}-{seed}", frame.source, {variant: name, "seed": seed}, metrics))
     return runs
 

@@ -90,7 +90,8 @@ def columns(runs: Runs) -> list[str]:
         return own
     possible, first = _possible(runs), headlines(runs)
     known = [name for word in WORDS if word != "length" if (name := endpoint_named(word, runs.logged, {})) in possible]
-    chosen = dict.fromkeys([*first, *sorted([*own, *known], key=meaning)])
+    of_training = [name for name in possible if Meaning.training_accuracy <= meaning(name) < Meaning.unknown]
+    chosen = dict.fromkeys([*first, *sorted([*own, *known, *sorted(of_training, key=meaning)[:1]], key=meaning)])
     if len(possible) <= MOST or not chosen:
         chosen |= dict.fromkeys(sorted(possible, key=meaning)[:MOST])
     return list(chosen)

@@ -174,6 +174,8 @@ class Planted:
                         "state": "done" if end == self.steps else "diverged",
                         "finish_reason": pd.NA,
                         "code_hash": "0",
+                        "git_commit": "0",
+                        "git_dirty": False,
                         "seed": seed,
                         "model.base_seed": base,
                         "trainer.steps": self.steps,

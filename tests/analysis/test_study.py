@@ -275,3 +275,20 @@ def test_the_earlier_name_of_the_face_still_works() -> None:
     assert notebook.open_study is open_study
     with pytest.raises(AttributeError, match="'analysis' has no attribute 'open_studies'"):
         _ = analysis.open_studies
+
+
+def test_a_typo_in_the_variants_or_settings_of_a_figure_is_an_error(shipped: Study) -> None:
+    with pytest.raises(ConfigError, match=r"rollout\.nn"):
+        shipped.figure("learning_curves", at={"rollout.nn": 4})
+    for variants in ("grop", ["grpo", "grop"]):
+        with pytest.raises(ConfigError, match="'grop'"):
+            shipped.figure("learning_curves", variants)
+
+
+def test_a_figure_names_built_in_variants_and_axes_that_the_runs_lack(
+    study: Study, caplog: pytest.LogCaptureFixture
+) -> None:
+    assert study.figure("learning_curves", ["grpo", "dapo"], at={"rollout.n": 64}).data
+    assert ("dapo" in caplog.text, "rollout.n=64" in caplog.text) == (True, True)
+    with pytest.raises(ConfigError, match="dapo"):
+        study.figure("learning_curves", "dapo").write_html("never.html")

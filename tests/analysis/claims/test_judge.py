@@ -310,7 +310,7 @@ def test_kl_and_entropy_of_a_diverged_run_are_missing(planted: Planted) -> None:
     found = judged(planted({"raftpp": {}, "grpo": {}}, stopped={("grpo", 3): 12}), only=7)
     assert [finding.n for finding in found[7].findings] == [9, 9, 10]  # the early KL was measured
     assert found[7].findings[0].pairs.lost == (
-        "raftpp seed 3 (without a partner)",
+        "raftpp seed 3 (without a partner in grpo)",
         "grpo seed 3 (diverged, last step 12)",
     )
 
@@ -321,7 +321,7 @@ def test_an_unfinished_run_is_left_out_and_named(planted: Planted) -> None:
     finding = judged(replace(runs, runs=begun), only=5)[5].findings[0]
     assert (finding.n, finding.pairs.lost) == (
         4,
-        ("raft seed 0 (not finished)", "raftpp_no_clip seed 0 (without a partner)"),
+        ("raft seed 0 (not finished)", "raftpp_no_clip seed 0 (without a partner in raft)"),
     )
     none = replace(runs, runs=runs.runs.assign(state="running"))
     assert judged(none, only=5)[5].missing == ("no finished run of raftpp_no_clip, raft",)

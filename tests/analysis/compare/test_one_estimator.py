@@ -1,4 +1,4 @@
-"""Terminal, figures, dashboard and `Study` give the same numbers and name the same variants, for all included sweeps."""
+"""Terminal, figures, dashboard and `Study` give the same numbers and name the same variants in included sweeps."""
 
 from __future__ import annotations
 

@@ -70,9 +70,9 @@ def test_a_name_holds_variant_and_seed(name: str, cell: tuple[str, str | None]) 
     assert of_name(name) == cell
 
 
-def test_names_stay_text_in_terminals_pages_and_spreadsheets(tmp_path: Path) -> None:
+def test_names_keep_their_signs_and_lose_their_control_characters(tmp_path: Path) -> None:
     found, _ = study(tmp_path, "variant,seed,loss\x1b[2J\n=SUM(A1),0,1\n=SUM(A1),1,2\n<b>x</b>,0,3\n<b>x</b>,1,4\n")
-    assert {cell.variant for cell in found.cells} == {"SUM(A1)", "_b_x_/b_"}
+    assert {cell.variant for cell in found.cells} == {"=SUM(A1)", "<b>x</b>"}  # each output escapes them
     assert all(key.isprintable() for cell in found.cells for key in cell.run.metrics)
 
 
@@ -123,7 +123,7 @@ def test_the_setting_that_names_the_variant_is_no_other_difference() -> None:
         for number in range(4)
     ]
     found, warnings = assemble("study", runs, Wanted(Asked(variant="algo")))
-    assert {cell.variant for cell in found.cells} == {"_0_", "_1_"}
+    assert {cell.variant for cell in found.cells} == {"<0>", "<1>"}
     assert warnings == []
 
 

@@ -1,0 +1,179 @@
+"""Prints the tables and sentences of `minrl compare`. Heavy packages are imported only when it runs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from analysis.cli.options import write_figures
+from trainer.escapes import for_markdown
+from trainer.files import write_atomically
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from analysis.compare.beside import Column
+    from analysis.compare.comparisons import Comparisons
+
+WIDEST = 250  # characters; in files and pipes, each row is one line
+
+
+def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
+    """The pairs of variants that differ in one setting, or `print_all` if there are none."""
+    from analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
+    from analysis.figures.differences import reference
+    from analysis.measures.headlines import headlines
+    from analysis.runs import is_imported
+    from analysis.runs.settings import no_switch
+    from trainer.terminal import open_console
+
+    console = open_console()
+    why = no_switch(comparisons.runs)
+    if (why is not None or metrics or len(headlines(comparisons.runs)) != 1) and len(comparisons.variants) > 1:
+        if why is not None and not is_imported(comparisons.runs):
+            console.print(f"{why}; so here is every variant minus one:\n", highlight=False)
+        print_all(comparisons, reference(comparisons.runs), markdown, metrics)
+        return
+    found, left_out = switched(comparisons)
+    console.print(f"Variants that differ in one setting, by {found[0][1].endpoint}:")
+    table = switches_table(found)
+    if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
+        table = narrow_switches_table(found)
+    _print(table, markdown)
+    console.print(note(comparisons.budget), style="dim", highlight=False)
+    for line in left_out:
+        _say(line, markdown)
+    _print_not_shown(comparisons, headlines(comparisons.runs)[:1], markdown)
+
+
+def print_all(
+    comparisons: Comparisons, against: str, markdown: bool, metrics: Sequence[str] | None, csv: Path | None = None
+) -> None:
+    """Every variant minus the baseline. Also writes the table to the file `csv`."""
+    from analysis.compare.beside import beside, beside_frame, beside_tables, findings, note, run_notes
+    from analysis.compare.dependence import changes
+    from trainer.escapes import to_csv
+    from trainer.terminal import open_console
+
+    found = beside(comparisons, against, metrics)
+    names = {variant: variant for variant in comparisons.variants}
+    console = open_console(highlight=False)
+    width = WIDEST if markdown or not console.is_terminal else console.width
+    for table in beside_tables(found, names, len(found)) if markdown else _fitting(found, names, width):
+        _print(table, markdown)
+        console.print()
+    _say("\n".join(findings(found, names)), markdown, "bold")
+    for line in filter(None, (changes(comparisons, against), *run_notes(found))):
+        _say(line, markdown)
+    console.print(f"\n{note(comparisons.budget)}", style="dim")
+    _print_not_shown(comparisons, [column.endpoint for column in found], markdown)
+    console.print()
+    _by_value(comparisons, against, found[0].endpoint)
+    _print_noise(comparisons, [each.difference.of for each in found[0].ranked if each.difference.is_tested], against)
+    if csv is not None:
+        write_atomically(csv, to_csv(beside_frame(found)))
+        console.print(str(csv), soft_wrap=True)
+
+
+def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[Table]:
+    """As few tables as possible that fit `width`."""
+    from analysis.compare.beside import beside_tables
+    from trainer.terminal import open_console
+
+    wide = open_console(width=100 * WIDEST)
+    for most in range(len(columns), 1, -1):
+        tables = beside_tables(columns, names, most)
+        if all(wide.measure(table).maximum <= width for table in tables):
+            return tables
+    return beside_tables(columns, names, 1)
+
+
+def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png: bool, markdown: bool) -> None:
+    """Two variants in detail. Writes their figure to `folder`."""
+    from analysis.compare.contrast import contrast, endpoints_table, note, run_notes, sentence, settings_table
+    from analysis.compare.dependence import changes
+    from analysis.figures.differences import differences
+    from analysis.runs.settings import differing, studied_settings
+    from analysis.runs.untrained import has_untrained
+    from trainer.terminal import open_console
+
+    found = contrast(comparisons, of, against)
+    drawing = differences(comparisons.runs, comparisons.budget, against)
+    keys = differing(studied_settings(comparisons.runs), of, against)
+    console = open_console()
+    equal = (
+        "base is what a run starts from"
+        if has_untrained(comparisons.runs)
+        else f"{of} and {against} have equal settings"
+    )
+    if keys:
+        _print(settings_table(keys, of, against), markdown)
+    else:
+        _say(f"{equal}.", markdown)
+    console.print()
+    _print(endpoints_table(found), markdown)
+    _say(f"\n{sentence(found)}", markdown, "bold")
+    for line in filter(None, (changes(comparisons, against), *run_notes(found))):
+        _say(line, markdown)
+    console.print(f"\n{note(comparisons.budget)}", style="dim", highlight=False)
+    _print_not_shown(comparisons, [*found], markdown)
+    console.print()
+    _by_value(comparisons, against, next(iter(found)))
+    _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
+    write_figures([drawing], folder, png=png)
+
+
+def _by_value(comparisons: Comparisons, against: str, endpoint: str) -> None:
+    from analysis.compare.dependence import by_value
+    from trainer.terminal import open_console
+
+    for table in by_value(comparisons, against, endpoint):
+        open_console(highlight=False).print(table, "", sep="\n")
+
+
+def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
+    from analysis.compare.beside import not_shown
+
+    if (line := not_shown(comparisons, [*map(comparisons.endpoint, endpoints)])) is not None:
+        _say(line, markdown, "dim")
+
+
+def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> None:
+    from trainer.terminal import open_console
+
+    if (line := comparisons.noise(of, against)) is not None:
+        open_console(highlight=False).print(line)
+
+
+def _print(table: Table, markdown: bool) -> None:
+    from rich import box
+    from rich.table import Table
+
+    from trainer.terminal import open_console
+
+    if markdown:
+        escaped = Table(box=box.MARKDOWN, header_style=table.header_style)
+        for column in table.columns:
+            escaped.add_column(_as_markdown(str(column.header)), justify=column.justify)
+        for row in zip(*(column.cells for column in table.columns), strict=True):
+            escaped.add_row(*(_as_markdown(str(cell)) for cell in row))
+        table = escaped
+    console = open_console()
+    is_fitted = console.is_terminal and not markdown
+    (console if is_fitted else open_console(width=100 * WIDEST if markdown else WIDEST)).print(table)
+
+
+def _as_markdown(cell: str) -> str:
+    """A cell in which names stay text. The star of a difference, or the space in its place, stays as it is."""
+    text = cell.removesuffix(" *").rstrip() if re.match(r"[-+]\d|- ", cell) else cell
+    return for_markdown(text) + cell[len(text) :]
+
+
+def _say(text: str, markdown: bool, style: str = "") -> None:
+    """Prints lines that contain names."""
+    from trainer.terminal import open_console
+
+    for line in text.split("\n"):
+        open_console(highlight=False).print(for_markdown(line) if markdown else line, style=style)

@@ -1,0 +1,56 @@
+"""At a budget, no test rests on a value between distant evaluations."""
+
+from __future__ import annotations
+
+import numpy as np
+import pytest
+
+from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from analysis.claims.decision import Status
+from analysis.claims.judge import judge
+from analysis.compare import require
+from analysis.compare.comparisons import Comparisons, compare
+from analysis.compare.estimator import Doubt
+from analysis.measures.x_axis import XAxis
+from benchmarks.interpolation import equal_curves
+
+TOKENS = XAxis.generated_tokens
+
+
+def study(factor: float, **options):
+    return [equal_curves(factor, np.random.default_rng(0), **options)]
+
+
+def test_a_budget_before_the_first_evaluation_has_no_test_and_the_advice_works() -> None:
+    found = compare(study(8), "dear", "cheap", budget=TOKENS)
+    assert (found.is_tested, found.p, found.n) == (False, 1, 10)
+    assert found.effect < -0.02  # the straight line
+    assert "evaluation.every=1" in found.untested
+    again = compare(study(8, every=1), "dear", "cheap", budget=TOKENS)
+    assert again.low < 0 < again.high
+
+
+def test_a_difference_that_straight_lines_cause_gets_no_star() -> None:
+    found = compare(study(3, noise=0.003), "dear", "cheap", budget=TOKENS)
+    assert found.high < 0
+    assert (found.is_in_doubt, found.doubt) == (True, Doubt.interpolation)
+
+
+def test_equal_costs_keep_the_plain_test() -> None:
+    found = compare(study(1), "dear", "cheap", budget=TOKENS)
+    assert found.p == pytest.approx(found.unchecked_p)
+
+
+@pytest.mark.parametrize(("endpoint", "budget"), [("score", TOKENS), ("score_at_common_tokens", XAxis.step)])
+def test_a_claim_is_not_tested_there(endpoint: str, budget: XAxis) -> None:
+    test = Comparison(endpoint, ("dear",), ("cheap",), Kind.superiority, Direction.less, 0.01, budget=budget)
+    catalogue = Catalogue({"dear": "dear", "cheap": "cheap"}, {}, {"": ""}, (Claim(1, "It is worse.", (test,)),))
+    [verdict] = judge(study(8), catalogue)
+    assert verdict.status is Status.not_tested
+    assert "evaluation.every" in verdict.missing[0]
+
+
+def test_a_requirement_is_undecided_there() -> None:
+    [found] = require.judge(Comparisons(study(8), budget=TOKENS), "cheap", "dear", [require.parse("score >= 0")])
+    assert found.answer is require.Answer.undecided
+    assert "evaluation.every" in require.lines(found)[1]

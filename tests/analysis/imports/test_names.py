@@ -1,0 +1,66 @@
+"""Imported names that differ stay different, and stay text."""
+
+from __future__ import annotations
+
+import csv
+from pathlib import Path
+
+import pytest
+
+from analysis.figures.canvas import broken
+from analysis.figures.style import looks
+from analysis.imports.cells import variant_named
+from tests.conftest import Minrl
+
+
+def compared(minrl: Minrl, folder: Path, seeds: dict[str, range], *options: str):
+    with (folder / "t.csv").open("w", newline="", encoding="utf-8") as file:
+        rows = [(name, seed, 0.1 * n + seed / 97) for n, name in enumerate(seeds, 1) for seed in seeds[name]]
+        csv.writer(file).writerows([("variant", "seed", "accuracy"), *(("grpo", s, s / 90) for s in range(6)), *rows])
+    done = minrl("compare", str(folder / "t.csv"), "--against", "grpo", "--csv", str(folder / "out.csv"), *options)
+    assert done.returncode == 0, done.stderr
+    with (folder / "out.csv").open(newline="", encoding="utf-8") as file:
+        return {row["of"].removeprefix("'") for row in csv.DictReader(file)}, done
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ("len<512", "len>512"),
+        ("a-b", "a_b"),
+        ("k*2", "k^2"),
+        ("=a", "@a"),
+        ("x" * 80 + "1", "x" * 80 + "2"),
+        ("1.0", "1"),
+    ],
+)
+def test_names_that_differ_are_different_variants(minrl: Minrl, tmp_path: Path, names: tuple[str, str]) -> None:
+    assert compared(minrl, tmp_path, {names[0]: range(3), names[1]: range(3, 6)})[0] == set(names)
+
+
+def test_letter_case_is_merged_with_a_warning_unless_both_have_a_seed(minrl: Minrl, tmp_path: Path) -> None:
+    found, done = compared(minrl, tmp_path, {"rloo": range(4), "RLOO": range(4, 6)})
+    assert (found, "'RLOO'" in done.stderr) == ({"rloo"}, True)
+    assert compared(minrl, tmp_path, {"k": range(3), "K": range(3)})[0] == {"k", "K"}
+
+
+def test_an_accent_is_one_letter_in_both_forms(minrl: Minrl, tmp_path: Path) -> None:
+    assert compared(minrl, tmp_path, {"re\u0301gle": range(3), "r\xe9gle": range(3, 6)})[0] == {"r\xe9gle"}
+
+
+def test_a_name_can_be_given_as_written_or_as_earlier_releases_showed_it() -> None:
+    assert variant_named("pass_1", {"grpo", "pass@1"}) == "pass@1"
+    assert variant_named("pass@1", {"grpo", "pass_1"}) == "pass_1"
+    assert variant_named("len_512", {"len<512", "len>512"}) == "len_512"  # then reported as unknown
+
+
+def test_names_stay_text_in_markdown_and_terminals(minrl: Minrl, tmp_path: Path) -> None:
+    names = dict.fromkeys(("a|b", "<img src=x>", "a:b:c", "\x1b[31mred"), range(3))
+    printed = compared(minrl, tmp_path, names, "--markdown")[1].stdout
+    assert [text for text in ("a|b", "<img", "\x1b") if text in printed] == []
+    assert [text for text in ("a\\|b", "&lt;img", "a:b:c") if text not in printed] == []
+
+
+def test_names_stay_apart_and_intact_in_figures() -> None:
+    assert len({look.name for look in looks(["dr-grpo", "dr_grpo", "GRPO", "grpo"]).values()}) == 4
+    assert "".join(broken("a" * 15 + "&lt;%{y}")) == "a" * 15 + "&lt;%{y}"

@@ -1,0 +1,46 @@
+"""Problems count as learned or forgotten only if sampling cannot explain their change."""
+
+from __future__ import annotations
+
+import numpy as np
+import pandas as pd
+
+from analysis.measures.changes import RULE, between_variants, in_training
+
+
+def evaluations(rng: np.random.Generator, rates: list[np.ndarray], seeds: int, k: int = 4) -> pd.DataFrame:
+    """One evaluation for each array of the problems' true rates."""
+    parts = [
+        pd.DataFrame({"problem_id": range(len(rate)), "correct": rng.binomial(k, rate), "seed": seed, "step": step})
+        for step, rate in enumerate(rates)
+        for seed in range(seeds)
+    ]
+    return pd.concat(parts).assign(base=0, responses=k, difficulty="")
+
+
+def test_two_evaluations_of_one_model_rarely_list_any_problem() -> None:
+    rng = np.random.default_rng(0)
+    found = [in_training(evaluations(rng, [rng.uniform(size=96)] * 2, seeds=3)) for _ in range(40)]
+    assert {each.note for each in found} == {RULE}
+    assert sum(bool(each.better or each.worse) for each in found) <= 2
+
+
+def test_real_changes_are_listed() -> None:
+    before, after = np.full(96, 0.5), np.full(96, 0.5)
+    before[:2], after[:2] = (0.0, 1.0), (1.0, 0.0)
+    table = evaluations(np.random.default_rng(0), [before, after], seeds=5)
+    assert (in_training(table).better, in_training(table).worse) == (("0",), ("1",))
+    other = between_variants(table[table["step"] == 0], table)
+    assert (other.better, other.worse) == (("1",), ("0",))
+
+
+def test_too_few_responses_are_named_as_the_reason() -> None:
+    found = in_training(evaluations(np.random.default_rng(0), [np.zeros(96), np.ones(96)], seeds=1))
+    assert (found.better, found.worse) == ((), ())
+    assert "4 responses" in found.note
+
+
+def test_runs_that_have_not_reached_the_last_evaluation_are_in_neither() -> None:
+    table = evaluations(np.random.default_rng(0), [np.zeros(3), np.zeros(3)], seeds=20)
+    table.loc[table["seed"] >= 5, "correct"] = 4
+    assert in_training(table[(table["step"] == 0) | (table["seed"] < 5)]).worse == ()
