@@ -11,13 +11,13 @@ from analysis.compare.comparisons import Comparisons
 from analysis.compare.difference import PairedDifference
 from analysis.measures import headlines
 from analysis.measures.budget import explained
-from analysis.measures.conditions import Condition
 from analysis.measures.endpoints import ENDPOINTS, SHARE
 from analysis.measures.ends import END
 from analysis.measures.metric_words import is_logged
 from analysis.measures.x_axis import XAxis
 from analysis.runs.comparability import Difference
 from analysis.runs.settings import Switch, no_switch, switches
+from analysis.runs.untrained import has_untrained
 from analysis.statistics.means import ALPHA, LEAST
 from trainer.errors import ConfigError
 
@@ -39,7 +39,7 @@ def note(budget: XAxis) -> str:
 
 
 def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:
-    """`of` minus `against`: first the headlines, then each other endpoint of `TOLD` that the runs have.
+    """`of` minus `against`: first the headlines, then each other endpoint of `TOLD` that any run has.
 
     Raises `ConfigError` if the variants are not comparable, or if there is no such endpoint.
     """
@@ -47,13 +47,8 @@ def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, Paire
     tried = {name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*first, *TOLD])}
     if not any(each.n for each in tried.values()):
         comparisons.difference(of, against, next(iter(tried)))  # raises
-    return {name: each for name, each in tried.items() if each.n or name in first or _is_lost(comparisons, name, each)}
-
-
-def _is_lost(comparisons: Comparisons, name: str, found: PairedDifference) -> bool:
-    """Whether an endpoint has no pair because runs have ended before it."""
-    ended = (Condition.diverged, Condition.stopped, Condition.ended_early)
-    return is_logged(name, comparisons.runs.logged) and any(each.condition in ended for each in found.accounts)
+    logged = () if has_untrained(comparisons.runs) else comparisons.runs.logged  # it has no metrics of training
+    return {name: each for name, each in tried.items() if each.n or name in first or is_logged(name, logged)}
 
 
 def is_described(comparisons: Comparisons) -> bool:

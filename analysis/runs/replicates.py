@@ -98,12 +98,12 @@ def _trained_bases(tables: Sequence[pd.DataFrame]) -> list[pd.Series[Any]]:
 
 
 def _recorded(table: pd.DataFrame) -> pd.DataFrame:
-    """What each run recorded about its base model: seed, weights and processor (NA for a pretrained model)."""
+    """What each run recorded about its base model: seed, weights and processor (NA unless minrl trained it)."""
     nothing = pd.Series(pd.NA, index=table.index, dtype="string")
     weights, hardware = (table.get(name, nothing).astype("string") for name in (keys.PARAM_BASE_WEIGHTS, "hardware"))
     # The number of cores does not matter, because base models are trained with their own number of threads.
     processor = hardware.str.replace(r"^\d+ cores of ", "", regex=True)
-    given = [table[name].notna() for name in ("model.path", "model.fetched") if name in table]
+    given = [table[name].notna() for name in ("model.path", "model.fetched", "program.command") if name in table]
     if given:
         processor = processor.mask(pd.concat(given, axis=1).any(axis=1))
     return pd.DataFrame({"seed": table.get(BASE_SEED, nothing), "weights": weights, "processor": processor})

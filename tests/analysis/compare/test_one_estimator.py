@@ -86,6 +86,19 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
         assert [levels[of] - levels[against] for of in rows.index] == pytest.approx(rows["effect"].tolist())
 
 
+def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) -> None:
+    sweeps = ["word_problems.zip", str(Path(__file__).parents[3] / "benchmarks/measured/word_problems_trl.zip")]
+    study = open_study(sweeps, tmp_path)
+    found = study.compare("grpo", "trl", accept_differences=True)
+    finding = study.figure("differences", ["grpo", "trl"], against="trl").layout.meta["finding"]
+    assert f"({found.effect:+.3f} {PM} {(found.high - found.low) / 2:.3f})" in finding
+
+    printed = minrl("compare", *sweeps, "--of", "grpo", "--against", "trl", "--accept-differences").stdout
+    rows = {line.partition("  ")[0]: line for line in printed.splitlines()}
+    assert f"{found.low:+.4f} to {found.high:+.4f}" in rows["final held-out accuracy"]
+    assert "trl: 5 without a value" in rows["late KL to the base, nats"]  # TRL logs another estimator
+
+
 def test_the_figure_of_effects_has_the_intervals_of_a_comparison() -> None:
     study = open_study("tiny.zip:positive_only_base1")
     drawing = SUMMARIES["effects"](Shown(["tiny.zip:positive_only_base1"], Path("nowhere")).seen().runs)
