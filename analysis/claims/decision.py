@@ -5,7 +5,7 @@ An estimate holds one number for a real study, and an array with thousands of st
 Each test can show one of three statements: it holds, its opposite holds, or (for a superiority test) the difference is
 too small to matter. At most two of them can be wrong at the same time, so each is tested at half of the claim's level.
 This level is 5% divided by the number of claims in the question, tested or not. The chance of any wrong verdict in a
-question is therefore at most 5% (`benchmarks/calibration.py` measures it).
+question is therefore at most 5% if the differences are normal (`benchmarks/calibration.py` measures it).
 
 A step-down procedure such as Holm's would raise the level after each decided claim. It assumes that a decided claim can
 no longer be decided wrongly. Here it can: if the true difference is 0, "no relevant difference" is right, but
