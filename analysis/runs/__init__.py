@@ -117,7 +117,7 @@ class Runs:
     def last_steps(self) -> pd.Series[float]:
         """The last step at which each run has logged a finite value, by run_id. Runs without one are left out."""
         finite = self.metrics.loc[np.isfinite(self.metrics["value"]), ["run_id", "step"]]
-        last = finite.groupby("run_id", observed=True)["step"].max()
+        last: pd.Series[float] = finite.groupby("run_id", observed=True)["step"].max()
         return last.set_axis(last.index.astype(str)).astype(float)
 
     @cached_property
