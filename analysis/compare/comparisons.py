@@ -127,7 +127,8 @@ class Comparisons:
         """The endpoint with this name. Raises `ConfigError` if there is none, and no such metric."""
         runs = self.runs
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged):
-            near = nearest(endpoint, [*ENDPOINTS, *runs.logged, *WORDS, *self.names], most=3)
+            others = [name for name in (*ENDPOINTS, *runs.logged, *WORDS, *self.names) if name != endpoint]
+            near = nearest(endpoint, others, most=3)
             known = ", ".join(ENDPOINTS)
             raise ConfigError(
                 f"{endpoint!r} is neither an endpoint nor a metric of these runs{near}; endpoints: {known}"

@@ -33,6 +33,7 @@ class LoggedRun:
     metrics: with the tool's own names.
     repeated: the number of steps that were logged more than once, for example after a resume.
     tags: further labels, such as W&B's group.
+    unused: the reason for each column of its table that looks like a metric, but gives no values.
     """
 
     name: str
@@ -42,6 +43,7 @@ class LoggedRun:
     started_ms: int = 0
     repeated: int = 0
     tags: Mapping[str, str] = field(default_factory=dict)
+    unused: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def last_step(self) -> int:

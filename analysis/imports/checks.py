@@ -11,6 +11,7 @@ from analysis.imports import LoggedRun
 from analysis.imports.cells import label_of
 from analysis.imports.endings import UNFINISHED, reported_state
 from analysis.imports.study import Cell
+from analysis.imports.tables import EMPTY
 from analysis.runs.replicates import seed_range
 from trainer.values import few
 
@@ -34,7 +35,7 @@ def warnings_of(cells: Sequence[Cell]) -> tuple[list[str], list[str], list[str]]
     """
     kept, mixed = _settings(cells)
     longest = max(cell.run.last_step for cell in cells)
-    lasting = [*_identical(cells), *_stopped(cells), *mixed]
+    lasting = [*_identical(cells), *_stopped(cells), *_unused(cells), *mixed]
     return lasting, [*_short(cells, longest), *_repeated(cells), *_data_order(cells)], kept
 
 
@@ -80,6 +81,18 @@ def _stopped(cells: Sequence[Cell]) -> Iterable[str]:
         if found:
             verb = "is" if len(found) == 1 else "are"
             yield f"{named(found)} {verb} marked as {state}: comparisons leave out such early values"
+
+
+def _unused(cells: Sequence[Cell]) -> Iterable[str]:
+    """Reports columns that give no metric. With a table for each run, another run may have it."""
+    logged = {key for cell in cells for key in cell.run.metrics}
+    reasons = {name: why for cell in cells for name, why in cell.run.unused.items()}
+    by_reason: dict[str, list[str]] = defaultdict(list)
+    for name, why in reasons.items():
+        if why != EMPTY or name not in logged:
+            by_reason[why].append(name)
+    for why, names in by_reason.items():
+        yield f"left out the column{'s' * (len(names) > 1)} {', '.join(names)}: {why}"
 
 
 def _repeated(cells: Sequence[Cell]) -> Iterable[str]:

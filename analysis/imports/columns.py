@@ -89,10 +89,20 @@ class Frame:
         """Like `numbers`, but raises `ConfigError` if a cell is not a number."""
         found = self.numbers(name)
         if found is None:
-            column = self.table[name]
-            place = next(at for at in range(len(column)) if numbers(column.iloc[at : at + 1]) is None)
-            raise ConfigError(f"{self.row(place)} has {name} {column.iloc[place]!r}, which is not a number")
+            raise ConfigError(self.first_text(name))
         return found
+
+    def first_text(self, name: str) -> str:
+        """Names the first cell that is not a number, in a column that has one."""
+        cells = self.table[name].reset_index(drop=True).drop_duplicates()
+        place = next((at for at in cells.index if numbers(cells.loc[[at]]) is None), cells.index[0])
+        return f"{self.row(place)} has {name} {cells[place]!r}, which is not a number"
+
+    def is_mostly_numbers(self, name: str) -> bool:
+        """Whether most of its first different values are numbers, and more of them than a setting tends to have."""
+        cells = self.table[name].drop_duplicates().head(100)
+        found = [numbers(cells.iloc[[at]]) is not None for at, cell in enumerate(cells) if not is_missing(cell)]
+        return sum(found) > max(2, len(found) / 2)
 
     def steps(self, name: str) -> Ints:
         """The column as steps. Raises `ConfigError` if a value is not a whole number."""

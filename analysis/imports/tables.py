@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import replace
 from itertools import pairwise
 from typing import Any
@@ -14,11 +15,13 @@ from analysis.imports import LoggedRun, Series, ordered
 from analysis.imports.cells import SEEDS, VARIANTS
 from analysis.imports.charts import FINAL, STEPS, of_chart, of_seeds, seed_columns
 from analysis.imports.columns import Columns, Frame
+from analysis.stores.points import Floats
 from trainer.errors import ConfigError
 from trainer.tables import name_key
 
 RUNS = ("run_id", "run", "run_name", "name", "id")
 KEYS = ("key", "metric", "metric_name", "tag")
+EMPTY = "no run has a value"
 VALUES = ("value", "metric_value")
 _NOT_LOGGED = {
     "point",
@@ -92,6 +95,7 @@ def _of_rows(frame: Frame, identity: list[str], step: str | None, columns: Colum
     others = [name for name in frame.names if name not in (step, key if melted else None, *logged)]
     settings = {name: frame.texts(name)[order] for name in others if name_key(name) not in _NOT_LOGGED}
     keys = frame.texts(str(key))[order] if melted else None
+    unused = {} if melted else _unused(frame, _free(frame, used), values)
     runs = []
     for start, end in pairwise(map(int, bounds)):
         rows = slice(start, end)
@@ -107,9 +111,8 @@ def _of_rows(frame: Frame, identity: list[str], step: str | None, columns: Colum
         else:
             series = _by_key(keys[rows], steps[rows], values[str(value)][rows])
         found, repeated = ordered(series)
-        runs.append(
-            LoggedRun("-".join(fixed[name] for name in identity), frame.source, fixed, found, repeated=repeated)
-        )
+        label = "-".join(fixed[name] for name in identity)
+        runs.append(LoggedRun(label, frame.source, fixed, found, repeated=repeated, unused=unused))
     return runs
 
 
@@ -124,14 +127,26 @@ def _by_key(keys: np.ndarray[Any, Any], steps: np.ndarray[Any, Any], values: np.
 def _metrics(frame: Frame, columns: Columns, used: set[str | None]) -> list[str]:
     """The columns with numbers, except those that name a run or are settings."""
     asked = [name for name in frame.names if name in columns.metrics]
-    free = [name for name in frame.names if name not in used and name_key(name) not in _NEVER_METRICS]
-    free = [name for name in free if name[0] != "_" and not _SETTING.search(name) and name not in asked]
+    free = _free(frame, {*used, *asked})
     found = [*asked, *(name for name in free if frame.numbers(name) is not None)]
     if not found and (dirty := max(free, key=frame.share_of_numbers, default=None)) is not None:
         frame.floats(dirty)  # raises an error that names the cell
     if not found:
         raise ConfigError(f"{frame.source} has no column of numbers that could be a metric: name one with --metric")
     return found
+
+
+def _free(frame: Frame, used: set[str | None]) -> list[str]:
+    """The columns that may be metrics, by their names."""
+    free = [name for name in frame.names if name not in used and name_key(name) not in _NEVER_METRICS]
+    return [name for name in free if name[0] != "_" and not _SETTING.search(name)]
+
+
+def _unused(frame: Frame, free: list[str], values: Mapping[str, Floats]) -> dict[str, str]:
+    """Why columns give no metric: they are empty, or have text among their numbers."""
+    empty = {name: EMPTY for name, column in values.items() if np.isnan(column).all()}
+    spoilt = [name for name in free if name not in values and frame.is_mostly_numbers(name)]
+    return empty | {name: f"{frame.first_text(name)}. Correct or empty such cells" for name in spoilt}
 
 
 def _constant(values: np.ndarray[Any, Any]) -> str | None:

@@ -64,3 +64,20 @@ def test_names_stay_text_in_markdown_and_terminals(minrl: Minrl, tmp_path: Path)
 def test_names_stay_apart_and_intact_in_figures() -> None:
     assert len({look.name for look in looks(["dr-grpo", "dr_grpo", "GRPO", "grpo"]).values()}) == 4
     assert "".join(broken("a" * 15 + "&lt;%{y}")) == "a" * 15 + "&lt;%{y}"
+
+
+@pytest.mark.parametrize(
+    ("cells", "cause"),
+    [
+        ([""] * 6, "no run has a value"),
+        (["nan"] * 6, "no run has a value"),
+        (["0.1", "0.2", "#DIV/0!", "0.4", "0.5", "0.6"], "row 4 has accuracy '#DIV/0!'"),
+        (["0.1", "0.2", "0.3", "0.4", "OOM", "OOM"], "row 6 has accuracy 'OOM'"),
+    ],
+)
+def test_a_column_that_gives_no_metric_is_named(minrl: Minrl, tmp_path: Path, cells: list[str], cause: str) -> None:
+    rows = [f"{'ab'[n // 3]},{n % 3},{cell},0.{n * n},{('0.2', 'off')[n // 3]}" for n, cell in enumerate(cells)]
+    (tmp_path / "t.csv").write_text("\n".join(["variant,seed,accuracy,reward,clip", *rows]))
+    done = minrl("compare", str(tmp_path / "t.csv"), "--against", "a")
+    (warning,) = [line for line in done.stderr.split("warning: ") if line.startswith("left out")]
+    assert (done.returncode, "accuracy" in warning, cause in " ".join(warning.split())) == (0, True, True)
