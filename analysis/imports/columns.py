@@ -35,7 +35,7 @@ class Frame:
 
     def __init__(self, frame: pd.DataFrame, source: str, variant: str | None = None) -> None:
         unnamed = [name for name in frame.columns if str(name).startswith("Unnamed: ")]  # row numbers written by pandas
-        self.table, self.source = frame.drop(columns=unnamed), source
+        self.table, self.source = frame.drop(columns=unnamed).apply(_flat), source
         self.names = [str(name) for name in self.table.columns]
         self._by_key: dict[str, list[str]] = {}
         for name in self.names:
@@ -123,6 +123,14 @@ class Frame:
         codes, values = pd.factorize(column)
         told = np.array([_text(value, name_key(name) in self._variants) for value in values] + [None], dtype=object)
         return np.asarray(told[codes])
+
+
+def _flat(column: pd.Series[Any]) -> pd.Series[Any]:
+    """The column with text in place of the lists and mappings that JSON and Parquet allow."""
+    if column.dtype != object or pd.api.types.infer_dtype(column) == "string":
+        return column
+    cells = [str(cell) if isinstance(cell, list | dict | np.ndarray) else cell for cell in column]
+    return pd.Series(cells, index=column.index, dtype=object)
 
 
 def _text(value: Any, exact: bool) -> str | None:

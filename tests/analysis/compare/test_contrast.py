@@ -39,11 +39,13 @@ def test_every_endpoint_is_that_of_a_comparison_of_its_own(planted: Planted) -> 
         )  # fmt: skip
 
 
-def test_what_was_logged_too_late_for_an_early_mean_is_left_out(planted: Planted) -> None:
+def test_what_was_logged_too_late_for_an_early_mean_has_a_reason(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {}}, range(3))
     metrics = runs.metrics[(runs.metrics["key"] == ACCURACY) & (runs.metrics["step"] > 5)]
     late = Runs("s", runs.runs, metrics.reset_index(drop=True), (), runs.points)
-    assert list(contrast(Comparisons([late]), "mine", "grpo")) == ["accuracy_late"]
+    found = contrast(Comparisons([late]), "mine", "grpo")
+    assert {name: each.n for name, each in found.items()} == {"accuracy_late": 3, "accuracy_early": 0}
+    assert found["accuracy_early"].mark == "3 not measured"
     nothing = Runs("s", runs.runs, runs.metrics.iloc[:0], (), runs.points)
     with pytest.raises(ConfigError, match="mine and grpo cannot be compared in early held-out accuracy: no seed has"):
         contrast(Comparisons([nothing]), "mine", "grpo")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import json
 from pathlib import Path
 
 import pytest
@@ -81,3 +82,9 @@ def test_a_column_that_gives_no_metric_is_named(minrl: Minrl, tmp_path: Path, ce
     done = minrl("compare", str(tmp_path / "t.csv"), "--against", "a")
     (warning,) = [line for line in done.stderr.split("warning: ") if line.startswith("left out")]
     assert (done.returncode, "accuracy" in warning, cause in " ".join(warning.split())) == (0, True, True)
+
+
+def test_lists_in_a_table_are_text(minrl: Minrl, tmp_path: Path) -> None:
+    rows = [{"variant": v, "seed": s, "accuracy": len(v) / 4, "tags": [v, s]} for v in ("a", "bb") for s in range(3)]
+    (tmp_path / "t.json").write_text(json.dumps(rows))
+    assert "+0.2500" in minrl("compare", str(tmp_path / "t.json"), "--against", "a").stdout
