@@ -27,6 +27,7 @@ from analysis.claims.sentences import (
     subject,
 )
 from analysis.claims.verdicts import Finding, Verdict, all_of, heading
+from analysis.compare.accounts import merged
 from analysis.runs.replicates import seed_range
 from trainer.values import plural
 
@@ -220,4 +221,7 @@ def notes(verdict: Verdict) -> list[str]:
         found.append(
             f"depends on runs that ended early: with accuracy 0 after their end it is {verdict.without_carrying}"
         )
-    return found + list(dict.fromkeys(line for finding in verdict.findings for line in finding.pairs.notes))
+    by_endpoint: dict[str, list[str]] = {}
+    for finding in verdict.findings:
+        by_endpoint.setdefault(finding.comparison.measured.words, []).extend(finding.pairs.notes)
+    return found + merged(by_endpoint)

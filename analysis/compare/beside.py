@@ -63,8 +63,7 @@ def beside(comparisons: Comparisons, against: str, endpoints: Sequence[str] | No
         for name in names
     ]
     if not any(map(_has_pairs, found)):
-        why = dict.fromkeys(line for column in found[:1] for each in column.ranked for line in each.difference.notes)
-        raise NoPairError("; ".join([f"no variant has a pair of runs with {against}", *why]))
+        raise NoPairError("; ".join([f"no variant has a pair of runs with {against}", *run_notes(found[:1])]))
     return [column for column in found if endpoints or column.is_headline or _has_pairs(column)]
 
 
