@@ -54,7 +54,7 @@ def assemble(name: str, joined: Runs, until: int | None = None) -> tuple[Importe
         each.run = run
     reference = base or _reference(runs)
     _place_finals(runs, reference, notes)
-    has_seeds = any(each.seed is not None for each in runs)
+    has_seeds = any(each.has_seed for each in runs)
     lasting = [
         *joined.lasting,
         *([f"left out runs without any metric: {few([it.run.name for it in unknown], 12)}"] if unknown else []),
@@ -208,8 +208,9 @@ def _with_seeds(runs: Sequence[Joined], reference: str | None, notes: list[Note]
         else:
             given = [each.seed]
         run = replace(each.run, settings={key: value for key, value in each.run.settings.items() if value})
+        is_reference = each.variant == reference
         cells += [
-            Cell(run, each.variant, seed, each.axes, "done", each.variant == reference, are_single, each.problems)
+            Cell(run, each.variant, seed, each.axes, "done", is_reference, are_single, each.problems, each.has_seed)
             for seed in given
         ]
     return cells

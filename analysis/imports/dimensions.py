@@ -26,6 +26,7 @@ class Roles:
     """The column for each role; None if there is none.
 
     steps: for each row, NaN if it has none; None if no row has one. counted: they are the positions of the rows.
+    is_numbered: the column `seed` only numbers repeated runs.
     key, value: of a table with a row for each value.
     """
 
@@ -42,6 +43,7 @@ class Roles:
     metrics: list[str] = field(default_factory=list)
     steps: Floats | None = None
     has_problems: bool = False
+    is_numbered: bool = False
     notes: list[str] = field(default_factory=list)
 
     @property

@@ -27,6 +27,7 @@ class Joined:
     """A run from all of its pieces. run: the curves. finals: the values without a step.
 
     problems: for each metric that is a mean over problems, their ids.
+    is_numbered: `seed` only numbers repeated runs.
     """
 
     variant: str
@@ -35,6 +36,11 @@ class Joined:
     run: LoggedRun
     finals: dict[str, float] = field(default_factory=dict)
     problems: dict[str, frozenset[str]] = field(default_factory=dict)
+    is_numbered: bool = False
+
+    @property
+    def has_seed(self) -> bool:
+        return self.seed is not None and not self.is_numbered
 
     @property
     def keys(self) -> set[str]:
@@ -169,7 +175,8 @@ def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], i
     for each in placed:
         run, place = each.piece.run, (each.variant, each.seed, tuple(each.axes.items()))
         if place not in found:
-            found[place] = Joined(each.variant, each.seed, each.axes, replace(run, name=each.label, metrics={}))
+            empty = replace(run, name=each.label, metrics={})
+            found[place] = Joined(each.variant, each.seed, each.axes, empty, is_numbered=each.is_numbered)
         joined = found[place]
         joined.run = _with_settings(joined.run, run)
         of_training = each.split.lower() in TRAINING or (is_training and not {*words_of(each.split)} & HELD_OUT)

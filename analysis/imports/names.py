@@ -54,7 +54,7 @@ AS_WRITTEN = ("--pattern", "{variant}")
 class Name:
     """A name while it is taken apart. parts: its folders and its own name.
 
-    Seed, step and benchmark may come from the content.
+    Seed, step and benchmark may come from the content. is_numbered: `seed` only numbers repeats, as in ``run2``.
     """
 
     parts: list[str]
@@ -62,6 +62,7 @@ class Name:
     step: int | None = None
     split: str = ""
     benchmark: str = ""
+    is_numbered: bool = False
     raw: tuple[str, ...] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -274,7 +275,7 @@ def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
         return []
     numbers = next(iter(by_stem.values()))
     are_same = len(by_stem) > 1 and all(each == numbers for each in by_stem.values())
-    is_said = len(by_stem) > 1 and all((match := _BARE.search(name.parts[-1])) and match["said"] for name in trained)
+    is_said = len(by_stem) > 1 and all(map(_is_said, trained))
     recorded = all(each is not None and name.seed == each[1] for name, each in zip(trained, found, strict=True))
     is_free = len({name.seed for name in trained}) == 1
     as_seeds = recorded or (is_free and (is_said or (are_same and _are_seeds(numbers))))
@@ -287,6 +288,7 @@ def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
         )
         return [Note(f"{shown} count as parts of the variants", *other)] if other else []
     for name, (stem, number) in zip(trained, filter(None, found), strict=True):
+        name.is_numbered = as_seeds and not recorded and _is_said(name)
         name.parts = stem.split("/")
         name.seed, name.step = (number, name.step) if as_seeds else (name.seed, number)
     return (
@@ -294,6 +296,11 @@ def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
         if recorded
         else [Note(f"{shown} count as {'seeds' if as_seeds else 'steps'}", "If they are not", AS_WRITTEN)]
     )
+
+
+def _is_said(name: Name) -> bool:
+    """Whether the name ends like ``run2``."""
+    return bool(name.parts and (match := _BARE.search(name.parts[-1])) and match["said"])
 
 
 def _are_seeds(numbers: Sequence[int]) -> bool:

@@ -20,6 +20,7 @@ class Piece:
     variant, seed: as a column has them.
     dimensions: the values of other columns that tell rows of one run and step apart.
     problems: if the values are means over problems, the ids of these problems.
+    is_numbered: `seed` only numbers repeated runs.
     """
 
     run: LoggedRun
@@ -30,6 +31,7 @@ class Piece:
     dimensions: Mapping[str, str] = field(default_factory=dict)
     has_steps: bool = True
     problems: frozenset[str] = frozenset()
+    is_numbered: bool = False
 
 
 @dataclass(frozen=True)
@@ -65,6 +67,7 @@ class Placed:
     """A piece whose place in the study is known.
 
     step: from its name, for values without one. label: its name as found, for messages and for telling runs apart.
+    is_numbered: `seed` only numbers repeated runs.
     """
 
     piece: Piece
@@ -76,6 +79,7 @@ class Placed:
     prefix: str = ""
     axes: Mapping[str, str] = field(default_factory=dict)
     label: str = ""
+    is_numbered: bool = False
 
     @property
     def has_steps(self) -> bool:

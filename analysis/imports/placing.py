@@ -58,7 +58,8 @@ def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
         split = piece.split or next((word for word in words_of(part.title) if word in HELD_OUT | TRAINING), "")
         split = split or (path.split if has_splits else "")
         found = Placed(piece, variants[at] or fallback, seeds[at], step, split, benchmark, prefixes[at], at_axes, label)
-        family.placed.append(found)
+        is_numbered = piece.is_numbered or any(name.is_numbered and name.seed == seeds[at] for name in (own, path))
+        family.placed.append(replace(found, is_numbered=is_numbered and seeds[at] is not None))
     use_dimensions(family, is_named=len({*variants}) > 1)
     tell_apart(family, [name.text for name in inner], [name.text for name in paths], options.newest)
     family.placed = [replace(each, variant=label_of(each.variant)) for each in family.placed]

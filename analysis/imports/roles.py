@@ -122,6 +122,7 @@ def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
     roles.seed = (
         frame.first((options.seed,)) if options.seed else next(filter(is_fit, _present(frame, SEEDS, roles)), None)
     )
+    roles.is_numbered = options.seed == ATTEMPT
     if options.variant:
         roles.variant = frame.first((options.variant,))
     elif known := varying(VARIANTS) or _present(frame, VARIANTS[:1], roles):
@@ -130,8 +131,8 @@ def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
     if roles.seed is None and options.seed is None and (roles.variant or {*runs} - {*varying(_REPEATS)}):
         repeats = [name for name in varying(_REPEATS) if all(map(str.isdigit, frame.distinct(name)))]
         if repeats and len(frame.distinct(repeats[0])) < len(frame):
-            roles.seed = repeats[0]
-            roles.notes.append(f"the column {roles.seed} counts as the seed")
+            roles.seed, roles.is_numbered = repeats[0], True
+            roles.notes.append(f"the column {roles.seed} numbers repeated runs without seeds")
     runs = [name for name in runs if name != roles.seed and _names_runs(frame, name)]
     if roles.variant and not options.variant and runs and (frame.codes(roles.variant)[0] < 0).any():
         roles.variant = None if (frame.codes(runs[0])[0] >= 0).all() else roles.variant

@@ -11,7 +11,7 @@ import numpy as np
 import pandas as pd
 
 from analysis.imports import LoggedRun
-from analysis.runs import Runs
+from analysis.runs import WITHOUT_SEED, Runs
 from analysis.runs.frames import metric_table, run_table
 from analysis.runs.replicates import BASE_SEED
 from analysis.runs.untrained import MARK
@@ -28,6 +28,7 @@ class Cell:
 
     is_reference: it has one result, which applies to every seed and step, as that of the untrained model does.
     is_alone: every variant has one run, so messages need not name seeds.
+    has_seed: the files record its seed. Otherwise `seed` only numbers the run.
     problems: for each metric that is a mean over problems, their ids.
     """
 
@@ -39,6 +40,7 @@ class Cell:
     is_reference: bool = False
     is_alone: bool = False
     problems: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    has_seed: bool = True
 
     @property
     def point(self) -> str:
@@ -84,6 +86,8 @@ def as_study(
 ) -> Imported:
     """Builds the study. The run table keeps `settings`. plan: what else every command must know."""
     table, axes = run_table([_stored(name, cell, settings) for cell in cells])
+    if numbered := sorted(_run_id(cell) for cell in cells if not cell.has_seed and not cell.is_reference):
+        plan = {**plan, WITHOUT_SEED: numbered}
     return Imported(name, cells, names, table, axes, {"imported": {"names": dict(names), **plan}})
 
 

@@ -143,7 +143,7 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions) -> Fram
     runs = frame.groups((*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1)
     position = pd.Series(runs).groupby(runs).cumcount().to_numpy()
     if as_seeds:
-        roles.seed = ROW
+        roles.seed, roles.is_numbered = ROW, True
         return Frame(frame.table.assign(**{ROW: position}), frame.source, frame.left_out)
     if options.newest:
         roles.notes.append("of several rows for one run, the last one counts")
@@ -264,7 +264,7 @@ class _Splitter:
             named["split"] = "eval" if self.frame.floats(roles.split)[rows[0]] == 1 else "train"
         dimensions = {name: fixed[name] for name in roles.dimensions if name in fixed}
         found = Piece(run, named["variant"], named["seed"], named["split"] or "", named["benchmark"] or "", dimensions)
-        return replace(found, has_steps=has_steps, problems=self._problems(rows, steps))
+        return replace(found, has_steps=has_steps, problems=self._problems(rows, steps), is_numbered=roles.is_numbered)
 
     def _series(self, rows: Ints, steps: Ints) -> dict[str, Series]:
         if self.roles.key is not None and self.roles.value is not None:

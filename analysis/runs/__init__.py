@@ -24,6 +24,8 @@ warnings.filterwarnings(
 
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
+WITHOUT_SEED = "without_seed"  # in the plan of imported runs
+MARK = "@0"  # ends the id of a copy of the untrained model; in minrl's runs, after the id of the run whose step 0 it is
 
 
 @dataclass(frozen=True)
@@ -158,3 +160,13 @@ def is_custom(runs: Runs) -> bool:
 def is_imported(runs: Runs) -> bool:
     """Whether another tool logged the runs."""
     return runs.plan is not None and IMPORTED in runs.plan
+
+
+def without_seed(runs: Runs) -> set[str]:
+    """The ids of the runs whose seed minrl has made up. Such a seed only numbers the run, and is no reason to pair it.
+
+    Copies of the untrained model are never among them, because its one result applies to every seed.
+    """
+    plan = (runs.plan or {}).get(IMPORTED) or {}
+    there = {run_id for run_id in map(str, runs.runs["run_id"]) if not run_id.endswith(MARK)}
+    return there & set(plan.get(WITHOUT_SEED, ())) if plan.get("has_seeds", True) else there

@@ -18,7 +18,7 @@ import numpy.typing as npt
 import pandas as pd
 from pandas.api.types import union_categoricals
 
-from analysis.runs import IMPORTED, Runs, is_custom, is_imported
+from analysis.runs import IMPORTED, WITHOUT_SEED, Runs, is_custom, is_imported, without_seed
 from analysis.runs.frames import as_written, metric_table, point_names
 from analysis.runs.replicates import BASE_SEED, numbered_apart
 from analysis.stores.points import Points
@@ -88,7 +88,10 @@ def with_one_seed(runs: Runs) -> Runs:
     seeds = runs.runs["seed"]
     if not is_imported(runs) or seeds.nunique() < 2 or runs.runs.groupby("variant")["seed"].nunique().max() > 1:
         return runs
-    return replace(runs, runs=runs.runs.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()))
+    table, plan = runs.runs, dict(runs.plan or {})
+    changed = without_seed(runs) | {*table.loc[seeds != seeds.min(), "run_id"]}
+    plan[IMPORTED] = {**(plan[IMPORTED] or {}), WITHOUT_SEED: sorted(changed)}
+    return replace(runs, runs=table.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()), plan=plan)
 
 
 def _missing(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[Mapping[str, Any], ...]:
@@ -107,6 +110,7 @@ def _of_imported(sources: Sequence[Runs]) -> dict[str, Any] | None:
     base = next((plan["base"] for plan in plans if plan.get("base")), None)
     minor = [key for plan in plans for key in plan.get("minor", ())]
     found = {"names": names, "warnings": warnings, "benchmarks": benchmarks, "base": base, "minor": minor}
+    found[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in without_seed(source)})
     return {IMPORTED: found} if plans else None
 
 

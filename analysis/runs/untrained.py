@@ -14,13 +14,13 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
+from analysis.runs import MARK as MARK
 from analysis.runs import Runs
 from analysis.runs.frames import point_names
 from analysis.runs.replicates import BASE_SEED
 from trainer import keys
 
 UNTRAINED = "base"
-MARK = "@0"  # appended to the id of the run whose step 0 it shows
 
 
 def with_untrained(runs: Runs, variants: Collection[str]) -> Runs:
