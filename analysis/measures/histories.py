@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Literal
 
 import numpy as np
@@ -174,10 +175,14 @@ class Histories:
         return Curves(np.asarray(part.columns, dtype=float), part.to_numpy(dtype=float), last, horizon)
 
     def _full_key(self, key: str) -> str:
-        if not key.endswith("_at_"):
-            return key
-        sizes = [int(name.removeprefix(key)) for name in self.runs.logged if name.startswith(key)]
-        return f"{key}{max(sizes, default=0)}"
+        return full_key(key, self.runs.logged)
+
+
+def full_key(key: str, logged: Iterable[str]) -> str:
+    """Completes a prefix such as ``val/all/average_at_`` with the largest logged number of responses."""
+    if not key.endswith("_at_"):
+        return key
+    return f"{key}{max((int(name.removeprefix(key)) for name in logged if name.startswith(key)), default=0)}"
 
 
 def _trainers(table: pd.DataFrame) -> tuple[pd.Series[bool], pd.Series[bool]]:
