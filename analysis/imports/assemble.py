@@ -19,6 +19,7 @@ from analysis.imports.endings import with_divergence, with_states
 from analysis.imports.joining import Joined, Runs
 from analysis.imports.metric_names import name_notes, our_names
 from analysis.imports.pieces import NO_STEP, Note
+from analysis.imports.scores import ByStep, behind, with_summaries
 from analysis.imports.study import Cell, Imported, as_study
 from analysis.imports.words import BENCHMARK, UNTRAINED, is_result, names_method
 from trainer.errors import ConfigError
@@ -101,7 +102,12 @@ def _cut(each: Joined, until: int, notes: list[Note]) -> Joined:
         raise ConfigError(f"--until {until}: the run {run.name!r} begins later, at step {first}")
     if each.finals and run.last_step > until:
         notes.append(Note(f"final results of runs that are longer than {until} steps are left out"))
-    return replace(each, run=replace(run, metrics=metrics), finals={} if run.last_step > until else each.finals)
+    if run.last_step <= until:
+        return each
+    scores: dict[str, ByStep] = {
+        key: {step: it for step, it in own.items() if step is not None} for key, own in each.scores.items()
+    }
+    return replace(each, run=replace(run, metrics=metrics), finals={}, scores=scores)
 
 
 def _has_one_step(each: Joined) -> bool:
@@ -165,6 +171,7 @@ def _place_finals(runs: Sequence[Joined], reference: str | None, notes: list[Not
             )
             metrics[key] = steps.astype(np.int64), np.full(len(steps), value)
         each.run = replace(each.run, metrics=metrics)
+        each.scores = {key: {None: own.get(None) or [*own.values()][-1]} for key, own in each.scores.items() if own}
 
 
 def _with_final(curve: Series | None, value: float, last: int, notes: list[Note]) -> Series:
@@ -188,7 +195,9 @@ def _with_seeds(runs: Sequence[Joined], reference: str | None, notes: list[Note]
         notes.append(Note("each variant has one run, with different seeds: these runs are compared"))
     known = known[:1] if are_single else known
     cells: list[Cell] = []
-    for each in runs:
+    metrics = [each.run.metrics for each in runs]
+    scores = with_summaries(metrics, [behind(each.run.metrics, each.scores) for each in runs])
+    for each, by_problem in zip(runs, scores, strict=True):
         own = seeds[each.variant]
         if each.variant == reference and len(own) == 1:
             given = known or [each.seed or 0]
@@ -208,11 +217,8 @@ def _with_seeds(runs: Sequence[Joined], reference: str | None, notes: list[Note]
         else:
             given = [each.seed]
         run = replace(each.run, settings={key: value for key, value in each.run.settings.items() if value})
-        is_reference = each.variant == reference
-        cells += [
-            Cell(run, each.variant, seed, each.axes, "done", is_reference, are_single, each.problems, each.has_seed)
-            for seed in given
-        ]
+        cell = Cell(run, each.variant, 0, each.axes, "done", each.variant == reference, are_single, each.problems)
+        cells += [replace(cell, seed=seed, has_seed=each.has_seed, scores=by_problem) for seed in given]
     return cells
 
 

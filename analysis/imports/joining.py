@@ -13,6 +13,7 @@ from analysis.imports.cells import axis_values, spellings
 from analysis.imports.clashes import agree, differ, slot
 from analysis.imports.families import is_evaluation, is_side_note
 from analysis.imports.pieces import Family, Placed
+from analysis.imports.scores import ByStep
 from analysis.imports.words import BENCHMARK, HELD_OUT, TRAINING, is_accuracy, words_of
 from trainer.errors import ConfigError
 from trainer.terminal import inert
@@ -26,7 +27,7 @@ Key = tuple[str, int | None, tuple[tuple[str, str], ...]]  # variant, seed and a
 class Joined:
     """A run from all of its pieces. run: the curves. finals: the values without a step.
 
-    problems: for each metric that is a mean over problems, their ids.
+    problems: for each metric that is a mean over problems, their ids. scores: the result on each.
     is_numbered: `seed` only numbers repeated runs.
     """
 
@@ -36,6 +37,7 @@ class Joined:
     run: LoggedRun
     finals: dict[str, float] = field(default_factory=dict)
     problems: dict[str, frozenset[str]] = field(default_factory=dict)
+    scores: dict[str, ByStep] = field(default_factory=dict)
     is_numbered: bool = False
 
     @property
@@ -187,6 +189,9 @@ def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], i
                 measured[key] = inert(each.benchmark), inert("/".join(filter(None, (each.prefix, split, metric))))
             if each.piece.problems:
                 joined.problems[key] = each.piece.problems
+            if (scores := each.piece.scores.get(metric)) and each.split.lower() not in TRAINING:
+                at_step = scores if each.piece.has_steps else dict.fromkeys([each.step], *scores.values())
+                joined.scores[key] = {**joined.scores.get(key, {}), **at_step}
             if not each.has_steps:
                 joined.finals[key] = float(values[-1])
             else:
@@ -236,13 +241,15 @@ def _add(found: Runs, own: Mapping[Key, Joined], family: Family) -> None:
         )
     for place, each in own.items():
         names = {key: f"{prefix}/{key}" if key in others else key for key in (*each.run.metrics, *each.finals)}
-        joined = found.runs.setdefault(place, replace(each, run=replace(each.run, metrics={}), finals={}, problems={}))
+        empty = replace(each, run=replace(each.run, metrics={}), finals={}, problems={}, scores={})
+        joined = found.runs.setdefault(place, empty)
         joined.run = replace(_with_settings(joined.run, each.run), settings=each.run.settings | joined.run.settings)
         for key, series in each.run.metrics.items():
             there = joined.run.metrics.get(names[key])
             joined.run.metrics[names[key]] = series if there is None else _continued(series, there)
         joined.finals = {names[key]: value for key, value in each.finals.items()} | joined.finals
         joined.problems |= {names[key]: ids for key, ids in each.problems.items()}
+        joined.scores |= {names[key]: {**it, **joined.scores.get(names[key], {})} for key, it in each.scores.items()}
 
 
 def _clash(first: Joined, second: Joined, key: str) -> bool:

@@ -8,6 +8,7 @@ from functools import cached_property
 from pathlib import Path
 
 from analysis.imports import LoggedRun
+from analysis.imports.scores import ByStep
 
 NO_STEP = 1  # the step of values that have none, until they are placed at the end of their run
 
@@ -20,6 +21,7 @@ class Piece:
     variant, seed: as a column has them.
     dimensions: the values of other columns that tell rows of one run and step apart.
     problems: if the values are means over problems, the ids of these problems.
+    scores: the result on each of them, by metric.
     is_numbered: `seed` only numbers repeated runs.
     """
 
@@ -31,6 +33,7 @@ class Piece:
     dimensions: Mapping[str, str] = field(default_factory=dict)
     has_steps: bool = True
     problems: frozenset[str] = frozenset()
+    scores: Mapping[str, ByStep] = field(default_factory=dict)
     is_numbered: bool = False
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import numpy as np
 
 from analysis.imports.pieces import Note, Part, Piece
+from analysis.imports.scores import of_shards
 from analysis.imports.words import END, START
 
 _SHARD = re.compile(r"[-_.]?" + START + r"(?:shard|part|chunk|gpu|worker)[-_]?\d+(?:[-_]?of[-_]?\d+)?" + END, re.I)
@@ -67,10 +68,12 @@ def _whole(path: Path) -> Path:
 
 
 def _joined(pieces: Sequence[Piece]) -> Piece:
-    metrics = {}
+    metrics, scores = {}, {}
     for key in dict.fromkeys(key for piece in pieces for key in piece.run.metrics):
         having = [piece for piece in pieces if key in piece.run.metrics]
         values, weights = [it.run.metrics[key][1][0] for it in having], [len(it.problems) for it in having]
         metrics[key] = having[0].run.metrics[key][0], np.array([np.average(values, weights=weights)])
+        shards = [each for it in having for each in it.scores.get(key, {}).values()]
+        scores[key] = dict.fromkeys(having[0].scores.get(key, {}), of_shards(shards)) if shards else {}
     problems = frozenset(problem for piece in pieces for problem in piece.problems)
-    return replace(pieces[0], run=replace(pieces[0].run, metrics=metrics), problems=problems)
+    return replace(pieces[0], run=replace(pieces[0].run, metrics=metrics), problems=problems, scores=scores)

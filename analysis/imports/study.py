@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 import numpy as np
 import pandas as pd
+import pyarrow as pa
 
 from analysis.imports import LoggedRun
+from analysis.imports.scores import Scores, table_of
 from analysis.runs import WITHOUT_SEED, Runs
 from analysis.runs.frames import metric_table, run_table
 from analysis.runs.replicates import BASE_SEED
@@ -28,6 +31,7 @@ class Cell:
 
     is_reference: it has one result, which applies to every seed and step, as that of the untrained model does.
     is_alone: every variant has one run, so messages need not name seeds.
+    scores: for such metrics, the result on each problem by step.
     has_seed: the files record its seed. Otherwise `seed` only numbers the run.
     problems: for each metric that is a mean over problems, their ids.
     """
@@ -41,6 +45,7 @@ class Cell:
     is_alone: bool = False
     problems: Mapping[str, frozenset[str]] = field(default_factory=dict)
     has_seed: bool = True
+    scores: Mapping[str, Mapping[int, Scores]] = field(default_factory=dict)
 
     @property
     def point(self) -> str:
@@ -73,12 +78,19 @@ class Imported:
         for run_id in self.table["run_id"]:
             yield _points(run_id, by_id[run_id].run, self.names)
 
+    def problems(self) -> pa.Table | None:
+        """The results on each problem, as `analysis.runs.problems` describes them. None if the files have none."""
+        return _problems(self.cells, self.names)
+
     def runs(self) -> Runs:
         """The study as `Runs`, in memory."""
         points = join(list(self.points()))
         names = tuple(dict.fromkeys(self.table["point"]))
         metrics = metric_table(points, self.table, self.axes)
-        return Runs(self.name, self.table, metrics, self.axes, names, self.plan, source=self.cells[0].run.source)
+        # Without their metrics, so that these are not kept in memory twice.
+        cells = [replace(cell, run=replace(cell.run, metrics={})) for cell in self.cells if cell.scores]
+        problems, source = partial(_problems, cells, self.names), self.cells[0].run.source
+        return Runs(self.name, self.table, metrics, self.axes, names, self.plan, source=source, problems=problems)
 
 
 def as_study(
@@ -93,6 +105,15 @@ def as_study(
 
 def _run_id(cell: Cell) -> str:
     return cell.label + MARK * cell.is_reference
+
+
+def _problems(cells: Sequence[Cell], names: Mapping[str, str]) -> pa.Table | None:
+    return table_of(
+        (_run_id(cell), names.get(key, key), step, scores)
+        for cell in cells
+        for key, by_step in cell.scores.items()
+        for step, scores in sorted(by_step.items())
+    )
 
 
 def _stored(name: str, cell: Cell, settings: Sequence[str]) -> StoredRun:

@@ -17,11 +17,13 @@ from analysis.imports.dimensions import Roles, conflicts
 from analysis.imports.layouts import long_form
 from analysis.imports.options import ReadOptions
 from analysis.imports.pieces import NO_STEP, Part, Piece
+from analysis.imports.problem_rows import ProblemRows
 from analysis.imports.roles import ATTEMPT, COLUMNS, NOT_LOGGED, ROW, roles_of
+from analysis.imports.scores import ByStep
 from analysis.imports.settings import LONGEST
 from analysis.imports.sheet import Sheet, shown
 from analysis.imports.words import is_result, names_measure
-from analysis.stores.points import Floats, Ints
+from analysis.stores.points import Ints
 from trainer.errors import ConfigError
 from trainer.tables import name_key
 from trainer.values import few
@@ -201,6 +203,7 @@ class _Splitter:
     def __init__(self, sheet: Sheet, frame: Frame, roles: Roles) -> None:
         self.sheet, self.frame, self.roles = sheet, frame, roles
         self.values = {name: frame.floats(name) for name in roles.metrics}
+        self.problems = ProblemRows(frame, roles) if roles.has_problems else None
         empty = [name for name, column in self.values.items() if np.isnan(column).all()]
         self.unused = {name: EMPTY for name in empty if isinstance(sheet.rows, pd.DataFrame) or names_measure(name)}
         for name in roles.metrics:
@@ -245,9 +248,11 @@ class _Splitter:
         steps = (
             roles.steps[rows].astype(np.int64) if has_steps and roles.steps is not None else np.full(len(rows), NO_STEP)
         )
-        series = self._series(rows, steps)
-        if roles.has_problems:
-            series = self._over_problems(series, rows)
+        places = self._places(rows)
+        series = self._series(rows, steps, places)
+        scores: Mapping[str, ByStep] = {}
+        if self.problems is not None:
+            series, scores = self.problems.means(series, {name: rows[places.get(name, ...)] for name in series})
         metrics, repeated = ordered(series, self.sheet.is_log)
         if repeated:
             self._note_repeats(series)
@@ -264,13 +269,20 @@ class _Splitter:
             named["split"] = "eval" if self.frame.floats(roles.split)[rows[0]] == 1 else "train"
         dimensions = {name: fixed[name] for name in roles.dimensions if name in fixed}
         found = Piece(run, named["variant"], named["seed"], named["split"] or "", named["benchmark"] or "", dimensions)
-        return replace(found, has_steps=has_steps, problems=self._problems(rows, steps), is_numbered=roles.is_numbered)
+        problems = frozenset[str]() if self.problems is None else self.problems.ids(rows, steps)
+        return replace(found, has_steps=has_steps, problems=problems, scores=scores, is_numbered=roles.is_numbered)
 
-    def _series(self, rows: Ints, steps: Ints) -> dict[str, Series]:
-        if self.roles.key is not None and self.roles.value is not None:
-            (codes, names), values = self.frame.codes(self.roles.key), self.values[self.roles.value][rows]
-            named = [(codes[rows[at[0]]], at) for at in _rows_by(codes[rows])]
-            return {names[code] if code >= 0 else self.roles.value: (steps[at], values[at]) for code, at in named}
+    def _places(self, rows: Ints) -> dict[str, Ints]:
+        """In a table with a row for each value, the positions of each metric among these rows."""
+        if self.roles.key is None or self.roles.value is None:
+            return {}
+        codes, names = self.frame.codes(self.roles.key)
+        named = [(codes[rows[at[0]]], at) for at in _rows_by(codes[rows])]
+        return {names[code] if code >= 0 else self.roles.value: at for code, at in named}
+
+    def _series(self, rows: Ints, steps: Ints, places: Mapping[str, Ints]) -> dict[str, Series]:
+        if places and self.roles.value is not None:
+            return {name: (steps[at], self.values[self.roles.value][rows[at]]) for name, at in places.items()}
         found = {}
         part = slice(rows[0], rows[-1] + 1) if rows[-1] - rows[0] == len(rows) - 1 else rows  # a slice needs no copy
         for name, column in self.values.items():
@@ -285,33 +297,6 @@ class _Splitter:
         if isinstance(given, pd.DataFrame) or not self.sheet.is_log or not VITAL.fullmatch(name):
             return None
         return np.array([name in given[number - 1] for number in self.frame.table.index[rows]])
-
-    def _over_problems(self, series: Mapping[str, Series], rows: Ints) -> dict[str, Series]:
-        """For each step, the mean over problems of the mean over their responses."""
-        roles = self.roles
-        is_long = roles.key is not None or roles.problem is None
-        problems = None if is_long else self.frame.codes(str(roles.problem))[0][rows]
-        found = {name: _mean(steps, problems, values) for name, (steps, values) in series.items()}
-        counts = {name_key(name): name for name in series}
-        right = next((counts[key] for key in ("n_correct", "num_correct") if key in counts), None)
-        total = next((counts[key] for key in ("n_samples", "num_samples", "n", "k") if key in counts), None)
-        if right and total and "accuracy" not in counts:
-            with np.errstate(invalid="ignore", divide="ignore"):
-                found["accuracy"] = _mean(series[right][0], problems, series[right][1] / series[total][1])
-        lacking = [name for name, (_, values) in series.items() if is_result(name) and 0 < np.isnan(values).mean() < 1]
-        over = "rows" if is_long else f"problems ({roles.problem})"
-        roles.notes.append(f"values are means over {over}")
-        roles.notes += [f"rows without a value of {name} do not count in its mean" for name in lacking[:3]]
-        return found
-
-    def _problems(self, rows: Ints, steps: Ints) -> frozenset[str]:
-        if not self.roles.has_problems:
-            return frozenset()
-        last = rows[steps == steps.max()]
-        if self.roles.problem is None:
-            return frozenset(map(str, range(len(last))))
-        codes, texts = self.frame.codes(self.roles.problem)
-        return frozenset(texts[code][-LONGEST:] for code in np.unique(codes[last]) if code >= 0)
 
     def _note_repeats(self, series: Mapping[str, Series]) -> None:
         for steps, values in series.values():
@@ -332,13 +317,3 @@ class _Splitter:
 
 def _starts_again(steps: Ints) -> bool:
     return bool(((np.diff(steps) < 0) & (steps[1:] <= steps[0])).any())
-
-
-def _mean(steps: Ints, problems: Ints | None, values: Floats) -> Series:
-    found = pd.Series(values)
-    if problems is not None:  # a row without an id is a separate problem
-        ids = np.where(problems < 0, -1 - np.arange(len(problems)), problems)
-        found = found.groupby([steps, ids]).mean().groupby(level=0).mean()
-    else:
-        found = found.groupby(steps).mean()
-    return found.index.to_numpy(np.int64), np.asarray(found, np.float64)

@@ -38,6 +38,8 @@ def write(study: Imported, target: Path, replace: bool = True) -> None:
     codes, whole = np.empty(0, np.int32), np.empty(0, np.int64)
     nothing = metric_table(Points((), (), codes, codes, whole, np.empty(0), whole), study.table, study.axes)
     points = tuple(dict.fromkeys(study.table["point"]))
-    runs = Runs(study.name, study.table, nothing, study.axes, points, study.plan, source=str(target))
+    runs = Runs(
+        study.name, study.table, nothing, study.axes, points, study.plan, source=str(target), problems=study.problems
+    )
     target.parent.mkdir(parents=True, exist_ok=True)
     write_study(target, runs, followed(study.points(), f"writing {study.name}", len(study.table)), replace)

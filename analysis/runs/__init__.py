@@ -6,16 +6,19 @@ May import: common, `trainer.config`, `stores`.
 from __future__ import annotations
 
 import warnings
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import pandas as pd
 
 from trainer import keys
 from trainer.errors import ConfigError, nearest
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 # A run table has a column for each setting, more than 100. pandas takes that for the result of many inserts.
 warnings.filterwarnings(
@@ -65,6 +68,8 @@ class Runs:
     pooled_looks: the planned looks of several sweeps, which have no common plan. Use `looks` instead.
     known_missing: replaces the plan's missing trials after runs were pooled or selected. Use `missing` instead.
     unread: the metrics that the runs have logged, but that were not read.
+    problems: for files that were read directly, makes the table of `analysis.runs.problems`.
+    pooled_from: the sweeps of pooled runs, without their metrics. They show where each run's records are.
     """
 
     sweep: str
@@ -79,6 +84,8 @@ class Runs:
     pooled_looks: tuple[int, ...] = ()
     known_missing: tuple[Mapping[str, Any], ...] | None = None
     unread: tuple[str, ...] = ()
+    problems: Callable[[], pa.Table | None] | None = field(default=None, repr=False)
+    pooled_from: tuple[Runs, ...] = field(default=(), repr=False)
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""

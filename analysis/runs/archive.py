@@ -2,9 +2,10 @@
 
 An archive is a zip file with a `manifest.json` and, for each sweep, `<sweep>/runs.parquet` and
 `<sweep>/metrics.parquet`. If the runs recorded which problems they solved, there are also `<sweep>/eval.parquet` and
-`<sweep>/final.parquet`, and on request `<sweep>/samples.parquet`. The manifest contains the SHA-256 of each file, each
-sweep's plan, and the versions that made the runs and the archive. Equal runs give equal bytes, apart from the time of
-writing, which SOURCE_DATE_EPOCH can fix.
+`<sweep>/final.parquet`, and on request `<sweep>/samples.parquet`. Imported runs have `<sweep>/problems.parquet`
+instead (`analysis.runs.problems`). The manifest contains the SHA-256 of each file, each sweep's plan, and the versions
+that made the runs and the archive. Equal runs give equal bytes, apart from the time of writing, which
+SOURCE_DATE_EPOCH can fix.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ def built_in_runs(sweep: str) -> Runs | None:
 
 
 def read_beside(source: str, sweep: str, kind: str) -> pa.Table | None:
-    """Another table of a sweep in the archive `source`: ``eval``, ``final`` or ``samples``. None if there is none.
+    """Another table of a sweep in the archive `source`, such as ``eval`` or ``samples``. None if there is none.
 
     It has the columns that the runs recorded, then step and run_id. Raises `ConfigError` like `read_archive`.
     """

@@ -25,6 +25,7 @@ import pyarrow.parquet as pq
 from analysis.runs import ALL_KEYS, Runs, is_custom
 from analysis.runs.archive import AXES
 from analysis.runs.manifest import FORMAT, MANIFEST
+from analysis.runs.problems import PROBLEMS
 from analysis.runs.recorded import recorded_table
 from analysis.runs.samples import FINAL, SAMPLES, SOLVED
 from analysis.stores.cache import parquet_options, write_parquet
@@ -65,7 +66,7 @@ def write_archive(
     members: dict[str, bytes] = {}
     entries = []
     for runs in sources:
-        entry, files = _entry(runs, metric_keys, (SOLVED, FINAL, SAMPLES) if samples else (SOLVED, FINAL))
+        entry, files = _entry(runs, metric_keys, (SOLVED, FINAL, PROBLEMS, *[SAMPLES] * samples))
         members |= files
         entries.append(entry)
     return _write_all(path, entries, members, replace)
@@ -79,7 +80,9 @@ def write_study(path: Path, runs: Runs, parts: Iterator[Points], replace: bool =
     folder = _folder(runs)
     metrics, points = _streamed(parts)
     members = {f"{folder}/runs.parquet": _parquet(_runs_table(runs)), f"{folder}/metrics.parquet": metrics}
-    return _write_all(path, [_described(runs, points, {})], members, replace)
+    problems = runs.problems() if runs.problems else None
+    recorded = {} if problems is None else {f"{folder}/{PROBLEMS}.parquet": _lists(problems)}
+    return _write_all(path, [_described(runs, points, recorded)], members | recorded, replace)
 
 
 def _write_all(

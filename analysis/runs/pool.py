@@ -79,6 +79,10 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
         pooled_looks=max((source.looks for source in sources), key=len),
         known_missing=_missing(sources, table),
         unread=tuple(dict.fromkeys(key for source in sources for key in source.unread)),
+        pooled_from=tuple(
+            replace(source, runs=own, metrics=source.metrics[:0].copy())
+            for source, own in zip(sources, tables, strict=True)
+        ),
     )
     return with_one_seed(found)
 

@@ -16,8 +16,9 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from analysis.runs import Runs, is_imported
+from analysis.runs import MARK, Runs, is_imported
 from analysis.runs.archive import ENDING, read_beside
+from analysis.runs.problems import PROBLEMS
 from analysis.runs.replicates import BASE_SEED
 from analysis.stores import Store, StoredRun
 from analysis.stores.open import open_store, readable
@@ -27,6 +28,7 @@ from trainer.terminal import followed
 Step = int | Literal["last", "all"]
 Row = dict[Any, Any]  # the columns of a run table that identify a run
 Recorded = Mapping[int, Callable[[], pa.Table]]  # step: function that reads its table
+Places = Mapping[str, Mapping[int, npt.NDArray[np.intp]]]  # the positions of rows, by run_id and step
 
 _STEP = re.compile(r"[^/]+/step_(\d+)\.parquet")
 
@@ -79,6 +81,20 @@ def recorded_since(folder: str, runs: Runs, first: Mapping[str, float]) -> pd.Da
     return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame()
 
 
+def recorded_of(folder: str, runs: Runs, run_id: str) -> dict[int, Callable[[], pd.DataFrame]]:
+    """For each step at which one run recorded such a table, a function that reads it."""
+
+    def frame(read: Callable[[], pa.Table]) -> pd.DataFrame:
+        with readable(runs.source):
+            found: pd.DataFrame = read().to_pandas()
+        return found
+
+    chosen = replace(runs, runs=runs.runs[runs.runs["run_id"] == run_id])
+    with readable(runs.source):
+        recorded = _recorded(folder, chosen, None) if runs.source else ()
+        return {step: partial(frame, read) for _, found in recorded for step, read in found.items()}
+
+
 def recorded_steps(folder: str, runs: Runs) -> list[int]:
     """All steps at which a run of the sweep recorded such a table, in order."""
     with readable(runs.source):
@@ -100,15 +116,27 @@ def recorded_table(folder: str, runs: Runs) -> pa.Table | None:
 
 def _recorded(folder: str, runs: Runs, seeds: Collection[int] | None) -> Iterator[tuple[Row, Recorded]]:
     """What identifies each run, optionally only those of `seeds`, with its recorded tables."""
-    if is_imported(runs) and not runs.source.endswith(ENDING):
-        return  # its source is a file or a server of another tool
+    if runs.pooled_from:
+        for part in runs.pooled_from:
+            own = part.runs[part.runs["run_id"].isin(runs.runs["run_id"])]
+            yield from _recorded(folder, replace(part, runs=own), seeds) if len(own) else ()
+        return
     chosen = runs.runs if seeds is None else runs.runs[runs.runs["seed"].isin(list(seeds))]
     naming = dict.fromkeys(["run_id", "sweep", "variant", "seed", *runs.axes, BASE_SEED])
     rows = chosen[[name for name in naming if name in chosen]].to_dict("records")
-    yield from (_archived if runs.source.endswith(ENDING) else _stored)(folder, runs, rows)
+    if runs.source.endswith(ENDING):
+        file = Path(runs.source)
+        yield from _by_run(
+            *_beside(runs.source, file.stat().st_mtime_ns if file.is_file() else 0, runs.sweep, folder), rows
+        )
+    elif is_imported(runs):  # its source is a file or a server of another tool
+        yield from _by_run(*_of_files(runs.problems), rows) if folder == PROBLEMS and runs.problems else ()
+    elif folder != PROBLEMS:
+        yield from _stored(folder, runs, rows)
 
 
 def _stored(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
+    rows = [row for row in rows if not row["run_id"].endswith(MARK)]  # the store has no copies of the untrained model
     store = open_store(runs.source)
     stored = _places(store, runs.sweep, [row["run_id"] for row in rows])
     for row in rows:
@@ -132,9 +160,7 @@ def _places(store: Store, sweep: str, wanted: Sequence[str]) -> Mapping[str, Sto
     return known
 
 
-def _archived(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
-    file = Path(runs.source)
-    columns, places = _beside(runs.source, file.stat().st_mtime_ns if file.is_file() else 0, runs.sweep, folder)
+def _by_run(columns: pa.Table | None, places: Places, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
     if columns is None:
         return
     for row in rows:
@@ -143,11 +169,17 @@ def _archived(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Ro
 
 
 @lru_cache(maxsize=4)  # the dashboard requests one variant at a time
-def _beside(
-    source: str, _written: int, sweep: str, folder: str
-) -> tuple[pa.Table | None, Mapping[str, Mapping[int, npt.NDArray[np.intp]]]]:
-    """A table of an archive without its column run_id, and the positions of each run's rows by step."""
-    table = read_beside(source, sweep, folder)
+def _beside(source: str, _written: int, sweep: str, folder: str) -> tuple[pa.Table | None, Places]:
+    return _indexed(read_beside(source, sweep, folder))
+
+
+@lru_cache(maxsize=1)
+def _of_files(table: Callable[[], pa.Table | None]) -> tuple[pa.Table | None, Places]:
+    return _indexed(table())
+
+
+def _indexed(table: pa.Table | None) -> tuple[pa.Table | None, Places]:
+    """A table of several runs without its column run_id, and the positions of their rows."""
     if table is None:
         return None, {}
     found: dict[str, dict[int, npt.NDArray[np.intp]]] = {}

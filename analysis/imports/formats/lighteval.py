@@ -11,8 +11,9 @@ import pyarrow as pa
 from pyarrow import parquet
 
 from analysis.imports.formats.evaluations import TIME, Evaluation, accuracies_in, place_of, sheets_of, time_of
-from analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in, problem_of
+from analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in
 from analysis.imports.sheet import Format, Sheet
+from analysis.runs.problems import text_id
 from trainer import limits
 from trainer.errors import ConfigError
 
@@ -96,7 +97,7 @@ def _responses(file: Path, prefix: str) -> list[Row]:
         raise ConfigError(f"{file} is not a valid Parquet file: copy it again, or remove it") from None
     rows = []
     for place, line in enumerate(lines):
-        problem = problem_of(line["example"]) if "example" in line else mapping(line.get("doc")).get("id") or place
+        problem = text_id(line["example"]) if "example" in line else mapping(line.get("doc")).get("id") or place
         if values := numbers(mapping(line.get(columns[1]))):
             rows.append(values | {"problem": f"{prefix}{problem}"})
     return rows

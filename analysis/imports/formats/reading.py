@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -73,11 +72,6 @@ def whole(value: object) -> int | None:
     except ValueError:
         return None
     return int(number) if number.is_integer() and abs(number) < 2**63 else None
-
-
-def problem_of(prompt: object) -> str:
-    """A short name for a problem that has no id. It is the same in all runs."""
-    return hashlib.sha256(str(prompt).encode(errors="replace")).hexdigest()[:16]
 
 
 def by_step(logged: Iterable[tuple[int, Mapping[str, float]]]) -> list[Row]:

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pandas as pd
 
-from analysis.imports.formats.reading import NO_METRICS, Row, Unused, numbers, objects_in, problem_of, whole
+from analysis.imports.formats.reading import NO_METRICS, Row, Unused, numbers, objects_in, whole
 from analysis.imports.sheet import Format, Sheet
+from analysis.runs.problems import text_id
 
 _NAME = re.compile(r"\d{1,18}\.jsonl")
 _START = re.compile(rb'\W*"input"\s*:')
@@ -57,7 +58,7 @@ def _frame(file: Path) -> pd.DataFrame:
             sessions.add(session[1])
         step = whole(line.get("step"))
         row: Row = numbers(line, without=("input", "output", "gts", "uid", "request_id", "pred", "index"))
-        row |= {"step": int(file.stem) if step is None else step, "problem": problem_of(line.get("input"))}
+        row |= {"step": int(file.stem) if step is None else step, "problem": text_id(line.get("input"))}
         if isinstance(line.get("data_source"), str):  # only if the reward function returns it
             row["benchmark"] = line["data_source"]
         rows[number] = row

@@ -1,0 +1,116 @@
+"""Keeps the result on each problem next to its mean, until it is in the table of a study."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+import numpy.typing as npt
+import pandas as pd
+import pyarrow as pa
+
+from analysis.imports import Series
+from analysis.imports.words import is_result
+from analysis.runs.problems import SCHEMA, matched_by, position_ids, reproduces
+from analysis.stores.points import Floats
+
+Ids = npt.NDArray[np.object_]
+
+
+@dataclass(frozen=True)
+class Scores:
+    """The result on each problem, for one run, metric and step."""
+
+    ids: Ids
+    values: Floats
+
+    @cached_property
+    def mean(self) -> float:
+        return float(self.values.mean())
+
+
+ByStep = Mapping[int | None, Scores]  # None: a final result that has no step yet
+
+
+def of_shards(shards: Sequence[Scores]) -> Scores:
+    """The scores of all shards. If each shard numbers its problems from the start, only their positions are left."""
+    ids, values = np.concatenate([it.ids for it in shards]), np.concatenate([it.values for it in shards])
+    if matched_by(ids) == "position" or (len({*ids}) < len(ids) and all(map(str.isdigit, ids))):
+        return Scores(np.array(position_ids(len(ids)), object), values)
+    places, problems = pd.factorize(ids)
+    return Scores(problems, np.bincount(places, values) / np.bincount(places))
+
+
+def behind(metrics: Mapping[str, Series], scores: Mapping[str, ByStep]) -> dict[str, dict[int, Scores]]:
+    """Those scores of a run whose mean is the value of their metric. Scores without a step belong to its last one."""
+    found: dict[str, dict[int, Scores]] = defaultdict(dict)
+    for key in (key for key in scores if key in metrics):
+        logged = _by_step(metrics[key])
+        for step, each in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
+            at = max(logged, default=0) if step is None else step
+            if at in logged and reproduces(each.mean, logged[at]):
+                found[key][at] = each
+    return dict(found)
+
+
+def with_summaries(
+    metrics: Sequence[Mapping[str, Series]], scores: Sequence[Mapping[str, Mapping[int, Scores]]]
+) -> list[dict[str, Mapping[int, Scores]]]:
+    """Adds the scores of summaries with another name, such as ``accuracy`` next to the column ``correct``.
+
+    Both arguments have an entry for each run. A summary must be the column's mean, or this in percent, wherever a run
+    has both. If several columns fit, they must have the same values.
+    """
+    found = [dict(each) for each in scores]
+    columns = [*dict.fromkeys(key for each in scores for key in each if is_result(key))]
+    for key in dict.fromkeys(key for each in metrics for key in each if columns and is_result(key)):
+        logged = [_by_step(each[key]) if key in each else {} for each in metrics]
+        fitting = [
+            (name, unit) for name in columns for unit in (1, 100) if name != key and _fits(logged, scores, name, unit)
+        ]
+        for own, given, values in zip(found, scores, logged, strict=True) if fitting else ():
+            added = {}
+            for step in values.keys() - given.get(key, {}).keys():
+                same = [(given[name][step], unit) for name, unit in fitting if step in given.get(name, {})]
+                if same and all(np.array_equal(it.values, same[0][0].values) for it, _ in same):
+                    added[step] = replace(same[0][0], values=same[0][0].values * same[0][1])
+            if added:
+                own[key] = {**given.get(key, {}), **added}
+    return found
+
+
+def _fits(
+    logged: Sequence[Mapping[int, float]], scores: Sequence[Mapping[str, Mapping[int, Scores]]], name: str, unit: int
+) -> bool:
+    """Means of 0 or 1 show nothing, because many columns have them."""
+    both = [
+        (each.mean, values[step])
+        for values, own in zip(logged, scores, strict=True)
+        for step, each in own.get(name, {}).items()
+        if step in values
+    ]
+    return all(reproduces(unit * mean, value) for mean, value in both) and any(mean not in (0, 1) for mean, _ in both)
+
+
+def _by_step(series: Series) -> dict[int, float]:
+    return dict(zip(series[0].tolist(), series[1].tolist(), strict=True))
+
+
+def table_of(scores: Iterable[tuple[str, str, int, Scores]]) -> pa.Table | None:
+    """The table of `analysis.runs.problems` from run id, key, step and scores. None without any."""
+    given = list(scores)
+    if not given:
+        return None
+    run_ids, keys, steps, found = zip(*given, strict=True)
+    places = np.repeat(np.arange(len(found)), [len(each.ids) for each in found])
+    columns = {
+        "key": pa.array(keys).take(places),
+        "problem_id": np.concatenate([each.ids for each in found]),
+        "value": np.concatenate([each.values for each in found]),
+        "step": pa.array(steps).take(places),
+        "run_id": pa.array(run_ids).take(places),
+    }
+    return pa.table(columns, schema=SCHEMA)

@@ -1,0 +1,125 @@
+"""Reads the result of a run on each problem, for intervals over problems."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from functools import cache
+
+import numpy as np
+import pandas as pd
+
+from analysis.measures.benchmarks import MEAN, benchmarks
+from analysis.measures.histories import full_key
+from analysis.runs import MARK, Runs
+from analysis.runs.problems import PROBLEMS, MatchedBy, matched_by, reproduces
+from analysis.runs.recorded import recorded_of
+from analysis.runs.samples import FINAL, SOLVED
+from trainer import keys
+
+_OWN = re.compile(r"(?P<when>val|final)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
+
+
+class ProblemResults:
+    """The results on each problem behind logged metrics. Each recorded table is read once, when it is first needed.
+
+    `sources` may be pooled, and need not contain the runs that `with_untrained` adds.
+    """
+
+    def __init__(self, sources: Sequence[Runs]) -> None:
+        self._sources = list(sources)
+        self._source_of: Callable[[str], int | None] = cache(self._find_source)
+        self._logged: Callable[[int, str], pd.DataFrame] = cache(self._find_logged)
+        self._tables: Callable[[int, str, str], dict[int, Callable[[], pd.DataFrame]]] = cache(self._find_tables)
+
+    def of(self, run_id: str, key: str) -> dict[int, pd.Series[float]]:
+        """By step, the run's mean result on each problem behind the metric `key`. Empty if it is not recorded.
+
+        A series has the metric's unit, and the problems' ids as its index. `key` may be a prefix, as in `Endpoint.key`.
+
+        The mean of a series is the logged value, apart from the rounding of a summary. A step is left out where this
+        does not hold, as for a mean over all responses if some problems have more of them. In the mean over benchmarks,
+        each result is multiplied by the weight of its benchmark, so a value may be above 1.
+
+        Raises `ConfigError` if a record is corrupted or its store does not answer.
+        """
+        key = full_key(key, [name for source in self._sources for name in source.logged])
+        original = run_id.removesuffix(MARK)
+        if (source := self._source_of(run_id)) is None and (source := self._source_of(original)) is None:
+            return {}
+        if key == MEAN and (parts := benchmarks(self._sources[source])):
+            return _weighted({name: self.of(run_id, each) for name, each in parts.items()})
+        logged = self._logged(source, key)
+        if run_id == original:
+            return self._checked(source, run_id, key)
+        # The untrained model has one result. An import has stored it; otherwise it is step 0 of another run.
+        own = self._checked(source, run_id, key) or self._checked(source, original, key, only=0)
+        return dict.fromkeys(sorted({*logged["step"].tolist()}), own[min(own)]) if own else {}
+
+    def matched_by(self, run_id: str, key: str) -> MatchedBy | None:
+        """What identifies the problems in `of`: "id", "text" or "position". None if nothing is recorded.
+
+        Positions match only between files with equally many rows. Nothing shows that these have the same order.
+        """
+        found = self.of(run_id, key)
+        return matched_by(name for each in found.values() for name in each.index) if found else None
+
+    def _checked(self, source: int, run_id: str, key: str, only: int | None = None) -> dict[int, pd.Series[float]]:
+        logged = self._logged(source, key)
+        logged = logged[(logged["run_id"] == run_id) & (only is None or logged["step"] == only)]
+        found = {}
+        for step, value in zip(logged["step"].tolist(), logged["value"].tolist(), strict=True):
+            results = self._at(source, run_id, key, step)
+            if results is not None and len(results) and reproduces(float(results.mean()), value):
+                found[step] = results
+        return dict(sorted(found.items()))
+
+    def _at(self, source: int, run_id: str, key: str, step: int) -> pd.Series[float] | None:
+        if read := self._tables(source, run_id, PROBLEMS).get(step):
+            rows = read()[read()["key"] == key]
+            return _series(rows, rows["value"])
+        named = _OWN.fullmatch(key)
+        if named and (read := self._tables(source, run_id, SOLVED if named["when"] == "val" else FINAL).get(step)):
+            return _accuracies(_in_set(read(), named["set"]), int(named["k"]) if named["kind"] == "pass" else 1)
+        return None
+
+    def _find_source(self, run_id: str) -> int | None:
+        return next((at for at, each in enumerate(self._sources) if each.runs["run_id"].eq(run_id).any()), None)
+
+    def _find_logged(self, source: int, key: str) -> pd.DataFrame:
+        metrics = self._sources[source].metrics
+        return metrics.loc[metrics["key"] == key, ["run_id", "step", "value"]]
+
+    def _find_tables(self, source: int, run_id: str, folder: str) -> dict[int, Callable[[], pd.DataFrame]]:
+        return {step: cache(read) for step, read in recorded_of(folder, self._sources[source], run_id).items()}
+
+
+def _in_set(rows: pd.DataFrame, name: str) -> pd.DataFrame:
+    """The rows of a held-out set or a level of difficulty, by its name in a key."""
+    if name == keys.VAL_ALL:
+        return rows
+    column, named = ("difficulty", keys.level) if name.startswith(keys.LEVEL) else ("split_set", keys.own_set)
+    return rows[rows[column].isin([it for it in rows[column].dropna().unique() if keys.accepted(named(it)) == name])]
+
+
+def _accuracies(rows: pd.DataFrame, k: int) -> pd.Series[float]:
+    """The unbiased pass@k of each problem. For k = 1 this is its share of correct responses."""
+    responses, correct = (rows[name].to_numpy(np.float64)[:, None] for name in ("responses", "correct"))
+    drawn = np.arange(k)
+    all_wrong = np.maximum(responses - correct - drawn, 0) / np.maximum(responses - drawn, 1)  # [problems, k]
+    return _series(rows, (correct / responses)[:, 0] if k == 1 else 1 - all_wrong.prod(axis=1))
+
+
+def _series(rows: pd.DataFrame, values: object) -> pd.Series[float]:
+    found = pd.Series(np.asarray(values, np.float64), index=pd.Index(rows["problem_id"], dtype="str"))
+    return found if found.index.is_unique else found.groupby(level=0, sort=False).mean()
+
+
+def _weighted(parts: dict[str, dict[int, pd.Series[float]]]) -> dict[int, pd.Series[float]]:
+    """The problems of all benchmarks, weighted so that each benchmark has the same share of their mean."""
+    found = {}
+    for step in sorted(set.intersection(*map(set, parts.values()))):
+        size = sum(len(each[step]) for each in parts.values()) / len(parts)
+        weighted = [(each[step] * size / len(each[step])).add_prefix(f"{name}/") for name, each in parts.items()]
+        found[step] = pd.concat(weighted)
+    return found

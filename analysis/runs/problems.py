@@ -1,0 +1,54 @@
+"""The form in which imported runs keep their result on each problem.
+
+The table has a row for each run, metric, step and problem. Its columns are key, problem_id, value, step and run_id. A
+copy of the untrained model has one step, which applies to all. An id shows what it was made from (`matched_by`).
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import re
+from collections.abc import Iterable
+from typing import Literal
+
+import pyarrow as pa
+
+PROBLEMS = "problems"  # the table's name in an archive
+SCHEMA = pa.schema(
+    [
+        ("key", pa.string()),
+        ("problem_id", pa.string()),
+        ("value", pa.float64()),
+        ("step", pa.int64()),
+        ("run_id", pa.string()),
+    ]
+)
+MatchedBy = Literal["id", "text", "position"]
+
+_POSITION = re.compile(r"(.*/)?row \d+ of \d+")  # perhaps after the name of a benchmark
+_TEXT = re.compile(r"(.*/)?text:[0-9a-f]{16}")
+
+
+def text_id(prompt: object) -> str:
+    """A short name for a problem that has no id. It is the same in all runs."""
+    return "text:" + hashlib.sha256(str(prompt).encode(errors="replace")).hexdigest()[:16]
+
+
+def position_ids(rows: int) -> list[str]:
+    """Names for problems without id and text. They match only those of a file with equally many rows."""
+    return [f"row {row} of {rows}" for row in range(1, rows + 1)]
+
+
+def matched_by(ids: Iterable[str]) -> MatchedBy:
+    """The least reliable source of these ids: an id in the file, the problem's text, or the position of its row."""
+    ids = list(ids)
+    return "position" if any(map(_POSITION.fullmatch, ids)) else "text" if any(map(_TEXT.fullmatch, ids)) else "id"
+
+
+def reproduces(mean: float, logged: float) -> bool:
+    """Whether a logged value is this mean. It may be rounded to three decimals, or to one if it is above 1."""
+    decimals = range(3 if abs(logged) <= 1 else 1, 7)
+    return math.isclose(mean, logged, rel_tol=1e-6, abs_tol=1e-9) or any(
+        abs(round(logged, each) - logged) < 1e-12 and abs(mean - logged) <= 0.5001 * 10**-each for each in decimals
+    )
