@@ -9,7 +9,7 @@ import os
 import re
 import shlex
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -42,6 +42,7 @@ class Sources:
     study: all other sources, read as one study.
     lines, warnings: how they were read. See also `lasting_warnings`.
     arguments: open the same runs in another command.
+    baselines: the runs of baseline files.
     """
 
     own: tuple[str, ...]
@@ -51,18 +52,28 @@ class Sources:
     lines: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     arguments: tuple[str, ...] = ()
+    baselines: tuple[Runs, ...] = ()
+
+    @property
+    def others(self) -> list[Runs]:
+        """The runs that are already read."""
+        return [*([] if self.study is None else [self.study]), *self.baselines]
 
     @property
     def label(self) -> str:
         """A title, which is also a file name for results."""
-        return ",".join(filter(None, (label(self.own), self.study.sweep if self.study else "")))
+        return ",".join(filter(None, (label(self.own), *(runs.sweep for runs in self.others))))
 
     def runs(
         self, metric_keys: Sequence[str] = ALL_KEYS, progress: Progress | None = None, environments: bool = False
     ) -> list[Runs]:
-        """minrl's own runs as `open_sources` returns them, then the study."""
+        """minrl's own runs as `open_sources` returns them, then the others."""
         found = open_sources(self.own, self.runs_dir, self.tracking_uri, metric_keys, progress, environments)
-        return found if self.study is None else [*found, self.study]
+        if self.baselines:
+            from analysis.baselines import stored_variant  # only here, because it needs the readers
+
+            stored_variant([*found, *self.others])  # raises if names clash
+        return [*found, *self.others]
 
 
 def find_sources(
@@ -78,7 +89,39 @@ def find_sources(
     A sweep or an imported study wins over a folder of the same name. Raises `ConfigError` for a name that is not found,
     for sources that form no study, and for reading options without a source to which they apply.
     """
-    options = options or ReadOptions()
+    files = [each for each in given if each.lower().endswith(".json") and not _is_address(each)]
+    stored = [each for each in files if is_baseline_file(each)]
+    found = _sources(
+        [each for each in given if each not in stored],
+        runs_dir,
+        tracking_uri,
+        options or ReadOptions(),
+        command,
+        progress,
+    )
+    if not stored:
+        return found
+    from analysis.baselines import read_baseline  # only here, because it needs the readers
+
+    baselines = tuple(read_baseline(local_path(each, "SOURCE")) for each in dict.fromkeys(stored))
+    return replace(found, arguments=(*found.arguments, *stored), baselines=baselines)
+
+
+def is_baseline_file(given: str) -> bool:
+    """Whether a name is that of a file from `minrl compare --save-baseline`."""
+    from analysis.baselines import is_baseline  # only here, because it needs the readers
+
+    return not _is_address(given) and is_baseline(local_path(given, "SOURCE"))
+
+
+def _sources(
+    given: Sequence[str],
+    runs_dir: Path,
+    tracking_uri: str | None,
+    options: ReadOptions,
+    command: str,
+    progress: Progress | None,
+) -> Sources:
     sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
     names = [sorter.own_name(each) for each in given]
     own = tuple(name for name in names if name is not None)

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from analysis.compare.beside import Column
     from analysis.compare.comparisons import Comparisons
+    from analysis.compare.ranking import Ranked
 
 WIDEST = 250  # characters; in files and pipes, each row is one line
 
@@ -46,7 +47,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
         table = narrow_switches_table(found)
     _print(table, markdown)
-    console.print(note(comparisons.budget), style="dim", highlight=False)
+    _say(note([each for _, each in found]), markdown, "dim")
     for line in left_out:
         _say(line, markdown)
     _print_not_shown(comparisons, headlines(comparisons.runs)[:1], markdown)
@@ -76,7 +77,12 @@ def print_all(
     _say("\n".join(findings(found, names)), markdown, "bold")
     for line in filter(None, (changes(comparisons, against), *run_notes(found))):
         _say(line, markdown)
-    console.print(f"\n{note(found)}", style="dim")
+    _print_next_step(
+        comparisons,
+        [each for column in found if column.is_headline for each in column.ranked] or found[0].ranked,
+        markdown,
+    )
+    _say(f"\n{note(found)}", markdown, "dim")
     shown = [*(column.endpoint for column in found), *(comparisons.benchmarks.values() if has_benchmarks else ())]
     _print_not_shown(comparisons, shown, markdown)
     console.print()
@@ -150,6 +156,7 @@ def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png
         settings_table,
     )
     from analysis.compare.dependence import changes
+    from analysis.compare.ranking import corrected
     from analysis.figures.differences import differences, no_difference
     from analysis.runs.settings import differing, studied_settings
     from analysis.runs.untrained import has_untrained
@@ -158,10 +165,12 @@ def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png
     if not has_endpoints(comparisons.runs):
         print_all(comparisons, against, markdown, None)
         if no_difference(comparisons.runs, against) is None:
-            write_figures([differences(comparisons.runs, comparisons.budget, against)], folder, png=png)
+            write_figures(
+                [differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)], folder, png=png
+            )
         return
     found = contrast(comparisons, of, against)
-    drawing = differences(comparisons.runs, comparisons.budget, against)
+    drawing = differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
     keys = differing(studied_settings(comparisons.runs), of, against)
     console = open_console()
     equal = (
@@ -178,12 +187,20 @@ def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png
     _say(f"\n{sentence(found)}", markdown, "bold")
     for line in filter(None, (changes(comparisons, against), *run_notes(found))):
         _say(line, markdown)
-    console.print(f"\n{note(comparisons.budget)}", style="dim", highlight=False)
+    _print_next_step(comparisons, corrected([*found.values()][:1]), markdown)
+    _say(f"\n{note([*found.values()])}", markdown, "dim")
     _print_not_shown(comparisons, [*found], markdown)
     console.print()
     _by_value(comparisons, against, next(iter(found)))
     _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
     write_figures([drawing], folder, png=png)
+
+
+def _print_next_step(comparisons: Comparisons, ranked: Sequence[Ranked], markdown: bool) -> None:
+    from analysis.compare.advice import closing_lines
+
+    for line in closing_lines(comparisons, ranked):
+        _say(line, markdown)
 
 
 def _by_value(comparisons: Comparisons, against: str, endpoint: str) -> None:

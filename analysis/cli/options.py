@@ -41,6 +41,10 @@ Budget = Annotated[
         help="Compare the two runs of a pair at equal steps, tokens, sampled responses or training time.",
     ),
 ]
+Unpaired = Annotated[
+    bool,
+    typer.Option("--unpaired", help="Use Welch's test with all runs, also those without a partner of the same seed."),
+]
 Png = Annotated[bool, typer.Option("--png/--no-png", help="Also write PNG files; needs Chrome or Chromium.")]
 AsJson = Annotated[bool, typer.Option("--json", help="Print the results as JSON; other output goes to stderr.")]
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from analysis.measures.collapses import Collapse
 from analysis.measures.conditions import Condition, counted
+from analysis.runs import MARK
 from analysis.runs.replicates import seed_range
 
 NO_PARTNER, NOT_MEASURED = "without a partner", "not measured"
-_LEFT_OUT, _USED = "left out", "used although not complete"
+_LEFT_OUT, _USED, COLLAPSED = "left out", "used although not complete", "collapsed"
 _WITH_STEP = (Condition.diverged, Condition.stopped, Condition.ended_early, Condition.on_target)
 
 
@@ -21,6 +23,7 @@ class Account:
     unused: "" if the run is used; otherwise its condition, `NO_PARTNER` or `NOT_MEASURED`.
     gaps: it lacks values that the endpoint would use. thin: so many that readers must know.
     length: the steps of a complete run. is_planned: whether the user has set them, as for minrl's trainer.
+    collapse: how far a complete run has fallen; None unless it has collapsed.
     """
 
     run_id: str | None
@@ -35,10 +38,15 @@ class Account:
     thin: bool = False
     length: int = 0
     is_planned: bool = True
+    collapse: Collapse | None = None
 
     @property
     def used(self) -> bool:
         return not self.unused
+
+    @property
+    def is_untrained(self) -> bool:
+        return str(self.run_id).endswith(MARK)
 
 
 def is_single(accounts: Sequence[Account]) -> bool:
@@ -53,7 +61,7 @@ def _has_seeds(accounts: Sequence[Account]) -> bool:
 
 def remarks(lines: Iterable[str]) -> list[str]:
     """Those notes of comparisons that are not about single runs, each once."""
-    return [line for line in dict.fromkeys(lines) if not line.startswith((_LEFT_OUT, _USED))]
+    return [line for line in dict.fromkeys(lines) if not line.startswith((_LEFT_OUT, _USED, COLLAPSED))]
 
 
 def left_out(accounts: Sequence[Account]) -> tuple[str, ...]:
@@ -82,15 +90,28 @@ def thin(accounts: Sequence[Account]) -> tuple[str, ...]:
     return described(((each, "lacks steps") for each in chosen), _has_seeds(accounts))
 
 
+def collapsed(accounts: Sequence[Account]) -> tuple[str, ...]:
+    """The runs that have collapsed, written as in `left_out`."""
+    return described(((each, each.collapse.words) for each in accounts if each.collapse), _has_seeds(accounts))
+
+
+def collapse_count(accounts: Iterable[Account], variant: str) -> str:
+    """``1 of 5 collapsed``, or ``collapsed`` for a single run; "" if no run of the variant has."""
+    own = [each for each in accounts if each.variant == variant and each.run_id is not None]
+    number = sum(each.collapse is not None for each in own)
+    return "" if not number else COLLAPSED if len(own) == 1 else f"{number} of {len(own)} {COLLAPSED}"
+
+
 def notes(accounts: Sequence[Account]) -> tuple[str, ...]:
-    """Lines that name every run that is not used, or not complete."""
+    """Lines that name every run that is not used, is not complete, or has collapsed."""
     return (
         *(f"{_LEFT_OUT}: {text}" for text in left_out(accounts)),
         *(f"{_USED}: {text}" for text in (*carried(accounts), *thin(accounts))),
+        *(f"{COLLAPSED}: {text}" for text in collapsed(accounts)),
     )
 
 
-def mark(accounts: Iterable[Account], variant: str, partners: bool = True) -> str:
+def mark(accounts: Sequence[Account], variant: str, partners: bool = True) -> str:
     """``2 diverged, 1 without a partner``, for the variant's row; "" if all of its runs are complete and used.
 
     partners: also counts what concerns only this pair of variants. The baseline's row stands for many pairs.
@@ -99,7 +120,7 @@ def mark(accounts: Iterable[Account], variant: str, partners: bool = True) -> st
     complete = [each for each in own if each.condition == Condition.complete]
     reasons = [each.unused or ("with gaps" if each.thin else "") for each in complete if partners or each.thin]
     others = (f"{reasons.count(reason)} {reason}" for reason in dict.fromkeys(reasons) if reason)
-    return ", ".join(filter(None, (counted(each.condition for each in own), *others)))
+    return ", ".join(filter(None, (counted(each.condition for each in own), *others, collapse_count(own, variant))))
 
 
 def marks(accounts: Sequence[Account]) -> list[str]:

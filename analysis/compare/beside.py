@@ -14,6 +14,7 @@ from analysis.compare import accounts
 from analysis.compare.comparisons import Comparisons, NoPairError
 from analysis.compare.contrast import plain_table
 from analysis.compare.difference import PairedDifference, written
+from analysis.compare.methods import collapse_lines, method_lines
 from analysis.compare.ranking import PLUS_MINUS, SINGLE, Ranked, are_single, main_rankings, ranking, sentences, size
 from analysis.measures import headlines
 from analysis.measures.benchmarks import MEAN
@@ -28,6 +29,7 @@ LATE_NOTE = "Late: mean over the last quarter of the steps."
 NO_HEADLINE = "No metric is known to be an accuracy or a reward: name the main one with --metric."
 MARKS = "runs"  # the heading of the column that marks rows
 COLUMNS = ["endpoint", "of", "against", "effect", "low", "high", "unit", "p", "n", "significant", "runs", "notes"]
+COLUMNS += ["method", "n_of", "n_against", "repeat_range", "problems_low", "problems_high", "without_collapsed"]
 _LISTED = 20  # more metrics that are not shown are named by their sections
 
 
@@ -61,7 +63,7 @@ def beside(comparisons: Comparisons, against: str, endpoints: Sequence[str] | No
         ranked, family = (main[name], len(main)) if name in main else (ranking(comparisons, against, name), 1)
         found.append(Column(name, comparisons.level(against, name), ranked, name in first, family))
     if not any(map(_has_pairs, found)):
-        raise NoPairError("; ".join([f"no variant has a pair of runs with {against}", *run_notes(found[:1])]))
+        raise NoPairError("; ".join([f"no variant can be compared with {against}", *run_notes(found[:1])]))
     return [column for column in found if endpoints or column.is_headline or _has_pairs(column)]
 
 
@@ -84,11 +86,9 @@ def note(columns: Sequence[Column]) -> str:
     """Explains what the table of `beside` has, and nothing else."""
     found = [each.difference for column in columns for each in column.ranked]
     budget, is_tested = found[0].budget, any(each.is_tested for each in found)
-    if are_single([each for column in columns for each in column.ranked]):
-        first, text = "the baseline's values", "differences from the baseline"
-    else:
-        first, text = "means over its runs", "mean differences between runs of the same seed and base model"
-    text = f"First line: {first}. Below: {text}" if budget is XAxis.step else text.capitalize()
+    first = "values" if are_single([each for it in columns for each in it.ranked]) else "means over its runs"
+    text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
+    text = "\n".join([*method_lines(found), f"{text} from the baseline"])
     if is_tested:
         family = columns[0].family
         scope = f"the first {family} columns together, and for each other column" if family > 1 else "the whole column"
@@ -100,8 +100,9 @@ def note(columns: Sequence[Column]) -> str:
 
 
 def run_notes(columns: Sequence[Column]) -> list[str]:
-    """Lines that name every run which is not used or not complete."""
-    return run_notes_of([each.difference for column in columns for each in column.ranked])
+    """Lines that name every run which is not used, is not complete or has collapsed."""
+    lines = run_notes_of([each.difference for column in columns for each in column.ranked])
+    return [*lines, *collapse_lines([each.difference for column in columns[:1] for each in column.ranked])]
 
 
 def run_notes_of(found: Sequence[PairedDifference]) -> list[str]:
@@ -137,7 +138,17 @@ def beside_frame(columns: Sequence[Column]) -> pd.DataFrame:
 def _record(ranked: Ranked) -> dict[str, object]:
     found = ranked.difference
     test = {"p": ranked.p} if found.n else dict.fromkeys(("low", "high", "p"), nan)
-    return vars(found) | test | {"significant": ranked.is_clear, "runs": found.mark, "notes": "; ".join(found.notes)}
+    problems, without = found.over_problems, found.without_collapsed
+    return (
+        vars(found)
+        | test
+        | {
+            **{"significant": ranked.is_clear, "runs": found.mark, "notes": "; ".join(found.notes)},
+            **{"method": str(found.method) if found.n else "", "n_of": found.counts[0], "n_against": found.counts[1]},
+            **{"problems_low": problems.low if problems else nan, "problems_high": problems.high if problems else nan},
+            "without_collapsed": without.effect if without else nan,
+        }
+    )
 
 
 def marks(columns: Sequence[Column]) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Compares any two variants as a claim does: paired by seed and base model, with an interval and a p-value."""
+"""Compares any two variants as a claim does, with the strongest method that their runs allow."""
 
 from __future__ import annotations
 
@@ -8,8 +8,11 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
+import pandas as pd
+
 from analysis.compare.difference import PairedDifference, paired_difference
-from analysis.compare.estimator import Differences, looks_of
+from analysis.compare.estimator import Differences, Method, looks_of
+from analysis.compare.over_problems import ByProblem
 from analysis.compare.pairs import Pairing, Variants
 from analysis.compare.request import Comparison, Kind
 from analysis.compare.width import Width, Widths
@@ -21,12 +24,13 @@ from analysis.measures.headlines import headlines, is_accuracy, meaning
 from analysis.measures.lookup import look_up
 from analysis.measures.metric_words import WORDS, imported_names, is_logged
 from analysis.measures.numbers import TINY, scale_of
+from analysis.measures.spent import spending
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs, is_imported, slices
 from analysis.runs.comparability import studied
 from analysis.runs.pool import pool
 from analysis.runs.tuning import refuse_tuning
-from analysis.runs.untrained import with_untrained
+from analysis.runs.untrained import is_untrained, with_untrained
 from trainer.errors import ConfigError, nearest
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare"]
@@ -46,6 +50,7 @@ def compare(
     at: Mapping[str, Any] | None = None,
     accept: bool = False,
     budget: XAxis = XAxis.step,
+    unpaired: bool = False,
 ) -> PairedDifference:
     """Compares the variants `of` and `against` over all `sources`. `endpoint` is a name that `endpoint_of` accepts.
 
@@ -54,11 +59,12 @@ def compare(
     at: keeps only runs at these values of the axes. Without it, a unit with runs at several values counts once, with
     the mean of its differences.
     budget: compares each pair of runs at the largest amount of this that both have spent (`analysis.measures.budget`).
+    unpaired: compares all runs as two samples, also if they form pairs.
 
     Raises `ConfigError` for an unknown variant or metric, and if no unit has both variants. Unless `accept` is set, it
     also raises `ConfigError` if the variants differ in a setting that none of the sweeps varies.
     """
-    comparisons = Comparisons(sources, [of, against], at, accept, budget)
+    comparisons = Comparisons(sources, [of, against], at, accept, budget, unpaired=unpaired)
     runs = comparisons.runs
     if endpoint == END and is_imported(runs) and not is_logged(END, runs.logged) and len(first := headlines(runs)) == 1:
         [endpoint] = first
@@ -76,6 +82,7 @@ class Comparisons:
         accept: bool = False,
         budget: XAxis = XAxis.step,
         checks: bool = True,
+        unpaired: bool = False,
     ) -> None:
         """variants: all by default, also those that are only planned.
 
@@ -95,11 +102,14 @@ class Comparisons:
         self.runs, self._checks = runs, checks
         others = [*pooled.runs["variant"].unique(), *planned]
         self.variants = [name for name in dict.fromkeys(map(str, [*there, *others])) if name in (variants or [name])]
-        self._pairing = Pairing(runs, Variants({name: name for name in self.variants}), accept=accept, checks=checks)
+        roles = Variants({name: name for name in self.variants})
+        self._pairing = Pairing(runs, roles, accept=accept, checks=checks, unpaired=unpaired)
+        self.unpaired, self.collapses = unpaired, self._pairing.collapses
         self.budget, self.histories = self._checked(budget), self._pairing.histories
         self.sources, self.looks, self.names = sources, looks_of(sources), imported_names(sources)
         self._varied = studied(sources)
         self._widths = Widths(sources)
+        self._by_problem = ByProblem(sources, self._pairing.subtraction)
         self._looked_up: dict[str, str] = {}
         self._known: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
 
@@ -143,7 +153,7 @@ class Comparisons:
         if self.budget is not XAxis.step:
             return float("nan")
         endpoint = self.endpoint(endpoint)
-        return self._pairing.level(variant, self.measured(endpoint))
+        return float(self._pairing.values(variant, self.measured(endpoint)).mean())
 
     def endpoint(self, name: str, variant: str | None = None) -> str:
         """The endpoint or metric that `name` stands for.
@@ -201,9 +211,40 @@ class Comparisons:
         if asked not in self._known:
             measured, pairs = self.measured(endpoint), self._differences(of, against, endpoint, at)
             first, second = (" and ".join(_variants(side)) for side in (of, against))
-            found = paired_difference(first, second, measured, self.budget, pairs, self.looks)
-            self._known[asked] = replace(found, scale=self.scale(endpoint))
+            found = paired_difference(first, second, measured, self.budget, pairs, self.looks, self.scale(endpoint))
+            self._known[asked] = replace(self._over_problems(found, measured), is_checked=self.collapses.is_checked)
         return self._known[asked]
+
+    def _over_problems(self, found: PairedDifference, measured: Endpoint) -> PairedDifference:
+        """Adds the interval over problems to the difference of two single runs."""
+        runs = {run.variant: str(run.run_id) for run in found.accounts if run.used}
+        trained = sum(run.used and not run.is_untrained for run in found.accounts)
+        if (
+            found.counts != (1, 1)
+            or trained > 2
+            or {*runs} != {found.of, found.against}
+            or self.budget is not XAxis.step
+        ):
+            return found
+        interval = self._by_problem.interval(runs[found.of], runs[found.against], measured)
+        if isinstance(interval, str):
+            return replace(found, notes=(*found.notes, f"no interval over problems: {found.of} ({interval})"))
+        return found if interval is None else replace(found, method=Method.problems, over_problems=interval)
+
+    def spread(self, variant: str, endpoint: str) -> float:
+        """The standard deviation of a variant's runs at equal steps; NaN with fewer than two."""
+        return float(self._pairing.values(variant, self.measured(self.endpoint(endpoint))).std())
+
+    def seconds(self, *variants: str) -> float | None:
+        """The mean training time of one seed of these variants together; None if it is not logged."""
+        by_run, table = self._seconds, self.runs.runs[~is_untrained(pd.Index(self.runs.runs["run_id"]))]
+        own = table[table["variant"].isin(variants)]
+        means = by_run.reindex(own["run_id"]).groupby(own["point"].to_numpy()).mean()
+        return float(means.sum()) if len(means) and means.notna().all() else None
+
+    @cached_property
+    def _seconds(self) -> pd.Series[float]:
+        return spending(self.runs, XAxis.wall_time).max().astype(float)
 
     def noise(self, of: Collection[str], against: str) -> str | None:
         """How much a more precise evaluation would narrow the intervals of held-out accuracy.

@@ -8,8 +8,10 @@ from rich.table import Table
 
 from analysis.compare import accounts
 from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PairedDifference, written
-from analysis.compare.ranking import SINGLE
+from analysis.compare.difference import PairedDifference, spread, written
+from analysis.compare.estimator import Method
+from analysis.compare.methods import collapse_lines, collapsed_variants, method_lines
+from analysis.compare.ranking import Ranked, told
 from analysis.measures import headlines
 from analysis.measures.budget import explained
 from analysis.measures.endpoints import ENDPOINTS, SHARE
@@ -21,7 +23,7 @@ from analysis.runs import Runs, is_imported
 from analysis.runs.comparability import Difference
 from analysis.runs.settings import Switch, no_switch, switches
 from analysis.runs.untrained import has_untrained
-from analysis.statistics.means import ALPHA, LEAST
+from analysis.statistics.means import ALPHA
 from trainer.errors import ConfigError
 
 # The rows of the table for minrl's trainer. For other runs, their headlines come first.
@@ -29,16 +31,15 @@ TOLD = (
     *("score_early", "end_score", "accuracy_early", "accuracy_late", "entropy_early", "entropy_late"),
     *("kl_early", "kl_late", "pass_at_k_early", "pass_at_k"),
 )
-_PAIRED = (
-    "Mean differences between runs of the same seed and base model, with 95% interval and p (paired t test, not "
-    "corrected for the number of rows). "
-)
-NOTE = f"{_PAIRED}Early, late: means over the first and last quarter of the steps."
 
 
-def note(budget: XAxis) -> str:
-    """Explains the tables of this module."""
-    return NOTE if budget is XAxis.step else _PAIRED + explained(budget)
+def note(found: Sequence[PairedDifference]) -> str:
+    """Explains a table of this module with these differences."""
+    budget, is_tested = found[0].budget, any(each.is_tested for each in found)
+    windows = "Early, late: means over the first and last quarter of the steps."
+    lines = ["p is not corrected for the number of rows."] * is_tested
+    legend = " ".join([*lines, windows if budget is XAxis.step else explained(budget)])
+    return "\n".join([*method_lines(found), legend])
 
 
 def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:
@@ -70,8 +71,9 @@ def has_endpoints(runs: Runs) -> bool:
 
 
 def run_notes(found: Mapping[str, PairedDifference]) -> list[str]:
-    """Lines that name every run which is not used or not complete."""
-    return accounts.merged({each.endpoint.removesuffix(each.budget.at_equal): each.notes for each in found.values()})
+    """Lines that name every run which is not used, is not complete or has collapsed."""
+    notes = {each.endpoint.removesuffix(each.budget.at_equal): each.notes for each in found.values()}
+    return [*accounts.merged(notes), *collapse_lines([*found.values()][:1])]
 
 
 def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDifference]], list[str]]:
@@ -104,11 +106,9 @@ def sentence(found: Mapping[str, PairedDifference]) -> str:
     of, against = headline.of, headline.against
     if headline.untested is not None:
         return f"There is no test of {of} and {against} in {headline.endpoint}: {headline.untested}."
-    if accounts.is_single(headline.accounts):
-        return f"In {headline.endpoint}, {of} minus {against} is {written(headline, headline.effect)}. {SINGLE}."
+    names = {of: of, against: against}
     if not headline.is_tested:
-        few = f"Fewer than {LEAST} pairs of runs cannot show a difference between {of} and {against}"
-        return f"{few}: run more seeds."
+        return told([Ranked(headline, headline.p)], names)
     if _is_clear(headline):
         size = f"{written(headline, abs(headline.effect), sign='')} ({_interval(headline)}, {_units(headline)})"
         text = f"{of} is {_side(headline, 'above', 'below')} {against} in {headline.endpoint} by {size}"
@@ -116,7 +116,7 @@ def sentence(found: Mapping[str, PairedDifference]) -> str:
         text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
         text += f": {written(headline, headline.effect)} ({_interval(headline)}, {_units(headline)})"
         text += f", because this depends on {headline.doubt}" if headline.is_in_doubt else ""
-    if len({mean > 0 for mean in headline.by_base.values()}) > 1:
+    if headline.method is Method.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [
         each
@@ -125,9 +125,9 @@ def sentence(found: Mapping[str, PairedDifference]) -> str:
     ]
     if others:
         equal = headline.budget.at_equal  # is named once
-        told = [f"{each.endpoint.removesuffix(equal)} is {_side(each, 'higher', 'lower')}" for each in others]
-        text += f"; with {of} {', '.join(told)}"
-    return f"{text}."
+        changes = [f"{each.endpoint.removesuffix(equal)} is {_side(each, 'higher', 'lower')}" for each in others]
+        text += f"; with {of} {', '.join(changes)}"
+    return f"{'; '.join(filter(None, (text, collapsed_variants([headline], names))))}."
 
 
 def settings_table(keys: Sequence[Difference], of: str, against: str) -> Table:
@@ -204,8 +204,9 @@ def plain_table(*words: str, numbers: Sequence[str] = (), after: Sequence[str] =
 
 def _numbers(found: PairedDifference) -> tuple[str, str, str, str]:
     tested = found.is_tested
-    interval = f"{written(found, found.low)} to {written(found, found.high)}" if tested else "-"
-    return written(found, found.effect), interval, f"{found.p:.2g}" if tested else "-", str(found.n)
+    interval = f"{written(found, found.low)} to {written(found, found.high)}" if tested else spread(found, 4) or "-"
+    n = ", ".join(map(str, dict.fromkeys(found.counts)))
+    return written(found, found.effect), interval, f"{found.p:.2g}" if tested else "-", n
 
 
 def _is_clear(found: PairedDifference) -> bool:
@@ -222,5 +223,7 @@ def _interval(found: PairedDifference) -> str:
 
 def _units(found: PairedDifference) -> str:
     """``5 seeds``, or ``10 seeds on 2 bases``, where a seed counts once for each base model."""
+    if found.method is Method.welch:
+        return f"{found.counts[0]} and {found.counts[1]} runs"
     several = len(found.by_base)
     return f"{found.n} seeds" + (f" on {several} bases" if several > 1 else "")

@@ -9,7 +9,9 @@ import pandas as pd
 
 from analysis.compare import accounts
 from analysis.compare.accounts import Account
-from analysis.compare.estimator import Checked, Differences, Doubt, estimated, two_sided
+from analysis.compare.estimator import Checked, Differences, Doubt, Method, estimated, two_sided
+from analysis.compare.over_problems import OverProblems
+from analysis.measures.conditions import Condition
 from analysis.measures.endpoints import Endpoint
 from analysis.measures.headlines import more_is_better
 from analysis.measures.numbers import number
@@ -17,7 +19,8 @@ from analysis.measures.x_axis import XAxis
 from analysis.statistics.looks import Looks
 from analysis.statistics.means import ALPHA, LEAST, as_float, estimate, subject
 
-RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused"]
+RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused", "collapsed"]
+PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
 _SPARSE = "too few evaluations"
 
 
@@ -30,8 +33,13 @@ class PairedDifference:
     low, high: the two-sided 95% t interval.
     p: two-sided, not corrected for other comparisons. If runs have failed, it is that of the test in which they count
     against the difference, so it can be large although the interval excludes 0 (docs/comparing.md).
-    n: the number of units.
-    units: a data frame with n rows and the columns base (text), seed (int) and difference.
+    method: paired, welch, repeats, problems or numbers (docs/comparing.md). Only the first two are tests.
+    n: the number of pairs, or of units on the smaller side. counts: the units of `of`, and of `against`.
+    units: a data frame with the columns base (text), seed (int) and difference, and a row for each unit of `of`.
+    Without pairs, the difference is from the mean of `against`.
+    repeat_range: for the method repeats, the difference within which 95% of repeats of the variant `repeated` stay.
+    over_problems: for the method problems, low, high and the number of problems.
+    without_collapsed: the same comparison without the collapsed runs; None if there are none, or no others.
     left_out: the runs that are not used or lack steps, with the reasons.
     budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
     notes: lines with everything that readers must know about the runs.
@@ -41,8 +49,8 @@ class PairedDifference:
     accounts, found, scale: the records behind `runs`, the estimate, and the size of the compared values. These may
     change between releases.
 
-    With fewer than `LEAST` units the interval is infinite and p = 1. The interval applies to these base models only, or
-    to all models trained the same way, depending on the design (`analysis.statistics.means`).
+    With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
+    models only, or to all models trained the same way, depending on the design (`analysis.statistics.means`).
     """
 
     of: str
@@ -64,6 +72,21 @@ class PairedDifference:
     accounts: tuple[Account, ...] = ()
     found: Checked | None = field(default=None, compare=False)
     scale: float = 1.0
+    method: Method = Method.paired
+    counts: tuple[int, int] = (0, 0)
+    repeat_range: float = nan
+    repeated: str | None = None
+    over_problems: OverProblems | None = None
+    without_collapsed: PairedDifference | None = None
+    is_checked: bool = field(default=False, compare=False)  # for collapses
+
+    @property
+    def is_clean(self) -> bool:
+        """Whether all runs of `of` are complete, and are known not to have collapsed. Raises nothing."""
+        own = [run for run in self.accounts if run.variant == self.of and run.run_id and not run.is_untrained]
+        return (
+            self.is_checked and bool(own) and all(it.condition is Condition.complete and not it.collapse for it in own)
+        )
 
     @property
     def is_tested(self) -> bool:
@@ -85,9 +108,13 @@ class PairedDifference:
         """One row for each run of both variants, and for each run that is missing. Raises nothing.
 
         Columns: run_id (missing: NA), variant, point, base (text; NA if all have the same), seed (int), condition
-        (complete, diverged, stopped, ended early, ...), step (the last one), used (bool), unused (the reason, or "").
+        (complete, diverged, stopped, ended early, ...), step (the last one), used (bool), unused (the reason, or ""),
+        collapsed (bool).
         """
-        rows = [vars(each) | {"used": each.used, "condition": str(each.condition)} for each in self.accounts]
+        rows = [
+            vars(each) | {"used": each.used, "condition": str(each.condition), "collapsed": bool(each.collapse)}
+            for each in self.accounts
+        ]
         return pd.DataFrame(rows, columns=RUN_COLUMNS).astype({"step": "Int64", "unused": str})
 
     @property
@@ -115,6 +142,8 @@ class PairedDifference:
         """
         if self.n < 2:
             return nan
+        if self.method is Method.welch and self.found is not None and self.found.se:
+            return self.effect / as_float(self.found.sd)
         bases = list(self.units["base"])
         spread = as_float(estimate(self.units["difference"], bases, subject(bases)).sd)
         return self.effect / spread if spread else inf * self.effect if self.effect else 0.0
@@ -127,8 +156,10 @@ class PairedDifference:
             doubt = f" (it depends on {self.doubt})" if self.is_in_doubt else ""
             told += f" (95% {written(self, self.low)} to {written(self, self.high)}), p = {self.p:.2g}{doubt}"
         elif self.untested is None:
-            told += f" (fewer than {LEAST} pairs have no interval)"
-        return "; ".join([f"{told}, n = {self.n}", *self.notes])
+            told += f" ({spread(self, 4) or f'fewer than {LEAST} pairs have no interval'})"
+        is_paired = self.method is not Method.welch and len({*self.counts}) == 1
+        n = str(self.n) if is_paired else " and ".join(map(str, self.counts)) + " (Welch)" * self.is_tested
+        return "; ".join([f"{told}, n = {n}", *self.notes])
 
 
 def written(found: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
@@ -136,20 +167,47 @@ def written(found: PairedDifference, value: float, digits: int = 4, sign: str = 
     return number(value, found.scale, digits, sign)
 
 
+def size(found: PairedDifference, digits: int = 3) -> str:
+    """``+0.018 ± 0.008``, with half of the 95% interval if there is one, or else its `spread`; a dash without runs."""
+    if not found.n:
+        return "-"
+    if found.is_tested:
+        return f"{written(found, found.effect, digits)} {_half(found, found.high - found.low, digits)}"
+    return written(found, found.effect, digits) + (f" ({told})" if (told := spread(found, digits)) else "")
+
+
+def spread(found: PairedDifference, digits: int = 3) -> str:
+    """``repeats ± 0.031`` or ``problems ± 0.020``: what stands in for the interval of a test; "" if nothing does."""
+    if found.over_problems is not None:
+        return f"problems {_half(found, found.over_problems.high - found.over_problems.low, digits)}"
+    return f"repeats {_half(found, 2 * found.repeat_range, digits)}" if isfinite(found.repeat_range) else ""
+
+
+def _half(found: PairedDifference, width: float, digits: int) -> str:
+    return f"{PLUS_MINUS} {written(found, width / 2, digits, '')}"
+
+
 def paired_difference(
-    of: str, against: str, endpoint: Endpoint, budget: XAxis, pairs: Differences, looks: Looks
+    of: str, against: str, endpoint: Endpoint, budget: XAxis, pairs: Differences, looks: Looks, scale: float = 1.0
 ) -> PairedDifference:
     """The result for these differences. Without any, the effect is NaN, and `untested` has the reason."""
     found = estimated(pairs, looks) if len(pairs.values) else None
     low, high, p, doubt = -inf, inf, 1.0, None
     if found is not None and found.is_shown and pairs.sparse is None:
         (low, high), p, doubt = map(as_float, found.interval()), two_sided(found), found.doubt(two_sided)
+    repeat_range, repeated = nan, None
+    if found is not None and pairs.method is Method.repeats and pairs.samples is not None:
+        repeat_range = as_float(found.interval()[1] - found.mean)
+        repeated = of if pairs.samples.sides[0].n > pairs.samples.sides[1].n else against
     lowered = [each for check, each in (found.checks if found else ()) if check.above and not check.below]
     notes = pairs.notes if pairs.sparse is None else (f"not tested: {pairs.sparse}", *pairs.notes)
+    without = None
+    if pairs.without is not None:
+        without = paired_difference(of, against, endpoint, budget, pairs.without, looks, scale)
     return PairedDifference(
         *(of, against, endpoint.words + budget.at_equal, endpoint.unit),
         *(nan if found is None else as_float(found.mean), low, high, p),
-        n=len(pairs.values),
+        n=pairs.n,
         units=pd.DataFrame({"base": list(pairs.bases), "seed": list(pairs.seeds), "difference": pairs.values}),
         left_out=(*pairs.lost, *accounts.thin(pairs.accounts)),
         budget=budget,
@@ -159,4 +217,10 @@ def paired_difference(
         worst=as_float(lowered[0].mean) if lowered and more_is_better(endpoint) else nan,
         accounts=pairs.accounts,
         found=found,
+        scale=scale,
+        method=pairs.method,
+        counts=pairs.counts,
+        repeat_range=repeat_range,
+        repeated=repeated,
+        without_collapsed=without,
     )

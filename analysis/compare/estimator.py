@@ -7,8 +7,9 @@ A result must not rest on a value that nobody has measured. So it is tested agai
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import cached_property
 
 import numpy as np
 import pandas as pd
@@ -17,9 +18,72 @@ from analysis.compare.accounts import Account, left_out, notes
 from analysis.runs import Runs
 from analysis.runs.replicates import BASE_SEED as BASE
 from analysis.statistics.looks import Looks
-from analysis.statistics.means import About, Array, Estimate, as_float, estimate, subject
+from analysis.statistics.means import LEAST, About, Array, Estimate, as_float, estimate, subject
+from analysis.statistics.unpaired import like_repeats, subject_of_both, welch
 
 SEED = "seed"
+
+
+class Method(StrEnum):
+    """How two variants are compared. The design of the study decides this, never the values.
+
+    paired: a t test of at least `LEAST` pairs. welch: Welch's test, with at least as many runs on each side.
+    repeats: no test. The side with more runs shows how much repeats differ.
+    problems: no test. Two single runs have results for each problem, which give an interval for these two models.
+    numbers: only the difference is known.
+    """
+
+    paired = "paired"
+    welch = "welch"
+    repeats = "repeats"
+    problems = "problems"
+    numbers = "numbers"
+
+
+@dataclass(frozen=True)
+class Sample:
+    """The values of one side: float [units]. bases, seeds: [units]."""
+
+    values: Array
+    bases: tuple[str, ...]
+    seeds: tuple[int, ...]
+
+    def as_one(self, bases: Sequence[str]) -> Sample:
+        """One value for the untrained model, which is only copied for each seed: the mean on these base models."""
+        chosen = [at for at, base in enumerate(self.bases) if base in bases] or list(range(len(self.bases)))
+        return Sample(self.values[chosen].mean(keepdims=True), (self.bases[chosen[0]],), (self.seeds[chosen[0]],))
+
+
+@dataclass(frozen=True)
+class Samples:
+    """The two sides of a comparison without pairs."""
+
+    of: Sample
+    against: Sample
+
+    @property
+    def about(self) -> About:
+        return subject_of_both(self.of.bases, self.against.bases)
+
+    @cached_property
+    def sides(self) -> tuple[Estimate, Estimate]:
+        """The mean of `of`, and that of `against`."""
+        of, against = (estimate(each.values, each.bases, self.about) for each in (self.of, self.against))
+        return of, against
+
+    @property
+    def method(self) -> Method:
+        if all(each.is_shown for each in self.sides):
+            return Method.welch
+        return Method.repeats if like_repeats(*self.sides).se else Method.numbers
+
+    @property
+    def differences(self) -> Array:
+        """Each unit of `of` minus the mean of `against`."""
+        return np.asarray(self.of.values - self.sides[1].mean)
+
+    def estimate(self, looks: Looks) -> Estimate:
+        return welch(*self.sides, looks) if self.method is Method.welch else like_repeats(*self.sides)
 
 
 class Doubt(StrEnum):
@@ -37,7 +101,7 @@ class Doubt(StrEnum):
 class Check:
     """The differences [units] with other values in place of doubtful ones.
 
-    above, below: whether they must also show a mean above a limit, or below one.
+    above, below: whether they must also show a mean above a limit, or below one. samples: as in `Differences`.
     """
 
     doubt: Doubt
@@ -45,6 +109,7 @@ class Check:
     bases: tuple[str, ...]
     above: bool
     below: bool
+    samples: Samples | None = None
 
 
 @dataclass(frozen=True, eq=False)
@@ -66,10 +131,13 @@ class Cells:
 
 @dataclass(frozen=True)
 class Differences:
-    """The paired differences of one comparison.
+    """The differences of one comparison.
 
     values: float [units]. bases, seeds: [units].
-    accounts: every run of the compared variants. cells: those that are used.
+    samples: both sides, if they are not compared in pairs. `values` are then the runs of `of` minus their partners if
+    all have one, and otherwise minus the mean of `against`.
+    accounts: every run of the compared variants. cells: those that are used, if they all form pairs.
+    without: the same comparison without the collapsed runs, if there are any, and others remain.
     absent, missing: if there is no unit, the variants without a finished run, and the reason as text.
     sparse: if evaluations are too far apart for this budget, how often to evaluate. The values then allow no test.
     remarks: what else readers must know.
@@ -85,6 +153,27 @@ class Differences:
     sparse: str | None = None
     remarks: tuple[str, ...] = ()
     cells: Cells | None = field(default=None, repr=False, compare=False)
+    samples: Samples | None = None
+    without: Differences | None = None
+
+    @property
+    def method(self) -> Method:
+        """`Method.problems` is not decided here, because it needs further files."""
+        if self.samples is not None:
+            return self.samples.method
+        return Method.paired if len(self.values) >= LEAST else Method.numbers
+
+    @property
+    def counts(self) -> tuple[int, int]:
+        """The number of units of `of`, and of `against`."""
+        if self.samples is None:
+            return len(self.values), len(self.values)
+        return len(self.samples.of.values), len(self.samples.against.values)
+
+    @property
+    def n(self) -> int:
+        """The number of pairs, or of runs on the smaller side."""
+        return min(self.counts)
 
     @property
     def lost(self) -> tuple[str, ...]:
@@ -99,7 +188,9 @@ class Differences:
     @property
     def variants(self) -> tuple[str, ...]:
         """The compared variants."""
-        return () if self.cells is None else (*self.cells.of, *self.cells.against)
+        if self.cells is None:
+            return tuple(dict.fromkeys(each.variant for each in self.accounts if each.used))
+        return (*self.cells.of, *self.cells.against)
 
     @property
     def by_base(self) -> dict[str, float]:
@@ -117,7 +208,7 @@ class Checked(Estimate):
     @property
     def unchecked(self) -> Estimate:
         """The same estimate with the p-values of the measured differences alone."""
-        return Estimate(self.mean, self.se, self.df, self.n, self.looks)
+        return Estimate(self.mean, self.se, self.df, self.n, self.looks, spread=self.spread)
 
     def above(self, null: float = 0.0) -> Array:
         others = [found.above(null) for check, found in self.checks if check.above]
@@ -127,22 +218,22 @@ class Checked(Estimate):
         others = [found.below(null) for check, found in self.checks if check.below]
         return np.asarray(np.max([super().below(null), *others], axis=0))
 
-    def doubt(self, p_value: Callable[[Estimate], float]) -> Doubt | None:
+    def doubt(self, p_value: Callable[[Estimate], float | Array]) -> Doubt | None:
         """The doubt that raises this p-value most; None if no check raises it."""
-        raised = {
-            p_value(Checked(self.mean, self.se, self.df, self.n, self.looks, (each,))): each[0].doubt
-            for each in self.checks
-        }
+        raised = {as_float(p_value(replace(self, checks=(each,)))): each[0].doubt for each in self.checks}
         return raised[max(raised)] if raised and max(raised) > p_value(self.unchecked) else None
 
 
 def estimated(pairs: Differences, looks: Looks, about: About | None = None) -> Checked:
-    """The mean of at least one paired difference. `about` defaults to what the design of the runs allows."""
-    found = estimate(pairs.values, pairs.bases, about or subject(pairs.bases), looks)
-    checks = tuple(
-        (each, estimate(each.values, each.bases, about or subject(each.bases), looks)) for each in pairs.checks
-    )
-    return Checked(found.mean, found.se, found.df, found.n, looks, checks)
+    """The mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
+
+    def of(each: Differences | Check) -> Estimate:
+        if each.samples is not None:
+            return each.samples.estimate(looks)
+        return estimate(each.values, each.bases, about or subject(each.bases), looks)
+
+    found, checks = of(pairs), tuple((each, of(each)) for each in pairs.checks)
+    return Checked(found.mean, found.se, found.df, found.n, found.looks, checks, spread=found.spread)
 
 
 def two_sided(found: Estimate) -> float:

@@ -2,7 +2,7 @@
 
 A unit is a seed on one base model. Two runs form a pair if base model, seed and the values of all axes agree. A unit
 with runs at several values of an axis counts once, with the mean of its differences, because its runs share their
-prompts.
+prompts. Runs that form too few pairs are compared as two samples (`analysis.compare.samples`).
 """
 
 from __future__ import annotations
@@ -18,21 +18,24 @@ import pandas as pd
 from analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out
 from analysis.compare.estimator import SEED, Cells, Differences
 from analysis.compare.request import Comparison
+from analysis.compare.samples import apart
 from analysis.compare.subtraction import Sides, Subtraction, by_unit
 from analysis.measures.budget import is_measurable
+from analysis.measures.collapses import Collapses
 from analysis.measures.conditions import Condition, planned_point
 from analysis.measures.endpoints import Endpoint
 from analysis.measures.ends import Ends
 from analysis.measures.histories import AfterStop, Histories
 from analysis.measures.pair_endpoints import PairEndpoint
 from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
+from analysis.runs import Runs, is_imported, without_seed
 from analysis.runs.comparability import check_comparable
 from analysis.runs.frames import means
 from analysis.runs.names import Names, kinds_of
 from analysis.runs.replicates import BASE_SEED as BASE
 from analysis.runs.slices import would_be_at
 from analysis.runs.untrained import is_untrained, with_untrained
+from analysis.statistics.means import LEAST
 from trainer import keys
 from trainer.errors import ConfigError, nearest
 
@@ -79,14 +82,25 @@ class Pairing:
     """Pairs the runs of a pool."""
 
     def __init__(
-        self, pool: Runs, catalogue: Design, after_stop: AfterStop = "carry", accept: bool = False, checks: bool = True
+        self,
+        pool: Runs,
+        catalogue: Design,
+        after_stop: AfterStop = "carry",
+        accept: bool = False,
+        checks: bool = True,
+        unpaired: bool = False,
     ) -> None:
-        """checks: whether variants that differ in too many settings are an error, or with `accept` a warning."""
+        """checks: whether variants that differ in too many settings are an error, or with `accept` a warning.
+
+        unpaired: compares all runs as two samples, also if they form pairs.
+        """
         pool = with_untrained(pool, catalogue.roles.values())
         self.catalogue, self.axes, self.accept = catalogue, pool.axes, accept
         self.histories = Histories(pool, after_stop)
         self.subtraction = Subtraction(self.histories)
         self._ends = Ends(self.histories)
+        self.collapses = Collapses(self.histories, self.subtraction.values, self.endpoint)
+        self._unpaired, self._without_seed = unpaired, without_seed(pool)
         table = pool.runs.set_index("run_id").astype({"variant": object, "state": object})
         if BASE not in table:
             table = table.assign(**{BASE: 0})
@@ -100,7 +114,7 @@ class Pairing:
         self._settled: dict[str, str] = {}
 
     def differences(self, comparison: Comparison, may_differ: Collection[str]) -> Differences:
-        """`of` minus `against`, for all units that have both, with an account of every run.
+        """`of` minus `against`, in pairs or as two samples, with an account of every run.
 
         Raises `ConfigError` if the variants differ in a setting that is not in `may_differ`.
         """
@@ -114,28 +128,52 @@ class Pairing:
             return Differences(np.empty(0), (), (), accounts, absent=tuple(absent), missing=missing)
         if not has_value(comparison):
             return Differences(np.empty(0), (), (), missing=f"{comparison.measured.words} is not defined")
-        whole = paired.ended.dropna()
-        values = pd.Series(self.subtraction.subtract(comparison, whole, sides), index=whole.index, dtype=float)
+        found = self._subtracted(comparison, paired, sides)
+        collapsed = [each.run_id for each in found.accounts if each.collapse and each.used]
+        if not collapsed:
+            return found
+        cells, ended = (each.mask(each.isin(collapsed)) for each in (paired.cells, paired.ended))
+        without = self._subtracted(comparison, replace(paired, cells=cells, ended=ended), sides)
+        return replace(found, without=without if without.n else None)
+
+    def _subtracted(self, comparison: Comparison, paired: _Paired, sides: Sides) -> Differences:
+        whole, subtraction = paired.ended.dropna(), self.subtraction
+        values = pd.Series(subtraction.subtract(comparison, whole, sides), index=whole.index, dtype=float)
         used, values = whole[values.notna()], values.dropna()
-        accounts = self._accounts(comparison, paired, set(used.to_numpy().ravel()))
+        units, ids = by_unit(values), pd.Index(used.to_numpy().ravel())
+        # The untrained model is the same for any seed, so it always forms pairs.
+        is_paired = is_untrained(ids).any() or not (self._unpaired or self._without_seed & {*ids})
+        if len(units[0]) < LEAST or not is_paired:
+            found = apart(subtraction, comparison, paired.ended, paired.cells, sides)
+            if found is not None:
+                samples, runs = found.samples, {run for each in found.run_ids.values() for run in each}
+                accounts = self._accounts(comparison, paired, runs)
+                is_whole = runs == {*ids} and is_paired and comparison.budget is XAxis.step
+                return Differences(
+                    *(units if is_whole else (samples.differences, samples.of.bases, samples.of.seeds)),
+                    tuple(each for each in accounts if each.condition is not Condition.not_run),
+                    found.checks,
+                    sparse=found.sparse,
+                    remarks=subtraction.lengths(comparison, found.run_ids),
+                    cells=Cells(used, *sides) if is_whole else None,
+                    samples=samples,
+                )
+        accounts = self._accounts(comparison, paired, {*ids})
         if values.empty:
             missing = f"no seed has all of its runs with this measured: {'; '.join(left_out(accounts))}"
             return Differences(np.empty(0), (), (), accounts, missing=missing)
-        bent, sparse = self.subtraction.interpolation(comparison, used, sides, values)
-        checks = (
-            *self.subtraction.failures(comparison, paired.cells, sides, values.reindex(paired.cells.index)),
-            *bent,
-        )
-        remarks = self._lengths(comparison, used, sides)
-        return Differences(
-            *by_unit(values), accounts, checks, sparse=sparse, remarks=remarks, cells=Cells(used, *sides)
-        )
+        bent, sparse = subtraction.interpolation(comparison, used, sides, values)
+        checks = (*subtraction.failures(comparison, paired.cells, sides, values.reindex(paired.cells.index)), *bent)
+        remarks = subtraction.lengths(comparison, {name: list(used[name]) for side in sides for name in side})
+        return Differences(*units, accounts, checks, sparse=sparse, remarks=remarks, cells=Cells(used, *sides))
 
     def settled(self, comparison: Comparison, may_differ: Collection[str]) -> Comparison:
         """Replaces end_score by the evaluation that the compared runs have (`Ends`). Raises like `differences`."""
         of, against = self._labels(comparison)
-        whole = self._paired([*of, *against], comparison.at, tuple(may_differ)).ended.dropna()
-        return replace(comparison, endpoint=self._ends.endpoint(comparison.endpoint, set(whole.to_numpy().ravel())))
+        ended = self._paired([*of, *against], comparison.at, tuple(may_differ)).ended
+        is_paired = ended.dropna().groupby(level=[BASE, SEED], observed=True).ngroups >= LEAST and not self._unpaired
+        runs = pd.Index((ended.dropna() if is_paired else ended).to_numpy().ravel()).dropna()
+        return replace(comparison, endpoint=self._ends.endpoint(comparison.endpoint, set(runs)))
 
     def endpoint(self, name: str, variant: str | None = None) -> str:
         """The same for all finished runs, for tables that compare them in one column, or for those of one variant."""
@@ -157,10 +195,9 @@ class Pairing:
             raise ConfigError(f"there is no trial of {', '.join(absent)}{place(comparison.at)}{near}")
         return cells.dropna()
 
-    def level(self, variant: str, endpoint: Endpoint) -> float:
-        """The endpoint's mean over the finished runs of a variant; NaN if none was measured."""
-        values = self.subtraction.values(replace(endpoint, words=""))
-        return float(values[self.table.index[self.table["variant"] == variant]].mean())
+    def values(self, variant: str, endpoint: Endpoint) -> pd.Series[float]:
+        """The endpoint of each finished run of a variant, by run_id; NaN if it was not measured."""
+        return self.subtraction.values(replace(endpoint, words=""))[self.table.index[self.table["variant"] == variant]]
 
     def ended(self, roles: Collection[str], state: str) -> dict[str, tuple[int, int]]:
         """For each role, the number of runs with this final state, and of all runs that have ended."""
@@ -244,25 +281,9 @@ class Pairing:
             why = (NOT_MEASURED if run in paired_up else NO_PARTNER) if run in complete else condition
             unused = "" if run in used else why
             rest = unused, row["gaps"], row["thin"], row["length"], row["is_planned"]
-            found.append(Account(run, variant, point, base, int(seed), condition, step, *rest))
+            collapse = self.collapses.found.get(run) if condition is Condition.complete else None
+            found.append(Account(run, variant, point, base, int(seed), condition, step, *rest, collapse))
         return (*found, *paired.gaps)
-
-    def _lengths(self, comparison: Comparison, used: pd.DataFrame, sides: Sides) -> tuple[str, ...]:
-        """A remark if the runs have different numbers of steps, which decide what is early and late."""
-        measured, histories = comparison.measured, self.histories
-        if comparison.budget is not XAxis.step:
-            return ()
-        key = (measured.of_one_run if isinstance(measured, PairEndpoint) else measured).key
-        trained = {name: used[name][~is_untrained(pd.Index(used[name]))] for side in sides for name in side}
-        lengths = {name: set(histories.length[runs]) for name, runs in trained.items() if len(runs)}
-        horizons = {step for runs in trained.values() for step in histories.horizon_of(key)[runs]}
-        longest = max((step for each in lengths.values() for step in each), default=0)
-        if len(horizons) == 1 and max(horizons) < longest and not histories.has_finals(key):
-            return (f"compared up to step {max(horizons)}: the last step at which all complete runs can be compared",)
-        if len({frozenset(each) for each in lengths.values()}) < 2:
-            return ()
-        told = ", ".join(f"{variant} {' or '.join(map(str, sorted(each)))}" for variant, each in lengths.items())
-        return (f"compared after different numbers of steps: {told}",)
 
     @cached_property
     def _varying(self) -> pd.DataFrame:

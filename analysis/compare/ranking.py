@@ -9,13 +9,17 @@ from typing import Any
 
 from analysis.compare.accounts import is_single, listed
 from analysis.compare.comparisons import Comparisons
+from analysis.compare.difference import PLUS_MINUS as PLUS_MINUS
 from analysis.compare.difference import PairedDifference, written
+from analysis.compare.difference import size as size
+from analysis.compare.methods import collapsed_variants
 from analysis.measures.headlines import leading
 from analysis.statistics.holm import holm
 from analysis.statistics.means import ALPHA, LEAST
+from trainer.values import few
 
-PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
 SINGLE = "One run for each variant cannot show whether a difference is more than chance"
+TOO_FEW = f"Fewer than {LEAST} runs of a variant cannot show whether a difference is more than chance"
 _NAMED = 3  # variants on each side of the baseline in a sentence about single runs
 
 
@@ -104,11 +108,12 @@ def _sentence(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: boo
     plain = [each for each in ranked if each.difference.untested is None and not each.is_in_doubt]
     tested = [each for each in plain if each.difference.is_tested]
     exceptions = _exceptions(ranked, names, intervals)
+    fallen = [*filter(None, [collapsed_variants([each.difference for each in ranked], names)])]
+    short = [each for each in plain if not each.difference.is_tested]
     if plain and not any(each.difference.is_tested for each in ranked):
-        size = _both_sides(plain, names) if are_single(plain) else _largest(plain, names)
-        chance = f"Fewer than {LEAST} pairs of runs cannot show whether this is chance"
-        return f"In {endpoint}, {'; '.join([size, *exceptions])}.", SINGLE if are_single(plain) else chance
-    few, clear = len(plain) - len(tested), [each for each in tested if each.is_clear]
+        text = f"In {endpoint}, {'; '.join([_both_sides(plain, names), *_beyond(plain, names), *exceptions, *fallen])}."
+        return text, SINGLE if are_single(plain) else TOO_FEW
+    clear = [each for each in tested if each.is_clear]
     sides = {
         "above": [each for each in clear if each.difference.effect > 0],
         "below": [each for each in clear if each.difference.effect < 0],
@@ -126,8 +131,23 @@ def _sentence(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: boo
         parts.append(f"{subject} clearly different from {against}")
     else:
         parts += exceptions
-    untested = [f"{few} more {'has' if few == 1 else 'have'} too few runs for a test"] if few else []
-    return f"In {endpoint}, {'; '.join([*parts, *untested])}.", ""
+    untested = [f"{len(short)} more {'has' if len(short) == 1 else 'have'} too few runs for a test"] if short else []
+    return f"In {endpoint}, {'; '.join([*parts, *untested, *_beyond(short, names), *fallen])}.", ""
+
+
+def _beyond(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:
+    """Which differences without a test are larger than those of repeats, or than the choice of problems explains."""
+    found, parts = [each.difference for each in ranked], []
+    ranges = [(each.of, abs(each.effect) > each.repeat_range) for each in found if each.repeated]
+    models = [(each.of, it.low > 0 or it.high < 0) for each in found if (it := each.over_problems)]
+    for members, than in ((ranges, "repeats do"), (models, "the choice of problems explains")):
+        if far := [names[variant] for variant, is_far in members if is_far]:
+            named = listed(far) if len(far) <= _NAMED + 1 else few(far, _NAMED)
+            parts.append(f"{named} differ{'s' * (len(far) == 1)} by more than {than}")
+        elif members:
+            subject = f"{names[members[0][0]]} does not differ" if len(members) == 1 else "none of them differs"
+            parts.append(f"{subject} by more than {than}")
+    return parts
 
 
 def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> list[str]:
@@ -151,7 +171,7 @@ def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str]) -> str:
     found = sorted((each.difference for each in ranked), key=lambda each: -abs(each.effect))
     for side, sign in (("above", 1), ("equal to", 0), ("below", -1)):
         if of := [each for each in found if _sign(each) == sign]:
-            named = [names[each.of] + (f" ({size(each)})" if sign else "") for each in of]
+            named = [names[each.of] + (f" ({written(each, each.effect, 3)})" if sign else "") for each in of]
             named = named if len(of) <= _NAMED + 1 else [*named[:_NAMED], f"{len(of) - _NAMED} more"]
             parts.append(f"{listed(named)} {'is' if len(of) == 1 else 'are'} {side} {against}")
     return "; ".join(parts)
@@ -159,24 +179,8 @@ def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str]) -> str:
 
 def _sign(found: PairedDifference) -> int:
     """0 if the difference is written as 0."""
-    rounded = float(size(found))
+    rounded = float(written(found, found.effect, 3))
     return (rounded > 0) - (rounded < 0)
-
-
-def _largest(ranked: Sequence[Ranked], names: Mapping[str, str]) -> str:
-    largest = max(ranked, key=lambda each: abs(each.difference.effect)).difference
-    of, against, distance = names[largest.of], names[largest.against], written(largest, abs(largest.effect), 3, "")
-    if float(distance) == 0:
-        return f"{of} and {against} are equal to three digits"
-    return f"{of} is {distance} {'above' if largest.effect > 0 else 'below'} {against}"
-
-
-def size(found: PairedDifference, digits: int = 3) -> str:
-    """``+0.018 ± 0.008``, with half of the 95% interval if there is one; a dash without a pair of runs."""
-    if not found.n:
-        return "-"
-    half = f" {PLUS_MINUS} {written(found, (found.high - found.low) / 2, digits, '')}" if found.is_tested else ""
-    return f"{written(found, found.effect, digits)}{half}"
 
 
 def _named(found: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> str:

@@ -4,6 +4,9 @@ It is a non-inferiority test: the difference is the new variant minus the baseli
 result is that the requirement holds, that its opposite holds, or neither. Both statements are tested one-sided at 5%.
 At most one of them can be wrong, so the chance of a wrong answer is 5% if the differences are normal.
 
+With one or two runs on a side, the opposite is tested with the spread of the other side. This can raise an alarm. But
+the new runs may vary more than the baseline's, so they can never pass.
+
 No requirement holds while a run of the new variant has failed or is missing, whatever the other runs show.
 """
 
@@ -11,17 +14,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import IntEnum
-from functools import partial
+
+import numpy as np
 
 from analysis.compare.accounts import NO_PARTNER, Account, described
+from analysis.compare.advice import Chance, chances
 from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PairedDifference, written
-from analysis.compare.estimator import Doubt, is_interim
+from analysis.compare.difference import PairedDifference
+from analysis.compare.estimator import Doubt, Method, is_interim
 from analysis.measures.conditions import Condition
-from analysis.statistics.means import ALPHA, LEAST, Estimate, as_float
-from analysis.statistics.power import POWER, power_t, units_needed, upper_sd
+from analysis.statistics.means import ALPHA, Array, Estimate, as_float
+from analysis.statistics.power import POWER, power_at, shift_needed
 from trainer.errors import ConfigError
 from trainer.values import plural
 
@@ -49,24 +54,45 @@ class Requirement:
 
 
 @dataclass(frozen=True)
+class Fit:
+    """What a job of this size does if the new runs vary like the baseline's, whose standard deviation is `sd`.
+
+    passing: the chance that an unchanged trainer passes a test. margin: with which this chance is 80%.
+    noticed: the loss that fails the job with a chance of 80%.
+    """
+
+    sd: float
+    passing: float
+    margin: float
+    noticed: float
+
+    @property
+    def is_too_small(self) -> bool:
+        return self.passing < POWER
+
+
+@dataclass(frozen=True)
 class Judged:
     """A requirement with its result.
 
-    more: how many seeds would decide it with a probability of 80% if the variants are equal, by the observed spread and
-    by its upper bound. None if no number would, or if it is decided.
-    adds: whether these seeds are added to the runs, because there are too few for a test or more looks are planned.
+    chances: that further seeds decide it. adds: whether they are added to the runs, because more looks are planned.
     Otherwise they form a new comparison.
     flaws: the runs of the new variant that have failed or are missing.
     doubt: what keeps it undecided, although the interval would decide it.
+    alarm: without a test, the difference beyond which the answer is `opposite`; None if the spread is not known.
+    fit: how the margin suits the baseline. is_counted: whether the number of new runs is known in advance.
     """
 
     requirement: Requirement
     difference: PairedDifference
     answer: Answer
-    more: tuple[int, int] | None
+    chances: tuple[Chance, ...] = ()
     adds: bool = False
     flaws: tuple[str, ...] = ()
     doubt: Doubt | None = None
+    alarm: float | None = None
+    fit: Fit | None = None
+    is_counted: bool = True
 
 
 def parse(text: str) -> Requirement:
@@ -88,16 +114,19 @@ def judge(
     Raises `ConfigError` if `of` has more runs than that, and if there is no pair of runs although none has failed.
     """
     found = []
+    own = [each for each in comparisons.sources if of in set(each.runs["variant"])]
+    is_counted = runs is not None or all("trials" in (each.plan or {}) for each in own)
     for each in asked:
         difference = comparisons.attempt(of, against, each.metric)
-        flaws = (*_count(difference, runs), *described(_flaws(comparisons, difference, each.metric, runs is not None)))
+        flaws = (*_count(difference, runs), *described(_flaws(comparisons, difference, each.metric, is_counted)))
         if not flaws or not (difference.n or _has_failed(difference)):
-            comparisons.difference(of, against, each.metric)  # raises without a pair
-        found.append(
-            Judged(each, difference, Answer.opposite, None, flaws=flaws)
-            if flaws
-            else _judged(each, difference, len(asked))
-        )
+            comparisons.difference(of, against, each.metric)  # raises if nothing can be compared
+        if flaws:
+            found.append(Judged(each, difference, Answer.opposite, flaws=flaws))
+            continue
+        judged = decided(each, difference, len(asked), comparisons.seconds(of, against))
+        fit = fit_of(each, difference, comparisons.spread(against, each.metric))
+        found.append(replace(judged, fit=fit, is_counted=is_counted))
     return found
 
 
@@ -117,12 +146,10 @@ def _flaws(
     comparisons: Comparisons, found: PairedDifference, metric: str, is_counted: bool
 ) -> Iterator[tuple[Account, str]]:
     """The runs of the new variant that are not as they should be, each with the reason."""
-    own = [runs for runs in comparisons.sources if found.of in set(runs.runs["variant"])]
-    is_known = is_counted or all("trials" in (runs.plan or {}) for runs in own)
     length = max((each.length for each in found.accounts if each.variant == found.against), default=0)
     unevaluated = _without_final(comparisons, found, metric)
     for each in (each for each in found.accounts if each.variant == found.of):
-        if each.condition is Condition.not_run and is_known:
+        if each.condition is Condition.not_run and is_counted:
             continue
         if each.condition not in (Condition.complete, Condition.on_target):
             yield each, each.condition
@@ -154,79 +181,49 @@ def overall(found: Sequence[Judged]) -> Answer:
     return next((each for each in (Answer.opposite, Answer.undecided) if each in answers), Answer.shown)
 
 
-def _judged(asked: Requirement, difference: PairedDifference, several: int) -> Judged:
-    """One failed requirement is enough to fail, so with several, each opposite is tested at its share of 5%."""
+def decided(asked: Requirement, difference: PairedDifference, several: int = 1, seconds: float | None = None) -> Judged:
+    """The answer for complete runs. seconds: the time of one seed of both variants.
+
+    One failed requirement is enough to fail, so with `several`, each opposite is tested at its share of 5%.
+    """
     found = difference.found
     assert found is not None
-    if difference.untested is not None:
-        return Judged(asked, difference, Answer.undecided, None)
+    if difference.untested is not None or not (difference.is_tested or difference.method is Method.repeats):
+        return Judged(asked, difference, Answer.undecided)
 
-    def holds(estimate: Estimate) -> float:
-        return as_float((estimate.above if asked.at_least else estimate.below)(asked.margin))
+    def holds(estimate: Estimate) -> Array:
+        return (estimate.above if asked.at_least else estimate.below)(asked.margin)
 
-    def fails(estimate: Estimate) -> float:
-        return several * as_float((estimate.below if asked.at_least else estimate.above)(asked.margin))
+    def fails(estimate: Estimate) -> Array:
+        return several * (estimate.below if asked.at_least else estimate.above)(asked.margin)
 
-    for p_value, answer in ((holds, Answer.shown), (fails, Answer.opposite)) if found.is_shown else ():
+    judged, tests = Judged(asked, difference, Answer.undecided), {Answer.shown: holds, Answer.opposite: fails}
+    if not difference.is_tested:
+        beyond = as_float(found.interval(1 - 2 * ALPHA / several)[1] - found.mean)
+        judged = replace(judged, alarm=asked.margin + (-beyond if asked.at_least else beyond))
+        del tests[Answer.shown]
+    for answer, p_value in tests.items():
         if p_value(found) <= ALPHA:
-            return Judged(asked, difference, answer, None)
+            return replace(judged, answer=answer)
         if p_value(found.unchecked) <= ALPHA:
-            return Judged(asked, difference, Answer.undecided, None, doubt=found.doubt(p_value))
-    adds = not found.is_shown or is_interim(found, difference.n)
-    return Judged(asked, difference, Answer.undecided, _more(asked, found, found.n if adds else 0), adds)
+            return replace(judged, doubt=found.doubt(p_value))
+    adds = difference.is_tested and is_interim(found, difference.n)
+    odds = chances(found, lambda each: np.minimum(holds(each), fails(each)) <= ALPHA, seconds, adds)
+    return replace(judged, chances=odds, adds=adds)
 
 
-def _more(asked: Requirement, found: Estimate, there: int) -> tuple[int, int] | None:
-    """The number of seeds needed in addition to those in `there`."""
-    if not asked.margin or not found.df:
+def fit_of(asked: Requirement, difference: PairedDifference, sd: float) -> Fit | None:
+    """None if the baseline's runs show no spread, or if the requirement asks for a gain."""
+    found, allowed = difference.found, -asked.margin if asked.at_least else asked.margin
+    if found is None or not found.df or not sd > 0 or allowed < 0:
         return None
-    sd = as_float(found.sd)
-    if not sd:
-        more = max(1, 5 - there)  # with 5 equal differences, the sign-flip p is 2^-5, the first below 5%
-        return more, more
-    alpha = found.looks.nominal(ALPHA) if there >= LEAST else ALPHA
-    spreads = (sd, upper_sd(sd, found.df))
-    needed = [units_needed(partial(power_t, abs(asked.margin), spread, alpha=alpha)) for spread in spreads]
-    if needed[0] is None:
-        return None
-    least, most = (max(1, LEAST - there, (each or 10_000) - there) for each in needed)
-    return least, most
+    se = sd * np.sqrt(sum(1 / count for count in difference.counts))
+    if difference.method is Method.paired:  # pairing may remove much of the spread
+        se = min(se, as_float(found.se))
+    return fit_for(allowed, sd, se, found.df) if se else None
 
 
-def lines(found: Judged) -> list[str]:
-    """The result as lines for a terminal or a CI log."""
-    each, margin = found.difference, found.requirement.margin
-    asked = f"{found.requirement}{each.budget.at_equal}"
-    if found.flaws:
-        told = [f"{asked}: failed, because runs of {each.of} are not complete", *(f"  {it}" for it in found.flaws)]
-        if any(it.condition is Condition.not_run and it.variant == each.of for it in each.accounts):
-            told.append(f"  If {each.of} is meant to have fewer runs than {each.against}, give --expect-runs.")
-        return told
-    size = f"{each.of} - {each.against} = {written(each, each.effect)}" + (f" {each.unit}" if each.unit else "")
-    interval = f", 95% interval {written(each, each.low)} to {written(each, each.high)}" if each.is_tested else ""
-    said = {Answer.shown: "shown", Answer.opposite: "the opposite is shown", Answer.undecided: "undecided"}
-    told = [f"{asked}: {said[found.answer]} ({size}{interval}, {each.n} seeds)"]
-    if found.answer is Answer.undecided:
-        told.append(f"  {_advice(found)}")
-    elif each.low < margin < each.high:
-        told.append(f"  The test is one-sided, so it can decide although the two-sided interval includes {margin:g}.")
-    return told
-
-
-def _advice(found: Judged) -> str:
-    if found.difference.untested is not None:
-        return f"{found.difference.untested}."
-    if found.doubt is not None:
-        return f"The answer depends on {found.doubt}: {found.doubt.remedy}."
-    if found.more is None:
-        if not found.requirement.margin:
-            return "A margin of 0 cannot be decided if the variants are equal. Allow a small loss, such as -0.01."
-        if found.difference.n < LEAST:
-            return f"Run more seeds: a decision needs at least {LEAST}."
-        return "No practical number of seeds decides this: allow a larger margin."
-    least, most = found.more
-    kind = "more" if found.adds else "new"
-    seeds = f"{least} {kind} seed{'s' if least > 1 else ''}" if least == most else f"{least} to {most} {kind} seeds"
-    alone = "" if found.adds else ", compared on their own (--only-seeds),"
-    chance = f"with a chance of {POWER:.0%}, if {found.difference.of} is as good as the baseline"
-    return f"{seeds}{alone} would decide it {chance}."
+def fit_for(allowed: float, sd: float, se: float, df: float) -> Fit:
+    """allowed: the accepted loss. se, df: of the difference."""
+    enough = float(se * shift_needed(df))
+    return Fit(sd, power_at(allowed / se, df), enough, allowed + enough)

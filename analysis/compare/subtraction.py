@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -11,7 +11,7 @@ import pandas as pd
 
 from analysis.compare.estimator import SEED, Check, Doubt
 from analysis.compare.request import Comparison
-from analysis.measures.budget import AT_THE_END, Budget
+from analysis.measures.budget import AT_THE_END, Budget, Units
 from analysis.measures.conditions import conditions
 from analysis.measures.endpoints import Endpoint
 from analysis.measures.headlines import more_is_better
@@ -19,6 +19,7 @@ from analysis.measures.histories import Histories
 from analysis.measures.pair_endpoints import PairEndpoint
 from analysis.measures.x_axis import XAxis
 from analysis.runs.replicates import BASE_SEED as BASE
+from analysis.runs.untrained import is_untrained
 from analysis.statistics.means import Array
 from trainer.errors import ConfigError
 from trainer.values import plural
@@ -60,7 +61,7 @@ class Subtraction:
     def conditions(self, comparison: Comparison) -> dict[Any, dict[Any, Any]]:
         """The row of `analysis.measures.conditions.conditions` for each run_id, with more fields of `Account`."""
         at_steps = isinstance(comparison.measured, Endpoint) and comparison.budget is XAxis.step
-        asked = _of_one_run(comparison), not at_steps
+        asked = of_one_run(comparison), not at_steps
         if asked not in self._conditions:
             table = conditions(self.histories, *asked)
             thin = table.index.isin(self.histories.thin(asked[0]) if at_steps else ())
@@ -76,7 +77,7 @@ class Subtraction:
             return measured.measure(self.histories, cells[of[0]].tolist(), cells[against[0]].tolist())
         if comparison.budget is not XAxis.step:
             return self.budget(comparison.budget).difference(measured, *_ids(cells, sides))
-        first, second = (self._levels(_of_one_run(comparison), cells[[*side]]) for side in sides)
+        first, second = (self._levels(of_one_run(comparison), cells[[*side]]) for side in sides)
         return np.asarray(first.mean(axis=1) - second.mean(axis=1))
 
     def failures(
@@ -88,7 +89,7 @@ class Subtraction:
         better, a failed run of the other side counts as the highest value. Otherwise it is left as it is: a result
         against a variant must not go because the variant has also failed.
         """
-        known, endpoint = self.conditions(comparison), _of_one_run(comparison)
+        known, endpoint = self.conditions(comparison), of_one_run(comparison)
         failed_ids = [run for run in cells.to_numpy().ravel() if run in known and known[run]["failed"]]
         if not failed_ids:
             return
@@ -112,18 +113,46 @@ class Subtraction:
         self, comparison: Comparison, cells: pd.DataFrame, sides: Sides, found: pd.Series[float]
     ) -> tuple[list[Check], str | None]:
         """The differences `found` without what straight lines cause, or advice if evaluations are too far apart."""
-        measured = comparison.measured
-        is_pair = isinstance(measured, PairEndpoint)
-        x = measured.budget if isinstance(measured, PairEndpoint) else comparison.budget
-        if x is XAxis.step or found.empty:
+        if found.empty:
             return [], None
-        budget, endpoint, window = self.budget(x), _of_one_run(comparison), AT_THE_END if is_pair else None
-        ids = _ids(cells, sides)
-        if reached := budget.too_sparse(endpoint, *ids, window):
-            variant = next(name for name in cells if min(reached, key=reached.__getitem__) in set(cells[name]))
-            return [], _how_often(str(variant), min(reached.values()), x)
-        artefact = budget.artefact(endpoint, *ids, window)
-        return [_check(Doubt.interpolation, found - artefact, above=True, below=True)] if artefact else [], None
+        names = {run: str(name) for name in cells for run in cells[name]}
+        artefact, sparse = self.bending(comparison, *_ids(cells, sides), names)
+        return [_check(Doubt.interpolation, found - artefact, above=True, below=True)] if artefact else [], sparse
+
+    def bending(
+        self, comparison: Comparison, of: Units, against: Units, variants: Mapping[str, str]
+    ) -> tuple[float, str | None]:
+        """The difference that straight lines cause, or advice if evaluations are too far apart. variants: by run_id."""
+        measured = comparison.measured
+        x, window = (measured.budget, AT_THE_END) if isinstance(measured, PairEndpoint) else (comparison.budget, None)
+        if x is XAxis.step:
+            return 0.0, None
+        budget, endpoint = self.budget(x), of_one_run(comparison)
+        if reached := budget.too_sparse(endpoint, of, against, window):
+            return 0.0, _how_often(variants[min(reached, key=reached.__getitem__)], min(reached.values()), x)
+        return budget.artefact(endpoint, of, against, window), None
+
+    def levels(self, comparison: Comparison, run_ids: Sequence[str]) -> dict[str, float]:
+        """The endpoint of these runs, at the budget that all of them have reached. A missing value may be NaN."""
+        if comparison.budget is not XAxis.step:
+            return self.budget(comparison.budget).levels(of_one_run(comparison), run_ids)
+        return dict(zip(run_ids, self.values(of_one_run(comparison)).reindex([*run_ids]), strict=True))
+
+    def lengths(self, comparison: Comparison, by_variant: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
+        """A remark if the runs have different numbers of steps, which decide what is early and late."""
+        histories, key = self.histories, of_one_run(comparison).key
+        if comparison.budget is not XAxis.step:
+            return ()
+        trained = {name: pd.Index(runs)[~is_untrained(pd.Index(runs))] for name, runs in by_variant.items()}
+        lengths = {name: set(histories.length[runs]) for name, runs in trained.items() if len(runs)}
+        horizons = {step for runs in trained.values() for step in histories.horizon_of(key)[runs]}
+        longest = max((step for each in lengths.values() for step in each), default=0)
+        if len(horizons) == 1 and max(horizons) < longest and not histories.has_finals(key):
+            return (f"compared up to step {max(horizons)}: the last step at which all complete runs can be compared",)
+        if len({frozenset(each) for each in lengths.values()}) < 2:
+            return ()
+        told = ", ".join(f"{variant} {' or '.join(map(str, sorted(each)))}" for variant, each in lengths.items())
+        return (f"compared after different numbers of steps: {told}",)
 
     def _levels(self, endpoint: Endpoint, cells: pd.DataFrame) -> Array:
         by_run = self.values(endpoint).reindex(cells.to_numpy().ravel())
@@ -142,7 +171,7 @@ def _check(doubt: Doubt, values: pd.Series[float], above: bool, below: bool) -> 
     return Check(doubt, differences, bases, above, below)
 
 
-def _of_one_run(comparison: Comparison) -> Endpoint:
+def of_one_run(comparison: Comparison) -> Endpoint:
     """The endpoint of single runs behind a comparison. It has no description, so that equal ones are measured once."""
     measured = comparison.measured
     return replace(measured.of_one_run if isinstance(measured, PairEndpoint) else measured, words="")

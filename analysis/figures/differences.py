@@ -22,7 +22,7 @@ from analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_end
 from analysis.figures.style import INK, Look, is_built_in, looks, variant_of
 from analysis.measures.benchmarks import MEAN, base_variant, benchmarks
 from analysis.measures.conditions import marks
-from analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
+from analysis.measures.differences import SINGLE, mean_differences, pairs_of_runs, single_differences, without_pairs
 from analysis.measures.headlines import columns, headlines, is_shown_by
 from analysis.measures.histories import Histories
 from analysis.measures.outcomes import has_single_runs
@@ -42,20 +42,20 @@ _LETTERS = 88  # of the titles of all columns
 _GAP = 18  # pixels between rows
 
 
-def differences(runs: Runs, x: XAxis, against: str | None = None) -> Drawing:
+def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool = False) -> Drawing:
     """One row per point, one column per metric: the difference from the variant `against`, by default `reference`."""
     against = reference(runs, against)
-    pairs = pairs_of_runs(runs, against)
-    counts = Counter(map(str, pairs["point"]))
+    pairs = pairs_of_runs(runs, against, unpaired)
+    counts, apart = Counter(map(str, pairs["point"])), without_pairs(pairs)
     drawn = {point: look for point, look in drawn_looks(runs).items() if point in counts}
     panels = _panels(runs, pairs)
     titles = [f"{_title_of(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
     titles += [""] * (len(panels) * (len(drawn) - 1))
-    text = caption(runs, *_notes(runs, counts, against, x), *measured_on(runs), band=False, paired=True)
+    text = caption(runs, *_notes(runs, counts, apart, against, x), *measured_on(runs), band=False, paired=True)
     height = min(_HIGHEST, max(_LOWEST, _ALL_ROWS // len(drawn)))
     grid: dict[str, Any] = {"left": NAMES, "row_gap": _GAP, "horizontal_spacing": 0.065}
-    finding = difference_from(runs, against) if x is XAxis.step else ""
-    figure = sheet(titles, len(panels), height, [], text, Heading(_title(runs, against), finding), **grid)
+    finding = difference_from(runs, against, unpaired=unpaired) if x is XAxis.step else ""
+    figure = sheet(titles, len(panels), height, [], text, Heading(_title(runs, against, bool(apart)), finding), **grid)
     tables = []
     for column, panel in enumerate(panels, start=1):
         table, shown = _table(runs, pairs, counts, panel, x)
@@ -70,7 +70,9 @@ def differences(runs: Runs, x: XAxis, against: str | None = None) -> Drawing:
     zero = {"zeroline": True, "zerolinecolor": INK, "zerolinewidth": 1.5}
     style_axes(figure, "y", nticks=5, tickfont_size=11.5, **zero)
     marked = {point: ["", *mark.split(", ")] for point, mark in marks(runs).items()}
-    counted = {point: "" if _is_single(runs) else plural(counts[point], "pair") for point in drawn}
+    counted = {
+        point: "" if _is_single(runs) else plural(counts[point], "run" if point in apart else "pair") for point in drawn
+    }
     pairs_of = {look.name: counted[point] + "<br>".join(marked.get(point, ())) for point, look in drawn.items()}
     name_rows(figure, pairs_of, len(panels))
     data = pd.concat(tables, ignore_index=True).assign(against=against)
@@ -131,7 +133,7 @@ def no_difference(runs: Runs, against: str | None = None) -> str | None:
     if runs.runs["variant"].nunique() < 2:
         return f"it compares variants, and all runs are of {against}"
     if pairs_of_runs(runs, against).empty:
-        return f"no run of another variant shares seed, base model and values of axes with a run of {against}"
+        return f"no run of another variant shares the values of the axes with a run of {against}"
     if not compared(runs):
         return "no run has logged an accuracy, entropy or KL"
     return None if _panels(runs, pairs_of_runs(runs, against)) else f"no variant has values at the steps of {against}"
@@ -151,8 +153,8 @@ def _title_of(panel: Panel, columns: int) -> str:
     )
 
 
-def _title(runs: Runs, against: str) -> str:
-    if _is_single(runs):
+def _title(runs: Runs, against: str, is_apart: bool) -> str:
+    if _is_single(runs) or is_apart:
         return f"Difference from {_name(against)}"
     name, same = _name(against), "seed and base model" if len(bases(runs)) > 1 else "seed"
     return f"Difference from {name}: each run minus the {name} run of the same {same}"
@@ -162,13 +164,16 @@ def _name(variant: str) -> str:
     return looks([variant])[variant].name
 
 
-def _notes(runs: Runs, counts: Mapping[str, int], against: str, x: XAxis) -> list[str]:
+def _notes(runs: Runs, counts: Mapping[str, int], apart: Mapping[str, int], against: str, x: XAxis) -> list[str]:
     """How to read the figure, what lines and bands mean, and which points are missing."""
     notes = [f"Above 0: higher than {_name(against)}"]
+    what = "pairs or runs" if apart else "pairs"
+    if apart:
+        notes.append(f'Rows with "runs": minus the mean of all runs of {_name(against)}, with Welch\'s interval')
     if max(counts.values()) >= LEAST:
-        notes.append("Line: mean over pairs; band: its 95% interval, at each step by itself")
+        notes.append(f"Line: mean over {what}; band: its 95% interval, at each step by itself")
     if min(counts.values()) < LEAST and not _is_single(runs):
-        notes.append(f"Thin lines: single pairs, where there are fewer than {LEAST}, which have no interval")
+        notes.append(f"Thin lines: single {what}, where there are fewer than {LEAST}, which have no interval")
     if not is_imported(runs):
         notes.append(f"Curves are centred running means over {SMOOTHING} steps, except for held-out accuracy")
     elif not all(panel.markers for panel in compared(runs)):
@@ -194,7 +199,7 @@ def _table(
     """
     single = single_differences(runs, pairs, panel.key, x, 1 if panel.markers else SMOOTHING)
     few = single["point"].map(counts) < LEAST
-    each = single[few].rename(columns={"value": "mean"}).assign(seeds=1)
+    each = single.loc[few, SINGLE].rename(columns={"value": "mean"}).assign(seeds=1)
     table = pd.concat([mean_differences(single[~few], runs.looks), each], ignore_index=True)
     by_pair = single.groupby(["point", "base", "seed"])["value"].agg(["min", "max"])
     ends = within(usual_ends(by_pair["min"], by_pair["max"]), table)

@@ -11,6 +11,7 @@ import pandas as pd
 
 from analysis.compare.comparisons import Comparisons
 from analysis.compare.difference import PairedDifference
+from analysis.compare.estimator import Method
 from analysis.compare.ranking import corrected, size
 from analysis.figures.canvas import Drawing, Heading, sheet
 from analysis.figures.caption import caption
@@ -47,6 +48,7 @@ class _Row:
         counts = [each.n for each in self.found.values()]
         runs = next(iter(self.found.values())).accounts
         told = [_span(min(counts), max(counts)), counted(e.condition for e in runs if e.condition != Condition.not_run)]
+        told.append(f"{fallen} collapsed" if (fallen := sum(each.collapse is not None for each in runs)) else "")
         place = f", {spaced(self.place)}" if self.place else ""
         return f"{self.effect.label}{place}  ({'; '.join(filter(None, told))})"
 
@@ -63,6 +65,8 @@ def effects(runs: Runs) -> Drawing:
         "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
         "responses, before any filter",
     ]
+    if any(each.method is Method.welch or len({*each.counts}) > 1 for row in measured for each in row.found.values()):
+        notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
     rows = _rows(table)
@@ -116,7 +120,7 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     clear = [(row, each) for row, each in tested if each.is_clear]
     row, most = max(clear or tested, key=lambda pair: abs(pair[1].difference.effect))
     found, name = most.difference, ", ".join(filter(None, (row.effect.switch, row.effect.label, row.place)))
-    largest = f"{name}: {size(found)} ({found.n} pairs; {SIGNS})"
+    largest = f"{name}: {size(found)} ({found.n} {'runs' if found.method is Method.welch else 'pairs'}; {SIGNS})"
     doubts = [each.difference.doubt for _, each in tested if each.is_in_doubt]
     doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
     if len(tested) == 1:

@@ -13,6 +13,7 @@ import pandas as pd
 
 from analysis.compare import accounts
 from analysis.compare.comparisons import Comparisons
+from analysis.compare.estimator import Method
 from analysis.compare.ranking import PLUS_MINUS, SINGLE, main_rankings, ranking, sentences
 from analysis.figures.style import looks
 from analysis.measures.headlines import columns, headlines
@@ -43,23 +44,25 @@ def when_ended(find: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenat
 
 
 @when_ended
-def difference_from(runs: Runs, reference: str, shown: Collection[str] | None = None) -> str:
+def difference_from(runs: Runs, reference: str, shown: Collection[str] | None = None, unpaired: bool = False) -> str:
     """How the other variants differ from `reference` at the headline endpoints.
 
     shown: names only these variants. They are still corrected for all, as in `minrl compare`.
     """
     if is_tuning(runs):
         return ""
-    comparisons = Comparisons([runs], checks=False)
+    comparisons = Comparisons([runs], checks=False, unpaired=unpaired)
     main = main_rankings(comparisons, reference)
     found = [main[name] for name in map(comparisons.endpoint, headlines(runs))]
-    tested = [each.difference.n for ranked in found for each in ranked if each.difference.is_tested]
+    tested = [each.difference for ranked in found for each in ranked if each.difference.is_tested]
     chosen = [[each for each in ranked if shown is None or each.difference.of in shown] for ranked in found]
     said = sentences([*filter(None, chosen)], variant_names(comparisons.variants), intervals=True)
     if not said and has_single_runs(runs) and len(comparisons.variants) > 1:
         said = [SINGLE]
     text = " ".join(said).removesuffix(".")
-    method = [f"{between(tested, '{:.0f}')} pairs"] if tested else []
+    kinds = {"pairs": Method.paired, "runs, Welch's test": Method.welch}
+    counts = {words: [each.counts[0] for each in tested if each.method is kind] for words, kind in kinds.items()}
+    method = [f"{between(found, '{:.0f}')} {words}" for words, found in counts.items() if found]
     method += [SIGNS] if PLUS_MINUS in text else []
     method += [f"means over {' and '.join(axes)}"] if (axes := averaged_axes(runs)) else []
     text = f"{text} ({'; '.join(method)})" if text and method else text

@@ -60,6 +60,13 @@ class Budget:
                 found[unit] = _gap([self._curve(endpoint, run) for run in (*first, *second)], len(first), *span)
         return found
 
+    def levels(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:
+        """The endpoint of each run that has it, at the largest amount that all of these have spent."""
+        curves = {run: self._curve(endpoint, run) for run in runs}
+        measured = [run for run, (cost, _) in curves.items() if len(cost) and self._limit(endpoint, run, cost) > 0]
+        span = self._span(endpoint, measured, None) if measured else None
+        return {} if span is None else {run: _measure(curves[run], *span) for run in measured}
+
     def artefact(self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None) -> float:
         """The mean `difference` that straight lines alone would cause, if all runs of a unit had the same curve.
 

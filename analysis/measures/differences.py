@@ -2,27 +2,38 @@
 
 Both runs of a pair see the same prompts in the same order, and start from the same base model. This removes the effect
 of the seed, so a difference can be visible where the bands of absolute values overlap.
+
+A variant with too few pairs is compared with the mean of the baseline's runs instead, as in `minrl compare`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+
 import numpy as np
+import numpy.typing as npt
 import pandas as pd
+from scipy.special import stdtrit
 
 from analysis.measures.curves import COLUMNS, run_tables
+from analysis.measures.outcomes import bases_of_runs
 from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
+from analysis.runs import Runs, without_seed
 from analysis.runs.replicates import BASE_SEED
+from analysis.runs.untrained import is_untrained
 from analysis.statistics.intervals import paired_intervals
 from analysis.statistics.looks import Looks
+from analysis.statistics.means import LEAST, LEVEL, About, Array, estimate
+from analysis.statistics.unpaired import pooled_error, subject_of_both
 
 PAIRS = ["point", "base", "seed", "run_id", "against"]
 SINGLE = ["point", "key", "base", "seed", "x", "value"]
 
 
-def pairs_of_runs(runs: Runs, reference: str) -> pd.DataFrame:
+def pairs_of_runs(runs: Runs, reference: str, unpaired: bool = False) -> pd.DataFrame:
     """One row per pair, with columns `PAIRS`: a run of another variant, and the run of the variant `reference`.
 
+    If a point is compared without pairs, each of its runs has a row, with a tuple of all runs of `reference`.
     Runs without any logged value are left out.
     """
     logged = runs.runs["run_id"].isin(runs.metrics["run_id"].unique())
@@ -30,23 +41,74 @@ def pairs_of_runs(runs: Runs, reference: str) -> pd.DataFrame:
     unit = list(dict.fromkeys(["base", "seed", *runs.axes]))
     mine = table["variant"] == reference
     theirs = table.loc[mine, [*unit, "run_id"]].rename(columns={"run_id": "against"})
-    return table.loc[~mine, ["point", "run_id", *unit]].merge(theirs, on=unit, validate="many_to_one")[PAIRS]
+    pairs = table.loc[~mine, ["point", "run_id", *unit]].merge(theirs, on=unit, validate="many_to_one")[PAIRS]
+    made_up, by_point, apart = without_seed(runs), dict(list(pairs.groupby("point"))), []
+    for point, own in table[~mine].groupby("point", sort=False):
+        place = [axis for axis in runs.axes if axis != BASE_SEED]
+        others = theirs.merge(own[place].iloc[:1], on=place)["against"] if place else theirs["against"]
+        paired = by_point.get(point, pairs.iloc[:0])
+        is_real = not (unpaired or made_up & {*own["run_id"], *others})
+        is_whole = len(paired) == len(own) == len(others) and (is_real or len(own) == 1)
+        has_untrained = is_untrained(pd.Index([*own["run_id"], *others])).any()
+        if len(others) and not (is_whole or has_untrained or (is_real and len(paired) >= LEAST)):
+            apart.append(own.assign(against=pd.Series([tuple(others)] * len(own), own.index))[PAIRS])
+    if not apart:
+        return pairs
+    return pd.concat(
+        [pairs[~pairs["point"].isin([each["point"].iloc[0] for each in apart])], *apart], ignore_index=True
+    )
+
+
+def without_pairs(pairs: pd.DataFrame) -> dict[str, int]:
+    """The points of `pairs_of_runs` that are compared with a mean, each with the number of runs in it."""
+    rows = zip(pairs["point"], pairs["against"], strict=True)
+    return {str(point): len(against) for point, against in rows if isinstance(against, tuple)}
 
 
 def single_differences(
     runs: Runs, pairs: pd.DataFrame, key: str, x: XAxis = XAxis.step, window: int = 1
 ) -> pd.DataFrame:
-    """The metric `key` of the first run of each pair minus that of the second, where both have it: columns `SINGLE`."""
-    tables = []
-    parts = [part for _, part in pairs.groupby("point", sort=False)]
-    groups = ({*part["run_id"], *part["against"]} for part in parts)
-    for part, values in zip(parts, run_tables(runs, key, groups, x, window), strict=True):
-        of, against = (values.reindex(columns=part[side]).to_numpy(dtype=float) for side in ("run_id", "against"))
+    """The metric `key` of the first run of each pair minus that of the second, where both have it: columns `SINGLE`.
+
+    Differences from a mean also have its standard error (se, df), and what it applies to (about).
+    """
+    tables, apart = [], without_pairs(pairs)
+    parts = {str(point): part for point, part in pairs.groupby("point", sort=False)}
+    others = {
+        point: [*(part["against"].iloc[0] if point in apart else part["against"])] for point, part in parts.items()
+    }
+    groups = ({*part["run_id"], *others[point]} for point, part in parts.items())
+    base_of = dict(zip(runs.runs["run_id"], map(str, bases_of_runs(runs)), strict=True)) if apart else {}
+    for (point, part), values in zip(parts.items(), run_tables(runs, key, groups, x, window), strict=True):
+        of, against = (values.reindex(columns=side).to_numpy(dtype=float) for side in (part["run_id"], others[point]))
+        if point in apart:
+            bases = [base_of[run] for run in others[point]]
+            about = subject_of_both([base_of[run] for run in part["run_id"]], bases)
+            mean, se, df = _by_row(against, bases, about)
+            against = mean[:, None]
         found = (of - against).T  # [pairs, x]
         pair, at = np.nonzero(np.isfinite(found))
         told = part[["point", "base", "seed"]].iloc[pair]
-        tables.append(told.assign(key=key, x=values.index.to_numpy(dtype=float)[at], value=found[pair, at])[SINGLE])
+        told = told.assign(key=key, x=values.index.to_numpy(dtype=float)[at], value=found[pair, at])[SINGLE]
+        tables.append(told.assign(se=se[at], df=df[at], about=about) if point in apart else told)
     return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame(columns=SINGLE)
+
+
+def _patterns(values: Array) -> Iterator[tuple[npt.NDArray[np.bool_], npt.NDArray[np.bool_]]]:
+    """Masks of the rows [x] that have values in the same columns, and of these columns [runs]."""
+    there = np.isfinite(values)
+    return (((there == pattern).all(axis=1), pattern) for pattern in np.unique(there, axis=0) if pattern.any())
+
+
+def _by_row(values: Array, bases: Sequence[str], about: About) -> Array:
+    """Mean, standard error and degrees of freedom [3, x] of values [x, runs]. Too few runs have no error."""
+    found = np.full((3, len(values)), np.nan)
+    for rows, pattern in _patterns(values):
+        each = estimate(values[np.ix_(rows, pattern)], [*np.array(bases)[pattern]], about)
+        found[0, rows] = each.mean
+        if each.is_shown:
+            found[1, rows], found[2, rows] = each.se, each.df
+    return found
 
 
 def mean_differences(single: pd.DataFrame, looks: tuple[int, ...] = ()) -> pd.DataFrame:
@@ -67,10 +129,18 @@ def _means(part: pd.DataFrame, looks: Looks) -> pd.DataFrame:
     unit = part.groupby(["base", "seed"], dropna=False, sort=False).ngroup()
     bases = part["base"].groupby(unit).first().to_numpy()
     wide = part.assign(unit=unit).pivot(index="x", columns="unit", values="value").sort_index()
-    values, there = wide.to_numpy(dtype=float), wide.notna().to_numpy()
+    values = wide.to_numpy(dtype=float)
     found = np.empty((3, len(wide)))
-    for pattern in np.unique(there, axis=0):
-        rows = (there == pattern).all(axis=1)
-        found[:, rows] = paired_intervals(values[np.ix_(rows, pattern)], bases[pattern], looks=looks)
+    if "about" in part and part["about"].notna().all():
+        theirs = part.groupby("x")[["se", "df"]].first().to_numpy(dtype=float).T
+        mean, *own = _by_row(values, list(map(str, bases)), About(part["about"].iloc[0]))
+        se, df = pooled_error([own[0], theirs[0]], [own[1], theirs[1]])
+        half = se * stdtrit(df, (1 + looks.level(LEVEL)) / 2)
+        found[:] = mean, mean - half, mean + half
+    else:
+        for rows, pattern in _patterns(values):
+            found[:, rows] = paired_intervals(values[np.ix_(rows, pattern)], [*bases[pattern]], looks=looks)
     mean, low, high = found
-    return pd.DataFrame({"x": wide.index, "mean": mean, "low": low, "high": high, "seeds": there.sum(axis=1)})
+    return pd.DataFrame(
+        {"x": wide.index, "mean": mean, "low": low, "high": high, "seeds": wide.count(axis=1).to_numpy()}
+    )

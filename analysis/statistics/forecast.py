@@ -23,7 +23,8 @@ WORTH = 0.5  # the chance from which further seeds are the next step
 def new_studies(found: Estimate, more: int, pooled: bool = False, stream: int = 0) -> Estimate:
     """`STUDIES` estimates from `more` new pairs of runs. `found` is one study with degrees of freedom.
 
-    pooled: the estimates are of the old and the new pairs together. stream: calls with different values are independent.
+    pooled: the estimates are of the old and the new pairs together.
+    stream: calls with different values are independent.
     """
     rng = np.random.default_rng([1986, stream])
     ratio = np.sqrt(found.df / rng.chisquare(found.df, STUDIES))  # the true spread over the observed one

@@ -14,7 +14,7 @@ on the side of the differences, and 1 on the other. The interval is then a singl
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 import numpy as np
@@ -50,14 +50,15 @@ class Estimate:
     """An estimated mean [...].
 
     se: its standard error [...]. df: degrees of freedom of se. n: the number of independent units. looks: the planned
-    looks, for which p-values and intervals are corrected.
+    looks, for which p-values and intervals are corrected. spread: `sd`, if the units are no pairs.
     """
 
     mean: Array
     se: Array
-    df: int
+    df: float
     n: int
     looks: Looks = ONE_LOOK
+    spread: Array | None = field(default=None, kw_only=True)
 
     @property
     def is_shown(self) -> bool:
@@ -66,8 +67,8 @@ class Estimate:
 
     @property
     def sd(self) -> Array:
-        """The standard deviation of one independent unit."""
-        return np.asarray(self.se * np.sqrt(self.n))
+        """The standard deviation of one independent unit. For runs without pairs, it is that of a new pair."""
+        return np.asarray(self.se * np.sqrt(self.n)) if self.spread is None else self.spread
 
     def above(self, null: float = 0.0) -> Array:
         """The one-sided p-value for a mean greater than `null`."""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import cache
 
 import numpy as np
-from scipy.special import chdtri, gammaincinv, nctdtr, ndtr, stdtrit
+from scipy.special import chdtri, gammaincinv, nctdtr, nctdtrinc, ndtr, stdtrit
 
 from analysis.statistics.means import ALPHA, Array
 
@@ -30,6 +30,17 @@ def power_t(excess: float, sd: float, n: int, alpha: float = ALPHA) -> float:
     if np.isnan(missed):  # scipy returns NaN for some shifts near 40
         missed = float(ndtr(critical * _spreads(n) - shift).mean())
     return 1 - missed
+
+
+def power_at(shift: float, df: float) -> float:
+    """The power of any one-sided t test at 5% if the true mean lies `shift` standard errors beyond the null."""
+    missed = float(nctdtr(df, shift, stdtrit(df, 1 - ALPHA)))
+    return 1.0 if np.isnan(missed) else 1 - missed  # NaN occurs only for very large shifts
+
+
+def shift_needed(df: float) -> float:
+    """The shift at which `power_at` is `POWER`."""
+    return float(nctdtrinc(df, 1 - POWER, stdtrit(df, 1 - ALPHA)))
 
 
 def power_tost(mean: float, sd: float, margin: float, n: int, alpha: float = ALPHA) -> float:
@@ -84,7 +95,7 @@ def units_to_tell(difference: float, sd: float, alpha: float = ALPHA / 2, power:
 def units_expected(
     difference: float,
     sd: float,
-    df: int,
+    df: float,
     alpha: float = ALPHA / 2,
     power: float = POWER,
     noise: float = 0.0,
@@ -108,6 +119,6 @@ def units_expected(
     return units_needed(lambda n: float(np.mean([power_of(n, each) for each in spreads])), power)
 
 
-def upper_sd(sd: float, df: int, confidence: float = 0.8) -> float:
+def upper_sd(sd: float, df: float, confidence: float = 0.8) -> float:
     """An upper bound of the true standard deviation, which holds with probability `confidence`."""
     return float(sd * np.sqrt(df / chdtri(df, confidence)))

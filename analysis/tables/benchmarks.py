@@ -125,8 +125,8 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool) -> str
         notes.append("Means over runs" + f" {PLUS_MINUS} half of the 95% t interval" * bool(has_intervals) + ".")
     if against:
         notes.append(
-            f"*: differs from {against} after correction for the whole table (Holm, 5%). The difference is over pairs "
-            f"of runs, {PLUS_MINUS} half of its 95% interval."
+            f"*: differs from {against} after correction for the whole table (Holm, 5%). The difference has "
+            f"{PLUS_MINUS} half of its 95% interval."
         )
     if (table["point"] == "").any():
         notes.append("Base: before the first step.")

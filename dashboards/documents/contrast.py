@@ -6,7 +6,8 @@ from typing import Any
 
 from analysis.compare.contrast import contrast as contrasted
 from analysis.compare.contrast import in_order, run_notes, sentence
-from analysis.compare.difference import written
+from analysis.compare.difference import spread, written
+from analysis.compare.methods import method_lines
 from analysis.figures.differences import reference
 from analysis.measures.x_axis import XAxis, budget_named
 from analysis.runs.settings import differing
@@ -19,7 +20,8 @@ def contrast(shown: Shown, of: str, against: str | None = None, budget: str = "s
     """Variant `of` minus variant `against`, at equal `budget`.
 
     Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, unit, effect, low, high, p, n, runs
-    (those that are not complete), text (effect, low and high as written). Fewer than 3 pairs have no interval and no p.
+    (those that are not complete), text (effect, low and high as written). Without a test there is no interval and no
+    p, but there may be a spread: that of repeats, or over problems.
     """
     seen = shown.seen()
     chosen = reference(seen_runs(seen), against)
@@ -32,12 +34,13 @@ def contrast(shown: Shown, of: str, against: str | None = None, budget: str = "s
         "of": of,
         "against": chosen,
         "sentence": sentence(found),
-        "notes": run_notes(found),
+        "notes": [*run_notes(found), *method_lines(found.values())],
         "settings": [{"key": each.key, "first": each.first, "second": each.second} for each in keys],
         "rows": [
             {
                 **{"endpoint": each.endpoint.removesuffix(equal.at_equal), "unit": each.unit, "n": each.n},
                 **dict(zip(("effect", "low", "high"), numbers((each.effect, each.low, each.high)), strict=True)),
+                "spread": spread(each, 4),
                 "p": each.p if each.is_tested else None,
                 "runs": each.marks,
                 "text": [written(each, value) for value in (each.effect, each.low, each.high)],

@@ -13,6 +13,7 @@ import pandas as pd
 
 from analysis.compare.beside import Column, difference_text
 from analysis.compare.contrast import has_endpoints
+from analysis.compare.methods import method_lines, not_excluded
 from analysis.compare.ranking import Ranked
 from analysis.measures.benchmarks import MEAN, base_variant
 from analysis.measures.conditions import Condition
@@ -33,8 +34,8 @@ from trainer.commands import command
 from trainer.installation import program
 
 NOTE = (
-    "Means over finished runs. \N{PLUS-MINUS SIGN} half of the 95% interval of the difference, over pairs of runs with "
-    "the same seed and base model. *: significant after correction for {} (Holm, 5%)."
+    "Means over finished runs. \N{PLUS-MINUS SIGN} half of the 95% interval of the difference. *: significant after "
+    "correction for {} (Holm, 5%)."
 )
 PROVISIONAL = "In brackets: the newest evaluation of variants without a finished run."
 
@@ -72,6 +73,8 @@ def rows(seen: Seen, column: Column | None, against: str, names: Mapping[str, st
     notes = [PROVISIONAL] if any(line[1 + has_before].startswith("(") for line in lines) else []
     if column and any(each.difference.is_tested for each in ranked):
         notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
+    notes += method_lines([each.difference for each in ranked], names)
+    notes += filter(None, [not_excluded([each.difference for each in ranked])])
     return {"title": title, "variants": [*variants], "head": head, "rows": lines, "note": " ".join(notes)}
 
 

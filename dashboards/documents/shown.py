@@ -87,7 +87,7 @@ class Shown:
     ) -> None:
         sources = given if isinstance(given, Sources) else Sources(tuple(given), runs_dir, arguments=tuple(given))
         self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
-        self._own, self._study = sources.own, [sources.study] if sources.study else []
+        self._own, self._study = sources.own, sources.others
         self.sent = False  # whether the page is a file for other users, which must not name folders of this machine
         self._accept_differences = accept_differences
         self.tracking_uri = tracking_uri or default_uri(runs_dir)

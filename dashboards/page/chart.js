@@ -141,7 +141,7 @@ function ofSeeds(low, high, seeds) {
 }
 
 function ofPairs(low, high, pairs) {
-  return low === null ? `${pairs} pair${pairs > 1 ? "s" : ""}: too few for an interval` : `95% interval ${span(low, high)}, ${pairs} pairs`;
+  return low === null ? `${pairs} run${pairs > 1 ? "s" : ""}: too few for an interval` : `95% interval ${span(low, high)}, ${pairs} runs`;
 }
 
 /** The prefix of the CSS class that Plotly gives to a variant's lines in each chart. */

@@ -43,7 +43,7 @@ export function differences(place, most) {
     const pick = choice("minus", references.map((each) => [each, each]), against, (value) => set({ against: value }));
     refill(controls, await legend(), pick);
     const provisional = told.running ? " Provisional: runs are going on." : "";
-    said.textContent = told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model. ${reading(told, points)}.${provisional}`;
+    said.textContent = told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, points)}.${provisional}`;
     const panels = told.compared.slice(0, most);
     for (const panel of panels) {
       if (!drawn.has(panel.metric)) {
@@ -85,8 +85,9 @@ async function beside(place) {
   }
 }
 
-function endpoints({ rows }, single) {
-  const interval = (row) => (row.low === null ? "–" : `${row.text[1]} to ${row.text[2]}`);
+function endpoints({ rows }, isSingle) {
+  const single = isSingle && !rows.some((row) => row.spread);
+  const interval = (row) => (row.low === null ? row.spread || "–" : `${row.text[1]} to ${row.text[2]}`);
   const marked = rows.some((row) => row.runs);
   const cells = rows.map((row) => [
     row.endpoint + (["share correct", ""].includes(row.unit) ? "" : `, ${row.unit}`),
@@ -94,7 +95,7 @@ function endpoints({ rows }, single) {
     ...(single ? [] : [interval(row), chance(row.p), String(row.n)]),
     ...(marked ? [row.runs] : []),
   ]);
-  const tests = single ? [] : ["95% interval", "p", "pairs"];
+  const tests = single ? [] : ["95% interval", "p", "n"];
   return table(["endpoint", "difference", ...tests, ...(marked ? ["runs"] : [])], cells, single ? [1] : [1, 2, 3, 4]);
 }
 

@@ -1,0 +1,171 @@
+"""Stores the runs of a baseline in a small text file that can be committed, and reads it as an imported study.
+
+The variant has the name of the file, so that it differs from the new runs of the same sweep.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from math import isfinite
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from analysis.compare.comparisons import Comparisons
+from analysis.compare.require import Fit, fit_for
+from analysis.imports import LoggedRun
+from analysis.imports.study import Cell, as_study
+from analysis.measures.benchmarks import MEAN, benchmarks
+from analysis.measures.conditions import FAILED, Condition, run_conditions
+from analysis.measures.headlines import columns, is_shown_by, leading
+from analysis.measures.numbers import number
+from analysis.runs import IMPORTED, Runs, without_seed
+from analysis.runs.replicates import BASE_SEED, bases
+from analysis.statistics.means import LEAST
+from trainer import keys
+from trainer.encodings import decoded, encoding_of
+from trainer.errors import ConfigError
+from trainer.files import write_atomically
+from trainer.values import few, plural
+
+FORMAT, VERSION = "minrl-baseline", 1
+STORED = "baseline_file"  # marks the plan of the runs from such a file
+_START = 2**20  # bytes of a file in which the name of the format must be
+_DESCRIBED = ("model", "task")
+
+
+def is_baseline(path: Path) -> bool:
+    """Whether this is a file that `save_baseline` wrote, whatever its name and encoding."""
+    if path.suffix.lower() != ".json" or not path.is_file():
+        return False
+    try:
+        with path.open("rb") as file:
+            start = file.read(_START)
+        text = start.decode(encoding_of(start[:4096]), errors="ignore")
+    except (OSError, ConfigError):
+        return False  # the readers of other files report the cause
+    return re.search(rf'"format"\s*:\s*"{FORMAT}"', text) is not None
+
+
+def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: Sequence[str] = ()) -> list[str]:
+    """Writes the curves of a variant's main result and of `metrics`. Returns lines on the margins that suit it.
+
+    Raises `ConfigError` if `path` is another kind of file, if the variant has runs at several values of an axis, or
+    fewer than two, and if a run is not complete.
+    """
+    if path.suffix.lower() != ".json" or (path.exists() and not is_baseline(path)):
+        raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
+    runs = comparisons.runs.select([variant])
+    _check(runs, run_conditions(comparisons.histories), variant)
+    main = [*map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))])]
+    for name in main:
+        comparisons.measured(name)  # raises for an unknown metric
+    shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
+    kept = [key for key in runs.logged if is_shown_by(key, shown) or key == keys.final(keys.VAL_ALL, keys.PROBLEMS)]
+    kept = [key for key in kept if key != MEAN]
+    content = {
+        **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
+        **{name: next(iter(runs.runs[name].dropna()), None) for name in _DESCRIBED if name in runs.runs},
+        "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in kept},
+        "benchmarks": ((runs.plan or {}).get(IMPORTED) or {}).get("benchmarks", {}),
+        "runs": [_stored(row, runs, kept) for row in runs.runs.to_dict("records")],
+    }
+    text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
+    write_atomically(path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda it: json.dumps(json.loads(it[0])), text) + "\n")
+    saved = f"Saved {plural(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}: {few(kept, 6)}."
+    return [saved, *_margins(comparisons, variant, main[0], len(runs.runs))]
+
+
+def _check(runs: Runs, conditions: pd.Series[str], variant: str) -> None:
+    if runs.runs["point"].nunique() > 1:
+        raise ConfigError(f"{variant} has runs at several values of {', '.join(runs.axes)}: choose one with --at")
+    own = conditions[runs.runs["run_id"]].set_axis(runs.runs["seed"])
+    if len(broken := own[own.isin([*FAILED, Condition.unfinished])]):
+        told = few([f"seed {seed} ({condition})" for seed, condition in broken.items()], 5)
+        raise ConfigError(f"a baseline needs complete runs, and {variant} has {told}: repeat them, or use --only-seeds")
+    if len(own) < 2:
+        raise ConfigError(f"{variant} has one run, which shows no spread: repeat it with other seeds, at least twice")
+
+
+def _stored(row: Mapping[Any, Any], runs: Runs, kept: Sequence[str]) -> dict[str, Any]:
+    own = runs.metrics[(runs.metrics["run_id"] == row["run_id"]) & runs.metrics["key"].isin(kept)]
+    curves = {
+        str(key): {"steps": part["step"].tolist(), "values": [it if isfinite(it) else None for it in part["value"]]}
+        for key, part in own.groupby("key", observed=True)
+    }
+    base = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
+    return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
+
+
+def _margins(comparisons: Comparisons, variant: str, endpoint: str, runs: int) -> list[str]:
+    sd, scale = comparisons.spread(variant, endpoint), comparisons.scale(endpoint)
+    mean, spread = (number(each, scale, 3) for each in (comparisons.level(variant, endpoint), sd))
+    lines = [f"{comparisons.measured(endpoint).words}: mean {mean}, standard deviation {spread}."]
+    own = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
+    if fallen := [
+        str(seed) for run, seed in zip(own["run_id"], own["seed"], strict=True) if run in comparisons.collapses.found
+    ]:
+        lines.append(f"warning: seed {', '.join(fallen)} collapsed. This widens the spread, so losses go unnoticed.")
+    if not sd > 0:
+        return [*lines, "warning: the runs do not differ, so they can raise no alarm. Check that the seed is used."]
+
+    def told(new: Sequence[int], fit: Mapping[int, Fit]) -> str:
+        return ", ".join(f"{number(fit[n].margin, scale, 3)} with {plural(n, 'new run')}" for n in new)
+
+    fits = {
+        n: fit_for(0.0, sd, sd * np.sqrt(1 / n + 1 / runs), runs - 1 if n < LEAST else min(n, runs) - 1)
+        for n in (1, 2, 3, 5)
+    }
+    lines.append(f"A loss beyond the margin raises the alarm in 80% of jobs if it exceeds it by {told((1, 2), fits)}.")
+    if runs >= LEAST:
+        lines.append(f"An unchanged trainer passes 80% of jobs if the margin is {told((3, 5), fits)}.")
+    return lines
+
+
+def read_baseline(path: Path) -> Runs:
+    """The stored runs. Raises `ConfigError` if the file is corrupted, or of a newer release."""
+    try:
+        content = json.loads(decoded(path.read_bytes()))
+        if content["version"] > VERSION:
+            raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use it")
+        cells = [_cell(path, number, run) for number, run in enumerate(content["runs"])]
+        if not cells or len({(cell.seed, *cell.run.settings.values()) for cell in cells}) < len(cells):
+            raise ValueError("it has no run, or a seed twice")
+        names, described = dict(content["names"]), {name: content.get(name) for name in _DESCRIBED}
+        plan = {STORED: True, "benchmarks": dict(content["benchmarks"]), "names": names}
+    except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
+        cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+        raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
+    runs = as_study(f"{path.stem}@baseline", cells, (), {}, plan).runs()
+    table = runs.runs.assign(
+        **{name: pd.array([text] * len(cells), dtype="string") for name, text in described.items()}
+    )
+    return replace(runs, runs=table)
+
+
+def _cell(path: Path, number: int, stored: Mapping[str, Any]) -> Cell:
+    metrics = {}
+    for key, curve in stored["metrics"].items():
+        steps, values = np.array(curve["steps"], dtype=np.int64), np.array(curve["values"], dtype=np.float64)
+        if steps.ndim != 1 or steps.shape != values.shape or not len(steps) or (np.diff(steps) <= 0).any():
+            raise ValueError(f"{key} needs one value for each step, in their order")
+        metrics[key] = steps, values
+    settings = {BASE_SEED: str(int(stored["base_seed"]))} if "base_seed" in stored else {}
+    seed = stored["seed"]
+    run = LoggedRun(path.stem, str(path), settings, metrics)
+    return Cell(run, path.stem, number if seed is None else int(seed), {}, has_seed=seed is not None)
+
+
+def stored_variant(sources: Sequence[Runs]) -> str | None:
+    """The variant of the only baseline file among the sources. Raises `ConfigError` if other runs have its name."""
+    stored = [runs for runs in sources if ((runs.plan or {}).get(IMPORTED) or {}).get(STORED)]
+    for runs in stored:
+        name = str(runs.runs["variant"].iloc[0])
+        if any(other is not runs and name in set(other.runs["variant"]) for other in sources):
+            raise ConfigError(f"the baseline {runs.source} has the name of other runs, {name}: rename the file")
+    return str(stored[0].runs["variant"].iloc[0]) if len(stored) == 1 else None

@@ -1,0 +1,94 @@
+"""Names the method behind differences, and what collapses do to them, for the lines below a table."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from analysis.compare.accounts import NO_PARTNER, collapse_count, listed
+from analysis.compare.difference import PairedDifference, size
+from analysis.compare.estimator import Method
+from analysis.statistics.falls import highest_rate
+from analysis.statistics.means import LEAST
+from trainer.values import few
+
+
+def method_lines(found: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
+    """One line for each method. If there are several, each line names its variants, or its endpoints."""
+    compared = [each for each in found if each.n]
+    groups: dict[tuple[Method, bool], list[PairedDifference]] = {}
+    for each in compared:
+        groups.setdefault((each.method, each.repeated == each.of), []).append(each)
+    lines = []
+    for (method, _), members in groups.items():
+        whose = f" for {_members(members, compared, names or {})}" if len(groups) > 1 else ""
+        lines.append(f"Method{whose}: {_method(method, members, names or {})}")
+    return lines
+
+
+def _members(members: Sequence[PairedDifference], every: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
+    variants, endpoints = ([*dict.fromkeys(getattr(it, name) for it in members)] for name in ("of", "endpoint"))
+    named = few([names.get(name, name) for name in variants], 4)
+    if sum(each.of in variants for each in every) == len(members):
+        return named
+    is_whole = sum(each.endpoint in endpoints for each in every) == len(members)
+    return few(endpoints, 2) if is_whole else f"{named} in {few(endpoints, 2)}"
+
+
+def _method(method: Method, found: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
+    first = found[0]
+    against = names.get(first.against, first.against)
+    of_runs, against_runs = (_span(each.counts[side] for each in found) for side in (0, 1))
+    if method is Method.paired:
+        has_more = any(run.unused == NO_PARTNER for each in found for run in each.accounts)
+        hint = " `minrl compare --unpaired` also uses the runs without a partner." * has_more
+        return f"paired t test, over {of_runs} pairs of runs with the same seed and base model.{hint}"
+    if method is Method.welch:
+        return f"Welch's t test, over all runs without pairing them ({of_runs}, and {against_runs} of {against})."
+    if method is Method.repeats:
+        whose, runs = ("the variant", of_runs) if first.repeated == first.of else (against, against_runs)
+        return (
+            f"no test, which needs {LEAST} runs on each side. Repeats of {whose} would differ from its {runs} runs by "
+            'at most the number after "repeats", in 95% of cases.'
+        )
+    if method is Method.problems:
+        intervals = [each.over_problems for each in found if each.over_problems]
+        order = ", matched by their order" * any(each.by_position for each in intervals)
+        return (
+            f"95% t interval over {_span(each.problems for each in intervals)} problems{order}. It is about these two "
+            "models, not about their methods: another seed can differ by more."
+        )
+    return "differences alone. These runs do not show how much a repeat would differ."
+
+
+def _span(numbers: Iterable[int]) -> str:
+    low, *others = sorted({*numbers})
+    return f"{low} to {others[-1]}" if others else str(low)
+
+
+def collapse_lines(found: Sequence[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
+    """The differences of one endpoint with and without their collapsed runs."""
+    told = [
+        f"{(names or {}).get(each.of, each.of)} {size(each)} with them, {size(each.without_collapsed)} without"
+        for each in found
+        if each.without_collapsed is not None
+    ]
+    return [f"Collapsed runs change {found[0].endpoint}: {'; '.join(told)}."] if told else []
+
+
+def collapsed_variants(found: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
+    """``runs of new (1 of 5) and old (2 of 5) collapsed``; "" if no run has."""
+    counts = {name: collapse_count(each.accounts, name) for each in found for name in (each.of, each.against)}
+    counts = {name: count.removesuffix("collapsed").strip() for name, count in counts.items() if count}
+    named = [names[name] + (f" ({count} runs)" if count else "") for name, count in counts.items()]
+    return f"{listed(named) if len(named) <= 3 else f'runs of {len(named)} variants'} collapsed" if named else ""
+
+
+def not_excluded(found: Sequence[PairedDifference]) -> str | None:
+    """The rate of collapses that the fewest runs without one still allow. None for single runs."""
+    clean = [each for each in found if each.counts[0] > 1 and each.is_clean]
+    counts = [each.counts[0] for each in [it for it in clean if it.is_tested] or clean]
+    if not counts:
+        return None
+    is_clean = not any(run.collapse for each in found for run in each.accounts)
+    rate = f"{min(counts)} runs without a collapse still allow a rate of {highest_rate(0, min(counts)):.0%}."
+    return f"No run collapsed, but {rate}" if is_clean else rate

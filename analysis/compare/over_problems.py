@@ -1,0 +1,68 @@
+"""Compares two trained models problem by problem. This says nothing about other seeds of their methods."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import pandas as pd
+
+from analysis.compare.subtraction import Subtraction
+from analysis.measures.endpoints import WINDOW_SHARE, Endpoint, late
+from analysis.measures.problems import ProblemResults
+from analysis.runs import Runs
+from analysis.runs.problems import reproduces
+from analysis.statistics.means import LEAST, Estimate, as_float, estimate
+from analysis.statistics.unpaired import mean_of
+
+
+@dataclass(frozen=True)
+class OverProblems:
+    """The 95% t interval of the mean difference over `problems`. by_position: they have no id, only their order."""
+
+    low: float
+    high: float
+    problems: int
+    by_position: bool = False
+
+
+class ByProblem:
+    """Reads the results for each problem only when two single runs are compared."""
+
+    def __init__(self, sources: Sequence[Runs], subtraction: Subtraction) -> None:
+        self._results, self._subtraction = ProblemResults(sources), subtraction
+
+    def interval(self, of: str, against: str, endpoint: Endpoint) -> OverProblems | str | None:
+        """The interval for two run_ids, or why their results give none. None if either has no such results."""
+        parts: list[Estimate] = []
+        keys = endpoint.parts or (endpoint.key,)
+        for key in keys if endpoint.measure is late else ():
+            first, second = (self._of_run(run, Endpoint("", endpoint.unit, key, late)) for run in (of, against))
+            if first is None or second is None:
+                return None
+            if len(first) != len(second) or not first.index.isin(second.index).all():
+                return "the runs were evaluated on different problems"
+            parts.append(estimate(first - second))
+        if not parts or min(part.n for part in parts) < LEAST:
+            return None
+        found = mean_of(parts)
+        if not found.se:
+            return "the difference is the same on every problem"
+        by_position = any(self._results.matched_by(of, key) == "position" for key in keys)
+        low, high = map(as_float, found.interval())
+        return OverProblems(low, high, found.n, by_position)
+
+    def _of_run(self, run: str, endpoint: Endpoint) -> pd.Series[float] | None:
+        """The results whose mean is the run's compared value: those of its late steps, or of its final result."""
+        by_step = self._results.of(run, endpoint.key)
+        if not by_step:
+            return None
+        value, horizon = (
+            self._subtraction.values(endpoint)[run],
+            self._subtraction.histories.horizon_of(endpoint.key)[run],
+        )
+        for steps in ([step for step in by_step if (1 - WINDOW_SHARE) * horizon < step <= horizon], [max(by_step)]):
+            table = pd.DataFrame({step: by_step[step] for step in steps})
+            if steps and table.notna().all(axis=None) and reproduces(float(table.to_numpy().mean()), value):
+                return table.mean(axis=1)
+        return None

@@ -1,0 +1,49 @@
+"""Compares the means of independent samples, for runs that form no pairs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from analysis.statistics.looks import ONE_LOOK, Looks
+from analysis.statistics.means import About, Array, Estimate, as_float, subject
+
+
+def subject_of_both(of: Sequence[str], against: Sequence[str]) -> About:
+    """Seeds are the independent units only if both sides have the same base models. Otherwise the base models are."""
+    is_alike = set(of) == set(against) and subject(of) is subject(against) is About.bases
+    return About.bases if is_alike else About.recipe
+
+
+def pooled_error(errors: Sequence[Array], dfs: Sequence[float | Array]) -> tuple[Array, Array]:
+    """The standard error of a sum of independent means, and its degrees of freedom (Satterthwaite, 1946) [...]."""
+    variance = np.sum([se**2 for se in errors], axis=0)
+    parts = np.sum([se**4 / df for se, df in zip(errors, dfs, strict=True)], axis=0)
+    return np.sqrt(variance), np.divide(
+        variance**2, parts, out=np.array(np.broadcast_to(sum(dfs), variance.shape), float), where=parts > 0
+    )
+
+
+def welch(of: Estimate, against: Estimate, looks: Looks = ONE_LOOK) -> Estimate:
+    """`of` minus `against`, each with its own spread (Welch, 1947). Both need degrees of freedom."""
+    se, df = pooled_error([of.se, against.se], [of.df, against.df])
+    spread = np.hypot(of.sd, against.sd)
+    return Estimate(of.mean - against.mean, se, as_float(df), min(of.n, against.n), looks, spread=spread)
+
+
+def like_repeats(of: Estimate, against: Estimate) -> Estimate:
+    """`of` minus `against`, if the runs of both vary like those of the side with more runs, by default `against`.
+
+    Its interval has the width of a prediction interval: the mean of as many repeats of this side as the other has runs
+    would lie this close to its mean. The other side may vary more, so this allows no verdict (`Estimate.is_shown`).
+    """
+    repeated, other = (of, against) if of.n > against.n else (against, of)
+    se = repeated.sd * np.sqrt(1 / repeated.n + 1 / other.n)
+    return Estimate(of.mean - against.mean, se, repeated.df, other.n, spread=repeated.sd * np.sqrt(2))
+
+
+def mean_of(parts: Sequence[Estimate]) -> Estimate:
+    """The mean of independent estimates with equal weights, such as those of several benchmarks."""
+    se, df = pooled_error([part.se / len(parts) for part in parts], [part.df for part in parts])
+    return Estimate(np.mean([part.mean for part in parts], axis=0), se, as_float(df), sum(part.n for part in parts))

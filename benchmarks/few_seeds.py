@@ -1,0 +1,183 @@
+"""Simulates the error rate and the power of each method of `minrl compare`, and of its gate, with 2 to 10 seeds.
+
+    python -m benchmarks.few_seeds
+
+Each study goes through the functions that the command calls after it has read the runs. Units are standard deviations
+of one baseline run.
+"""
+
+from __future__ import annotations
+
+import argparse
+import itertools
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+
+from analysis.compare.advice import chances, has_star
+from analysis.compare.comparisons import Comparisons
+from analysis.compare.difference import PairedDifference, paired_difference
+from analysis.compare.estimator import Differences, Sample, Samples
+from analysis.compare.over_problems import ByProblem
+from analysis.compare.ranking import corrected
+from analysis.compare.require import Answer, Requirement, decided
+from analysis.compare.subtraction import Subtraction
+from analysis.measures.endpoints import ENDPOINTS
+from analysis.measures.histories import Histories
+from analysis.measures.x_axis import XAxis
+from analysis.runs import ALL_KEYS, Runs
+from analysis.runs.archive import BUILT_IN
+from analysis.runs.source import open_sources
+from analysis.statistics.forecast import MORE
+from analysis.statistics.looks import ONE_LOOK
+from analysis.statistics.means import LEAST, Array, estimate
+
+SEEDS = (2, 3, 5, 10)
+EFFECT = 3.0  # the difference behind each power, and the margin of the gate
+COLLAPSE = 25.0  # 0.5 if runs vary by 0.02
+FINAL = ENDPOINTS["final_score"]
+Draw = Callable[[np.random.Generator, int], Array]
+
+
+@cache
+def included(name: str) -> Runs:
+    return open_sources([str(BUILT_IN / name)], Path("runs"), None, ALL_KEYS)[0]
+
+
+@cache
+def residuals() -> Array:
+    """Final accuracies of SmolLM2 and of the toy task around the means of their variant and base model, scaled to 1."""
+    found = []
+    for runs in map(included, ("word_problems.zip", "tuned.zip:ranking_tuned")):
+        table = runs.runs.assign(value=Histories(runs).measure(FINAL).to_numpy()).dropna(subset="value")
+        for name in ("point", "model.base_seed"):
+            table["value"] -= table.groupby(name)["value"].transform("mean")
+        found.append(table["value"] / table["value"].std(ddof=0))
+    return np.concatenate(found)
+
+
+def _normal(rng: np.random.Generator, n: int) -> Array:
+    return rng.standard_normal(n)
+
+
+def _real(rng: np.random.Generator, n: int) -> Array:
+    return rng.choice(residuals(), n)
+
+
+def _collapsing(rng: np.random.Generator, n: int) -> Array:
+    """The mean is 0: the other runs make up for the collapses."""
+    return rng.standard_normal(n) - COLLAPSE * ((rng.random(n) < 0.1) - 0.1)
+
+
+DATA: Mapping[str, tuple[Draw, Draw]] = {  # of the new variant, and of the baseline
+    "normal": (_normal, _normal),
+    "included runs": (_real, _real),
+    "new varies 3 times as much": (lambda rng, n: 3 * rng.standard_normal(n), _normal),
+    "1 in 10 new runs collapses": (_collapsing, _normal),
+    "1 in 10 of both collapses": (_collapsing, _collapsing),
+}
+
+
+def compared(new: Array, old: Array, paired: bool) -> PairedDifference:
+    """The result for these final scores on one base model."""
+    of, against = (Sample(each, ("0",) * len(each), tuple(range(len(each)))) for each in (new, old))
+    samples = None if paired and len(new) >= LEAST else Samples(of, against)
+    values = new - old if samples is None else samples.differences
+    return paired_difference(
+        "new", "old", FINAL, XAxis.step, Differences(values, of.bases, of.seeds, samples=samples), ONE_LOOK
+    )
+
+
+def star(found: PairedDifference) -> bool:
+    return corrected([found])[0].is_clear
+
+
+def outside(found: PairedDifference) -> bool:
+    return abs(found.effect) > found.repeat_range
+
+
+def _answers(answer: Answer) -> Callable[[PairedDifference], bool]:
+    return lambda found: decided(Requirement("accuracy", True, -EFFECT), found).answer is answer
+
+
+# The event, whether there is only one new run, whether runs are paired, and the true difference if the event is wrong,
+# and if it is right.
+ROWS: Mapping[str, tuple[Callable[[PairedDifference], bool], bool, bool, float, float]] = {
+    "star, paired": (star, False, True, 0, EFFECT),
+    "star, Welch": (star, False, False, 0, EFFECT),
+    "one run outside the range of repeats": (outside, True, False, 0, EFFECT),
+    "gate passes, paired": (_answers(Answer.shown), False, True, -EFFECT, 0),
+    "gate passes, Welch": (_answers(Answer.shown), False, False, -EFFECT, 0),
+    "gate fails, Welch": (_answers(Answer.opposite), False, False, -EFFECT, -2 * EFFECT),
+    "alarm of one run": (_answers(Answer.opposite), True, False, -EFFECT, -2 * EFFECT),
+}
+
+
+def rate(row: str, data: str, seeds: int, studies: int, is_right: bool) -> float:
+    """The share of studies with the row's event."""
+    (event, is_single, paired, *truths), (new, old) = ROWS[row], DATA[data]
+    rng = np.random.default_rng([[*ROWS].index(row), [*DATA].index(data), seeds])
+    drawn = ((new(rng, 1 if is_single else seeds) + truths[is_right], old(rng, seeds)) for _ in range(studies))
+    return float(np.mean([event(compared(*each, paired)) for each in drawn]))
+
+
+def over_problems(studies: int) -> Iterator[str]:
+    """How often the interval over problems excludes 0."""
+    rng = np.random.default_rng(0)
+    for problems in (30, 100, 500):
+        level, shares = rng.standard_normal((studies, problems)), []
+        for gain in (0.0, 0.25):  # 0.25 is about 7 points
+            new, old = (level + each + rng.standard_normal(level.shape) > 0 for each in (gain, 0.0))
+            low, high = estimate(new.astype(float) - old).interval()
+            shares.append(((low > 0) | (high < 0)).mean())
+        yield f"{problems} problems, one response each: {shares[0]:.0%} for equal models, {shares[1]:.0%} at 7 points"
+    runs = included("word_problems.zip")
+    by_problem = ByProblem([runs], Subtraction(Histories(runs)))
+    pairs = [pair for _, ids in runs.runs.groupby("variant")["run_id"] for pair in itertools.combinations(ids, 2)]
+    found = [it for pair in pairs if not isinstance(it := by_problem.interval(*pair, FINAL), str | None)]
+    yield f"two seeds of one method on SmolLM2: {np.mean([it.low > 0 or it.high < 0 for it in found]):.0%} of {len(found)} pairs"
+
+
+def calibration(studies: int) -> pd.DataFrame:
+    """The predicted and the real chance that new seeds give a star, for undecided studies of five seeds."""
+    rng, rows = np.random.default_rng(1), []
+    for paired in (True, False) * studies:
+        truth = rng.normal(0, EFFECT)
+        first = compared(_normal(rng, 5) + truth, _normal(rng, 5), paired)
+        assert first.found is not None
+        for each in () if star(first) else chances(first.found, has_star, None):
+            second = compared(_normal(rng, each.seeds) + truth, _normal(rng, each.seeds), True)
+            rows.append({"new seeds": each.seeds, "predicted": each.chance, "real": star(second)})
+    table = pd.DataFrame(rows)
+    by = ["new seeds", pd.cut(table["predicted"], [0, 0.15, 0.3, 0.5, 1]).rename("chance")]
+    groups = table.groupby(by, observed=True)
+    return groups[["predicted", "real"]].mean().assign(studies=groups.size()).query("studies >= 100").round(2)
+
+
+def collapses() -> Iterator[str]:
+    """How many of the included runs count as collapsed."""
+    for archive in ("word_problems.zip", "recipe.zip", "papers.zip", "tuned.zip", "tuning.zip"):
+        sources = open_sources([str(BUILT_IN / archive)], Path("runs"), None, ALL_KEYS)
+        found = sum(len(Comparisons([runs], checks=False).collapses.found) for runs in sources)
+        yield f"{archive}: {found} of {sum(len(runs.runs) for runs in sources)} runs"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--studies", type=int, default=2000, help="for each number")
+    studies = parser.parse_args().studies
+    print(f"Wrong / right, in percent\n\n| Result | Runs | {' | '.join(f'{n} seeds' for n in SEEDS)} |")
+    print("|---|---|" + "---:|" * len(SEEDS))
+    for row, data in itertools.product(ROWS, DATA):
+        cells = (" / ".join(f"{100 * rate(row, data, n, studies, it):.0f}" for it in (False, True)) for n in SEEDS)
+        print(f"| {row * (data == 'normal')} | {data} | {' | '.join(cells)} |", flush=True)
+    print("\nIntervals over problems that exclude 0", *over_problems(studies), sep="\n")
+    print(f"\nChance of a star with {MORE} new seeds\n{calibration(2 * studies)}")
+    print("\nCollapsed", *collapses(), sep="\n")
+
+
+if __name__ == "__main__":
+    main()
