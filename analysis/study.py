@@ -38,6 +38,7 @@ from analysis.runs.recorded import Step
 from analysis.runs.replicates import seed_range
 from analysis.runs.samples import read_samples
 from analysis.selection import find_variant, find_variants, logged_metric, narrowed, of_variants
+from analysis.shown import Html, NoFigure
 from analysis.tables.benchmarks import benchmark_frame
 from trainer.config import defaults
 from trainer.errors import ConfigError
@@ -45,26 +46,6 @@ from trainer.errors import ConfigError
 SHIPPED = BUILT_IN / "tiny.zip"
 
 log = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True)
-class Html:
-    """A result that notebooks show as HTML."""
-
-    html: str
-
-    def _repr_html_(self) -> str:
-        return self.html
-
-
-@dataclass(frozen=True)
-class NoFigure(Html):
-    """Stands in for a figure that these runs cannot show. A notebook shows the reason, and continues."""
-
-    def _raise(self, *_: object, **__: object) -> NoReturn:
-        raise ConfigError(unescape(self.html))
-
-    show = write_html = write_image = write_json = to_html = to_image = to_json = update_layout = _raise
 
 
 class Study:
@@ -171,8 +152,9 @@ class Study:
         at: Mapping[str, Any] | None = None,
         accept_differences: bool = False,
         budget: str = "step",
+        unpaired: bool = False,
     ) -> PairedDifference:
-        """The mean paired difference `of` minus `against`, with its 95% interval and p, in the endpoint's unit.
+        """The mean difference `of` minus `against`, with its 95% interval and p, in the endpoint's unit.
 
         endpoint: a name from `analysis.measures.endpoints.ENDPOINTS`, such as end_score (held-out accuracy as a share:
         final if both variants were evaluated after training, otherwise late), accuracy_late, entropy_late or kl_late
@@ -182,30 +164,30 @@ class Study:
         budget: step, generated_tokens, trained_tokens, samples or time. Each pair of runs is compared at the largest
         amount that both have reached.
 
-        Runs are paired by seed and base model. The result's `runs` lists each, and whether it is used.
+        Runs are paired by seed and base model if possible, unless `unpaired` is set. The result's `runs` lists each.
 
-        Raises `ConfigError` for an unknown variant or endpoint, if there is no
-        complete pair, and for runs that differ in other settings.
+        Raises `ConfigError` for an unknown variant or endpoint, if no runs can be compared, and for runs that differ in
+        other settings.
         """
         of, against = find_variant(self._sources, of), find_variant(self._sources, against)
-        return compare(self._sources, of, against, endpoint, at, accept_differences, budget_named(budget))
+        return compare(self._sources, of, against, endpoint, at, accept_differences, budget_named(budget), unpaired)
 
     def beside(
-        self, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False
+        self, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False, unpaired: bool = False
     ) -> pd.DataFrame:
         """Compares every variant with a baseline late in training: one row per endpoint and variant, largest first.
 
         Columns: endpoint, of, against (text), effect, low, high (the 95% interval, in unit), unit (text), p (corrected
         for the number of variants, Holm), n (pairs of runs), significant (bool), runs (those that are not complete or
-        not used, such as "2 diverged"), notes (text). A variant that cannot be compared has n = 0 and NaN.
+        not used, such as "2 diverged"), notes (text), method, n_of, n_against, repeat_range, problems_low,
+        problems_high, without_collapsed (as in `PairedDifference`). A variant that cannot be compared has n = 0.
 
-        The baseline `against` is by default grpo, or else the first variant of the sweep file. `at` and
-        `accept_differences` are as in `compare`. Raises `ConfigError` like `compare`, and if no variant has a pair of
-        runs with the baseline.
+        The baseline `against` is by default grpo, or else the first variant of the sweep file. The other arguments are
+        as in `compare`. Raises `ConfigError` like `compare`, and if no variant can be compared with the baseline.
         """
         against = find_variant(self._sources, against) if against else reference(self._pooled)
-        comparisons = Comparisons(self._sources, everyone(self._sources, against), at, accept_differences)
-        return beside_frame(beside(comparisons, against))
+        variants = everyone(self._sources, against)
+        return beside_frame(beside(Comparisons(self._sources, variants, at, accept_differences, unpaired=unpaired), against))
 
     def benchmarks(
         self, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False

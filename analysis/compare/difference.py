@@ -40,6 +40,7 @@ class PairedDifference:
     repeat_range: for the method repeats, the difference within which 95% of repeats of the variant `repeated` stay.
     over_problems: for the method problems, low, high and the number of problems.
     without_collapsed: the same comparison without the collapsed runs; None if there are none, or no others.
+    is_checked: whether the runs have a score in which minrl looks for collapses.
     left_out: the runs that are not used or lack steps, with the reasons.
     budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
     notes: lines with everything that readers must know about the runs.
@@ -78,15 +79,7 @@ class PairedDifference:
     repeated: str | None = None
     over_problems: OverProblems | None = None
     without_collapsed: PairedDifference | None = None
-    is_checked: bool = field(default=False, compare=False)  # for collapses
-
-    @property
-    def is_clean(self) -> bool:
-        """Whether all runs of `of` are complete, and are known not to have collapsed. Raises nothing."""
-        own = [run for run in self.accounts if run.variant == self.of and run.run_id and not run.is_untrained]
-        return (
-            self.is_checked and bool(own) and all(it.condition is Condition.complete and not it.collapse for it in own)
-        )
+    is_checked: bool = field(default=False, compare=False)
 
     @property
     def is_tested(self) -> bool:

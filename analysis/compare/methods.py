@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from analysis.compare.accounts import NO_PARTNER, collapse_count, listed
 from analysis.compare.difference import PairedDifference, size
 from analysis.compare.estimator import Method
+from analysis.measures.conditions import Condition
 from analysis.statistics.falls import highest_rate
 from analysis.statistics.means import LEAST
 from trainer.values import few
@@ -85,10 +86,16 @@ def collapsed_variants(found: Sequence[PairedDifference], names: Mapping[str, st
 
 def not_excluded(found: Sequence[PairedDifference]) -> str | None:
     """The rate of collapses that the fewest runs without one still allow. None for single runs."""
-    clean = [each for each in found if each.counts[0] > 1 and each.is_clean]
+    clean = [each for each in found if each.counts[0] > 1 and _is_clean(each)]
     counts = [each.counts[0] for each in [it for it in clean if it.is_tested] or clean]
     if not counts:
         return None
     is_clean = not any(run.collapse for each in found for run in each.accounts)
     rate = f"{min(counts)} runs without a collapse still allow a rate of {highest_rate(0, min(counts)):.0%}."
     return f"No run collapsed, but {rate}" if is_clean else rate
+
+
+def _is_clean(found: PairedDifference) -> bool:
+    """Whether all runs of `of` are complete, and are known not to have collapsed."""
+    own = [run for run in found.accounts if run.variant == found.of and run.run_id and not run.is_untrained]
+    return found.is_checked and bool(own) and all(it.condition is Condition.complete and not it.collapse for it in own)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from math import isfinite
 from typing import Any
 
-from analysis.compare import gate_text
+from analysis.compare import require
 from analysis.compare.accounts import Account
 from analysis.compare.advice import NextStep, most_useful, next_step
 from analysis.compare.beside import beside
@@ -51,10 +51,10 @@ def of_requirements(
     judged = judge(comparisons, of, against, asked, runs)
     answer = overall(judged)
     deciding = next(each for each in judged if each.answer is answer)
-    warnings = [*warnings, *(line for each in judged for line in gate_text.warnings(each))]
+    warnings = [*warnings, *(line for each in judged for line in require.warnings(each))]
     found = [_requirement(comparisons, each) for each in judged]
     return _document(
-        _answer(deciding), int(answer), comparisons, against, found, gate_text.next_step(deciding), warnings
+        _answer(deciding), int(answer), comparisons, against, found, require.next_step(deciding), warnings
     )
 
 
@@ -94,7 +94,7 @@ def _requirement(comparisons: Comparisons, found: Judged) -> Record:
         **_difference(comparisons, found.difference),
         **{"alarm_at": found.alarm, "incomplete": list(found.flaws)},
         "unchanged_passes": found.fit.passing if found.fit and found.difference.is_tested else None,
-        "next_step": _step(gate_text.next_step(found)),
+        "next_step": _step(require.next_step(found)),
     }
 
 

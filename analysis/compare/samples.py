@@ -15,6 +15,7 @@ from analysis.measures.endpoints import Endpoint
 from analysis.measures.headlines import more_is_better
 from analysis.runs.replicates import BASE_SEED as BASE
 from analysis.runs.untrained import is_untrained
+from analysis.statistics.unpaired import are_confounded
 
 
 @dataclass(frozen=True)
@@ -35,7 +36,7 @@ class Apart:
 def apart(
     subtraction: Subtraction, comparison: Comparison, ended: pd.DataFrame, cells: pd.DataFrame, sides: Sides
 ) -> Apart | None:
-    """The samples of all measured runs; None if a side has none, or if the endpoint exists only for pairs.
+    """The samples of all measured runs; None if a side has none, or they cannot be compared without pairs.
 
     ended, cells: the ids of the runs that have ended, and of all runs.
     """
@@ -48,6 +49,8 @@ def apart(
         return None
     values = [_values(table, levels) for table in tables]
     samples = _samples(values, tables)
+    if are_confounded(samples.of.bases, samples.against.bases):
+        return None
     of, against = [[list(table.to_numpy().ravel())] for table in tables]
     names = {run: str(name) for table in tables for name in table for run in table[name]}
     artefact, sparse = subtraction.bending(comparison, of, against, names)

@@ -133,7 +133,7 @@ def no_difference(runs: Runs, against: str | None = None) -> str | None:
     if runs.runs["variant"].nunique() < 2:
         return f"it compares variants, and all runs are of {against}"
     if pairs_of_runs(runs, against).empty:
-        return f"no run of another variant shares the values of the axes with a run of {against}"
+        return f"no run of another variant shares base model and values of axes with a run of {against}"
     if not compared(runs):
         return "no run has logged an accuracy, entropy or KL"
     return None if _panels(runs, pairs_of_runs(runs, against)) else f"no variant has values at the steps of {against}"

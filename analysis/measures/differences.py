@@ -24,7 +24,7 @@ from analysis.runs.untrained import is_untrained
 from analysis.statistics.intervals import paired_intervals
 from analysis.statistics.looks import Looks
 from analysis.statistics.means import LEAST, LEVEL, About, Array, estimate
-from analysis.statistics.unpaired import pooled_error, subject_of_both
+from analysis.statistics.unpaired import are_confounded, pooled_error, subject_of_both
 
 PAIRS = ["point", "base", "seed", "run_id", "against"]
 SINGLE = ["point", "key", "base", "seed", "x", "value"]
@@ -45,7 +45,10 @@ def pairs_of_runs(runs: Runs, reference: str, unpaired: bool = False) -> pd.Data
     made_up, by_point, apart = without_seed(runs), dict(list(pairs.groupby("point"))), []
     for point, own in table[~mine].groupby("point", sort=False):
         place = [axis for axis in runs.axes if axis != BASE_SEED]
-        others = theirs.merge(own[place].iloc[:1], on=place)["against"] if place else theirs["against"]
+        there = theirs.merge(own[place].iloc[:1], on=place) if place else theirs
+        others = there["against"]
+        if are_confounded([*map(str, own["base"])], [*map(str, there["base"])]):
+            continue
         paired = by_point.get(point, pairs.iloc[:0])
         is_real = not (unpaired or made_up & {*own["run_id"], *others})
         is_whole = len(paired) == len(own) == len(others) and (is_real or len(own) == 1)

@@ -16,6 +16,11 @@ def subject_of_both(of: Sequence[str], against: Sequence[str]) -> About:
     return About.bases if is_alike else About.recipe
 
 
+def are_confounded(of: Sequence[str], against: Sequence[str]) -> bool:
+    """Whether the runs of each side repeat one base model, and these differ. Seeds cannot tell it from the variant."""
+    return len({*of}) == len({*against}) == 1 and of[0] != against[0] and max(len(of), len(against)) > 1
+
+
 def pooled_error(errors: Sequence[Array], dfs: Sequence[float | Array]) -> tuple[Array, Array]:
     """The standard error of a sum of independent means, and its degrees of freedom (Satterthwaite, 1946) [...]."""
     variance = np.sum([se**2 for se in errors], axis=0)

@@ -24,7 +24,7 @@ from dashboards.documents.shown import Seen, Shown
 from tests.analysis.single import imported
 from trainer.errors import ConfigError
 
-OF_SEEDS = re.compile(r"interval|Holm|\bpairs?\b|\bseeds?\b|±|significant", re.IGNORECASE)
+OF_SEEDS = re.compile(r"interval|Holm|\bpairs?\b|\bseeds? \d|\d seeds?\b|±|significant", re.IGNORECASE)
 
 
 def curves() -> Runs:

@@ -139,7 +139,7 @@ def test_what_cannot_be_compared_is_refused_in_one_line(study: Study, planted: P
         study.compare("raftpp", "grpo", "acuracy")
     with pytest.raises(ConfigError, match="grpo is compared with itself: name two variants"):
         study.compare("grpo", "grpo")
-    apart = Study([planted({"grpo": {}}, [0, 1]), planted({"raftpp": {}}, [2, 3], sweep="other")])
+    apart = Study([planted({"grpo": {}}, [0, 1]), planted({"raftpp": {}}, [2, 3], sweep="other", base=1)])
     with pytest.raises(ConfigError, match="raftpp and grpo cannot be compared in late held-out accuracy: no seed has"):
         apart.compare("raftpp", "grpo")
 

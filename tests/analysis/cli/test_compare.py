@@ -136,7 +136,7 @@ def test_what_a_variant_lacks_is_told(
     assert compare(monkeypatch, *asked) == 0
     told = capsys.readouterr().out
     assert "mine and grpo have equal settings." in told
-    assert "mine seed 1 (not run)" in told
+    assert "1, 2" in told  # the runs of both sides
     assert (empty_store.runs_dir / "compare" / "s" / "mine-grpo" / "differences.html").is_file()
 
 

@@ -136,9 +136,10 @@ def test_variants_with_other_seeds_or_without_runs_keep_their_rows(planted: Plan
     runs = without(runs, list(table.loc[gone, "run_id"]))
     columns = beside(Comparisons([runs], everyone([runs], "old")), "old")
     _, rows = beside_rows(columns[:1], {**NAMES, "planned": "planned"})
-    assert [(row[0], row[1].strip()) for row in rows[2:]] == [("other", "-"), ("planned", "-")]
-    assert ("3 without a partner" in rows[2][-1], rows[3][-1]) == (True, "6 missing")
-    assert any("other seeds 3-5" in line for line in run_notes(columns))
+    found = {each.difference.of: each.difference for each in columns[0].ranked}
+    assert [(found[name].method, found[name].counts) for name in ("new", "other")] == [("paired", (3, 3)), ("welch", (3, 3))]
+    assert (rows[3][0], rows[3][1].strip(), rows[3][-1]) == ("planned", "-", "6 missing")
+    assert any("planned seeds 0-5" in line for line in run_notes(columns))
 
 
 def test_different_lengths_of_training_are_named(planted: Planted) -> None:
@@ -266,7 +267,7 @@ def test_every_run_and_variant_of_a_damaged_study_is_used_or_named(planted: Plan
     for found in (each.difference for column in columns for each in column.ranked):
         given, listed = runs.runs[runs.runs["variant"].isin([found.of, "old"])], found.runs
         assert sorted(listed["run_id"].dropna()) == sorted(given["run_id"])
-        assert listed["used"].sum() == 2 * found.n
+        assert listed["used"].sum() == sum(found.counts)
         assert ((listed["unused"] == "") == listed["used"]).all()
         assert len(listed.query("condition == 'missing'")) == sum(
             t["variant"] in (found.of, "old") for t in runs.missing

@@ -11,7 +11,7 @@ import pytest
 
 from analysis.compare.beside import Column, beside_tables
 from analysis.compare.comparisons import Comparisons, PairedDifference, compare
-from analysis.compare.ranking import Ranked, ranking, told
+from analysis.compare.ranking import TOO_FEW, Ranked, ranking, told
 from analysis.measures.x_axis import XAxis
 from analysis.runs.source import open_source
 from analysis.study import SHIPPED
@@ -46,14 +46,12 @@ def test_a_sentence_names_what_is_clear_alone(found: list[Ranked], said: str) ->
     assert told(found, NAMES) == f"In late accuracy, {said}"
 
 
-def test_of_few_runs_the_largest_difference_is_named_with_its_doubt() -> None:
+def test_of_few_runs_the_differences_are_named_with_their_doubt() -> None:
     equal, lower = (
         replace(each, difference=replace(each.difference, low=-inf, high=inf))
         for each in (ranked("a", 0.0004, 1.0), ranked("c", -0.0256, 1.0))
     )
-    doubt = "Fewer than 3 pairs of runs cannot show whether this is chance."
-    assert told([equal, lower], NAMES) == f"In late accuracy, PPO is 0.026 below GRPO. {doubt}"
-    assert told([equal], NAMES) == f"In late accuracy, RAFT and GRPO are equal to three digits. {doubt}"
+    assert told([equal, lower], NAMES) == f"In late accuracy, RAFT is equal to GRPO; PPO (-0.026) is below GRPO. {TOO_FEW}."
 
 
 def test_a_variant_with_too_few_runs_is_not_called_similar() -> None:

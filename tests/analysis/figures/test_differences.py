@@ -65,13 +65,13 @@ def test_a_variant_that_diverged_at_step_0_leaves_a_row_without_curves(shared_st
 def test_fewer_than_three_pairs_are_thin_lines_of_their_own_and_the_caption_says_so(loaded: Runs) -> None:
     drawing = FIGURES["differences"](loaded.select(["grpo", "few"]), XAxis.step)
     assert drawing is not None
-    assert drawing.data["mean"].tolist() == pytest.approx([-0.05] * 8)
+    assert drawing.data["mean"].tolist() == pytest.approx([0.25 - 0.4] * 8 + [0.9 - 0.4] * 8)  # minus the mean of GRPO
     assert drawing.data[["low", "high"]].isna().all(axis=None)
-    assert set(drawing.data["seed"]) == {0}
+    assert set(drawing.data["seed"]) == {0, 9}
     assert all(trace.fill != "toself" for trace in drawing.figure.data)
     told = " ".join(str(note.text) for note in drawing.figure.layout.annotations)
-    assert "single pairs, where there are fewer than 3" in told.replace("<br>", " ")
-    assert "<b>few</b><br>1 pair" in told
+    assert "single pairs or runs, where there are fewer than 3" in told.replace("<br>", " ")
+    assert "<b>few</b><br>2 runs" in told
     assert "band" not in told
 
 
@@ -85,13 +85,13 @@ def test_every_row_of_the_table_is_drawn_and_nothing_else(x: XAxis, store: Store
     assert [axis.title.text for axis in drawing.figure.select_xaxes() if axis.title.text] == [x.label] * 4
 
 
-def test_pairs_share_seed_base_and_place_on_the_axes(planted: Planted) -> None:
+def test_compared_runs_share_base_and_place_on_the_axes(planted: Planted) -> None:
     small = planted({"grpo": {}, "mine": {ACCURACY: 0.1}}, range(3), axes={"rollout.n": 4})
     assert len(pairs_of_runs(small, "grpo")) == 3
-    for key, values in {"seed": [0, 3, 1, 4, 2, 5], "model.base_seed": [0, 1] * 3, "rollout.n": [4, 8] * 3}.items():
+    for key, values in {"model.base_seed": [0, 1] * 3, "rollout.n": [4, 8] * 3}.items():
         apart = Runs("s", small.runs.assign(**{key: values}), small.metrics, small.axes, small.points)
         assert pairs_of_runs(apart, "grpo").empty
-        assert "shares seed, base model and values of axes" in str(FIGURES["differences"].missing(apart))
+        assert "shares base model and values of axes" in str(FIGURES["differences"].missing(apart))
 
 
 def test_at_equal_tokens_two_runs_that_learn_as_much_a_token_do_not_differ(empty_store: Store) -> None:

@@ -1,0 +1,95 @@
+"""Runs that fall far below their peak or the other runs are counted and named."""
+
+import numpy as np
+import pytest
+from scipy import stats
+
+from analysis.compare.beside import beside, beside_rows, findings, run_notes
+from analysis.compare.comparisons import Comparisons, compare
+from analysis.compare.methods import not_excluded
+from analysis.statistics.falls import highest_rate
+from tests.analysis.single import imported
+
+NAMES = {"old": "old", "new": "new"}
+OLD = [0.61, 0.60, 0.62, 0.61, 0.60]
+
+
+def study(new, old=OLD, metric="acc"):
+    def values(each):
+        return dict(enumerate(each)) if np.ndim(each) else each
+
+    return imported({(name, seed): {metric: values(each)} for name, of in (("old", old), ("new", new)) for seed, each in enumerate(of)})
+
+
+def collapsed(runs):
+    return sorted(Comparisons([runs]).collapses.found)
+
+
+def test_the_row_counts_collapses_and_the_difference_is_also_given_without_them():
+    new = [0.65, 0.64, 0.02, 0.66, 0.66]
+    columns = beside(Comparisons([study(new)]), "old")
+    found = columns[0].ranked[0].difference
+    assert beside_rows(columns, NAMES)[1][1][-1] == "1 of 5 collapsed"
+    assert found.effect == pytest.approx(np.mean(new) - np.mean(OLD))
+    assert found.without_collapsed.p == pytest.approx(stats.ttest_rel(np.delete(new, 2), np.delete(OLD, 2)).pvalue)
+    assert found.runs.query("collapsed")["run_id"].tolist() == ["new-2"]
+    assert "collapsed" in findings(columns, NAMES)[0]
+    assert any("+0.048" in line for line in run_notes(columns))
+
+
+@pytest.mark.parametrize(
+    ("new", "expected"),
+    [
+        ([0.65, 0.02], [1]),
+        ([0.65, 0.64, 0.02, 0.1, 0.03], [2, 3, 4]),
+        ([0.65, 0.64, 0.40, 0.66], [2]),
+        ([0.65, 0.64, 0.55, 0.66], []),
+        ([0.10, 0.20, 0.23, 0.13, 0.27], []),  # 30 problems
+        ([0.06, 0.06, 0.01], []),
+        ([0.02, 0.03, 0.02], []),  # a bad variant has not collapsed
+    ],
+)
+@pytest.mark.parametrize("unit", [1, 100])
+def test_a_run_far_below_the_others_has_collapsed(new, expected, unit):
+    assert collapsed(study(np.multiply(new, unit), np.multiply(OLD, unit))) == [f"new-{seed}" for seed in expected]
+
+
+@pytest.mark.parametrize(
+    ("curve", "metric", "expected"),
+    [
+        ([0.3, 0.5, 0.6, 0.4, 0.05], "acc", True),
+        ([0.6, 0.5, 0.4, 0.3, 0.2], "acc", True),
+        ([0.3, 0.5, 0.6, 0.58, 0.52], "acc", False),
+        ([0.3, 0.5, 0.05, 0.5, 0.6], "acc", False),  # it has recovered
+        ([-0.8, -0.2, 0.4, 0.5, -0.9], "reward", True),
+        ([2.0, 1.0, 0.5, 0.2, 0.1], "loss", False),
+    ],
+)
+def test_a_single_run_far_below_its_peak_has_collapsed(curve, metric, expected):
+    assert collapsed(study([curve], [sorted(curve)], metric)) == ["new-0"] * expected
+
+
+def test_the_gap_from_peak_to_end_is_named():
+    found = compare([study([[0.3, 0.5, 0.6, 0.4, 0.05]], [[0.3, 0.4, 0.5, 0.5, 0.5]])], "new", "old")
+    [line] = found.notes
+    assert all(part in line for part in ("0.550", "0.600", "step 2", "0.050"))
+
+
+def test_the_training_reward_shows_a_collapse_if_the_main_result_has_no_curve():
+    rewards = {"old": [0.2, 0.4, 0.6, 0.6], "new": [0.2, 0.6, 0.3, 0.0]}
+    runs = imported({name: {"eval_acc": {3: 0.4}, "train_reward": dict(enumerate(each))} for name, each in rewards.items()})
+    assert collapsed(runs) == ["new-0"]
+
+
+@pytest.mark.parametrize(("problems", "values"), [(30, 5), (30, 20), (8, 300), (100, 10)])
+def test_noise_is_rarely_a_collapse(problems, values):
+    curves = np.random.default_rng(0).binomial(problems, 0.25, (200, values)) / problems
+    runs = imported({f"v{number}": {"acc": dict(enumerate(curve))} for number, curve in enumerate(curves)})
+    assert len(collapsed(runs)) <= 10
+
+
+def test_clean_runs_cannot_exclude_a_high_rate():
+    assert [highest_rate(0, 5), highest_rate(0, 10)] == pytest.approx([1 - 0.05 ** (1 / 5), 1 - 0.05 ** (1 / 10)])
+    assert stats.binom.cdf(1, 5, highest_rate(1, 5)) == pytest.approx(0.05)
+    assert "45%" in not_excluded([compare([study(OLD)], "new", "old")])
+    assert not_excluded([compare([study(OLD, metric="loss")], "new", "old")]) is None
