@@ -48,16 +48,17 @@ def account(
 
 
 def _summary(study: Imported) -> str:
-    plan = study.plan["imported"]
     cells = [cell for cell in study.cells if not cell.is_reference]
     count = len(cells) + len({cell.point for cell in study.cells if cell.is_reference})
-    seeds = sorted({cell.seed for cell in cells})
-    told = "no seeds" if not plan.get("has_seeds", True) else f"seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}"
+    seeds = sorted({cell.seed for cell in cells if cell.has_seed})
+    told = [f"seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}"] if seeds else []
+    if numbered := sum(not cell.has_seed for cell in cells):
+        told.append(f"{plural(numbered, 'run')} without a seed" if seeds else "no seeds")
     ends = sorted({cell.run.last_step for cell in cells if cell.run.metrics})
     steps = f"last step {ends[0]}" if len(ends) == 1 else f"last steps {ends[0]} to {ends[-1]}" if ends else ""
     variants = plural(len({cell.variant for cell in study.cells}), "variant")
     axes = [f"{plural(len({cell.axes.get(axis) for cell in cells}), 'value')} of {axis}" for axis in study.axes]
-    parts = [variants, *axes, "one run each" if cells and cells[0].is_alone else told]
+    parts = [variants, *axes, *(["one run each"] if cells and cells[0].is_alone else told)]
     return f"Read {plural(count, 'run')}: {', '.join([*parts, steps if ends and ends != [1] else 'final results'])}."
 
 

@@ -19,7 +19,7 @@ from analysis.imports.endings import with_divergence, with_states
 from analysis.imports.joining import Joined, Runs
 from analysis.imports.metric_names import name_notes, our_names
 from analysis.imports.pieces import NO_STEP, Note
-from analysis.imports.scores import ByStep, behind, with_summaries
+from analysis.imports.scores import ByStep, behind, with_shared_ids, with_summaries
 from analysis.imports.study import Cell, Imported, as_study
 from analysis.imports.words import BENCHMARK, UNTRAINED, is_result, names_method
 from trainer.errors import ConfigError
@@ -196,7 +196,7 @@ def _with_seeds(runs: Sequence[Joined], reference: str | None, notes: list[Note]
     known = known[:1] if are_single else known
     cells: list[Cell] = []
     metrics = [each.run.metrics for each in runs]
-    scores = with_summaries(metrics, [behind(each.run.metrics, each.scores) for each in runs])
+    scores = with_shared_ids(with_summaries(metrics, [behind(each.run.metrics, each.scores) for each in runs]))
     for each, by_problem in zip(runs, scores, strict=True):
         own = seeds[each.variant]
         if each.variant == reference and len(own) == 1:
@@ -207,13 +207,9 @@ def _with_seeds(runs: Sequence[Joined], reference: str | None, notes: list[Note]
                 )
         elif own == {None}:
             given = known[:1] or [0]
-            if not are_single:
-                notes.append(
-                    Note(f"a variant without a seed is compared with seed {given[0] if given else 0} of the others")
-                )
         elif each.seed is None:
             given = [next(seed for seed in count() if seed not in own)]
-            notes.append(Note(f"runs without a seed next to others with one count as seed {given[0]}"))
+            notes.append(Note(f"a run without a seed next to others with one gets the number {given[0]}"))
         else:
             given = [each.seed]
         run = replace(each.run, settings={key: value for key, value in each.run.settings.items() if value})

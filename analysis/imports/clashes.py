@@ -15,7 +15,7 @@ from analysis.imports.pieces import Family, Note, Placed
 from analysis.imports.words import SETTING, UNTRAINED, are_benchmarks, names_method, words_of
 
 _TAKEN = ("model", "task", "state", "scale", "seed", "step", "key", "value", "point", "sweep", "variant", "hardware")
-_OWN = re.compile(r"(^|[._/])(id|name|dir|path|time|date|timestamp|notes|status|state|created|host\w*)$", re.I)
+OWN = re.compile(r"(^|[._/])(id|name|dir|path|time|date|timestamp|notes|status|state|created|host\w*)$", re.I)
 
 
 def use_dimensions(family: Family, is_named: bool) -> None:
@@ -119,7 +119,7 @@ def tell_apart(family: Family, names: Sequence[str], paths: Sequence[str], newes
             return
         if candidate == "setting":
             settings = [each.piece.run.settings for each in placed]
-            for key in (key for key in settings[clashes[0][0]] if not _OWN.search(key) or key == "model.path"):
+            for key in (key for key in settings[clashes[0][0]] if not OWN.search(key) or key == "model.path"):
                 values = [each.get(key, "") for each in settings]
                 if 1 < len({*values}) <= len(placed) / 2 and not _clashes(placed, values):
                     _use_dimension(family, key, values, is_named=True)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from math import log2
 from pathlib import Path
 
-from analysis.imports.cells import core_words, own_words, shared_words
+from analysis.imports.cells import core_words, label_of, own_words, shared_words
 from analysis.imports.clashes import only_real_benchmarks
 from analysis.imports.layouts import VALUE
 from analysis.imports.options import ReadOptions
@@ -240,6 +240,8 @@ def _match(family: Family, used: Sequence[Family], is_only: bool) -> str | None:
     for each in placed:
         own[each.variant].add(each.seed)
     has_fewer = any(own[variant] == {None} and len(seeds[variant]) > 1 for variant in own)
+    in_order = {names.get(name, name) for each in (family, *used) for name in map(label_of, each.in_order)}
+    has_fewer |= any(seeds[name] and own[name] != seeds[name] for name in in_order & {*own})  # the order has gaps
     axes = [{axis for each in them for axis in each.axes} for them in (placed, main.placed)]
     if any(seeds[variant] == {None} and len(own[variant]) > 1 for variant in own):
         return "several seeds for runs that have none"

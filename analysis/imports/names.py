@@ -25,12 +25,11 @@ from analysis.imports.words import (
     USUAL_SEEDS,
     words_of,
 )
-from trainer.errors import ConfigError
 from trainer.values import few
 
 _ENDS = "-_./,: "
 _DATE = r"20\d\d-?[01]\d-?[0-3]\d"
-_STAMP = re.compile(rf"(?<!\d){_DATE}(?:[-_T. ]?\d\d[-_:.]?\d\d(?:[-_:.]?\d\d(?:\.\d+)?)?)?(?!\d)")
+STAMP = re.compile(rf"(?<!\d){_DATE}(?:[-_T. ]?\d\d[-_:.]?\d\d(?:[-_:.]?\d\d(?:\.\d+)?)?)?(?!\d)")
 _SEED = re.compile(START + r"seed[-_=: ]?(\d+)" + END, re.IGNORECASE)
 _SHORT = re.compile(START + r"s[-_=]?(\d+)(?!\.\d)" + END, re.IGNORECASE)
 _STEP = re.compile(
@@ -40,13 +39,13 @@ _FINAL = re.compile(START + rf"(?:{'|'.join(sorted(FINAL))})(?:[-_]model)?" + EN
 _BARE = re.compile(
     r"(?:^|(?<!\de)[-_ ]|(?<!\d)\.|#)(?:(?P<said>run|rep|repeat|trial|r)[-_ ]?)?(?P<number>\d{1,6})$", re.IGNORECASE
 )
+_REPEAT = re.compile(r"(.+)[-_ /](?:run|rep|repeat|trial)[-_ ]?(\d{1,3})", re.IGNORECASE)
 _BARE_END = re.compile(r"(?<=[-_ @])(\d+)$")
 _ID = re.compile(r"(.+)[-_/]((?=[a-z]*\d)[a-z\d]{5,}|[a-z]{8})")
 _OF_SETTING = re.compile(
     START + r"(lr|k|n|g|t|v|bs|beta|alpha|kl|eps|clip|temp|rank|size|group|epochs?|stage|level|len|noise|lambda|exp)$",
     re.IGNORECASE,
 )
-_FIELDS = {"variant": r".+?", "seed": r"\d+", "step": r"\d+", "benchmark": r"[^/]+?", "split": r"[^/]+?"}
 AS_WRITTEN = ("--pattern", "{variant}")
 
 
@@ -104,16 +103,16 @@ def read_names(names: Sequence[Name], has_steps: bool, are_paths: bool) -> list[
         _benchmarks(names)
     if are_paths:
         _without_generic(names, only_whole=has_steps and all(name.seed is not None for name in names))
-    _without_shared(names)
-    notes += _without_ids(names) + _bare_numbers(names, has_steps)
-    _without_shared(names)
+    without_shared(names)
+    notes += _without_ids(names) + (_bare_numbers(names, has_steps) or _some_repeats(names))
+    without_shared(names)
     return notes
 
 
 def _without_stamps(names: Sequence[Name]) -> None:
     """Removes start times. A date stays if several seeds have it, and it tells their runs from others."""
     copies = [Name(list(name.parts)) for name in names]
-    stamps = [copy.take(_STAMP) or "" for copy in copies]
+    stamps = [copy.take(STAMP) or "" for copy in copies]
     are_dates = all(re.fullmatch(_DATE, stamp) and stamps.count(stamp) > 1 for stamp in stamps)
     has_seeds = all(_SEED.search(name.text) or _SHORT.search(name.text) for name in names)
     if not (are_dates and has_seeds and len({copy.text for copy in copies}) < len({name.text for name in names})):
@@ -235,7 +234,7 @@ def _without_generic(names: Sequence[Name], only_whole: bool) -> None:
             name.parts = [part for part in parts if part]
         else:  # a variant called train
             name.split = ""
-    _without_shared(names)
+    without_shared(names)
     in_folder = defaultdict(set)
     for name in names:
         in_folder[tuple(name.parts[:-1])].add(name.parts[-1] if name.parts else "")
@@ -247,7 +246,7 @@ def _without_generic(names: Sequence[Name], only_whole: bool) -> None:
             del name.parts[-2]
 
 
-def _without_shared(names: Sequence[Name]) -> None:
+def without_shared(names: Sequence[Name]) -> None:
     """Removes folders and files that all names have in common."""
     for name in names:
         name.parts = [part for part in name.parts if part]
@@ -291,11 +290,21 @@ def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
         name.is_numbered = as_seeds and not recorded and _is_said(name)
         name.parts = stem.split("/")
         name.seed, name.step = (number, name.step) if as_seeds else (name.seed, number)
-    return (
-        []
-        if recorded
-        else [Note(f"{shown} count as {'seeds' if as_seeds else 'steps'}", "If they are not", AS_WRITTEN)]
-    )
+    meaning = "steps" if as_steps else "repeats" if any(name.is_numbered for name in trained) else "seeds"
+    return [] if recorded else [Note(f"{shown} count as {meaning}", "If they are not", AS_WRITTEN)]
+
+
+def _some_repeats(names: Sequence[Name]) -> list[Note]:
+    """Reads ``run1`` and ``run2`` as repeats if other variants have no such names."""
+    matches = [(name, match) for name in names if name.seed is None and (match := _REPEAT.fullmatch(name.text))]
+    others = {name.text for name in names if name.seed is not None or not _REPEAT.fullmatch(name.text)}
+    numbers = {stem: {int(it[2]) for _, it in matches if it[1] == stem} for stem in {it[1] for _, it in matches}}
+    stems = {stem for stem, own in numbers.items() if len(own) > 1 and min(own) <= 1} - others
+    if not stems or len(numbers) + len(others) < 2:
+        return []
+    for name, match in (each for each in matches if each[1][1] in stems):
+        name.parts, name.seed, name.is_numbered = match[1].split("/"), int(match[2]), True
+    return [Note(f"the numbered runs of {few(sorted(stems), 4)} count as repeats", "If they are not", AS_WRITTEN)]
 
 
 def _is_said(name: Name) -> bool:
@@ -308,47 +317,3 @@ def _are_seeds(numbers: Sequence[int]) -> bool:
     are_sizes = max(numbers) >= 4 and all(number & (number - 1) == 0 for number in numbers)
     are_round = all(number % 5 == 0 for number in numbers)
     return not are_sizes and not are_round and all(number < 100 or number in USUAL_SEEDS for number in numbers)
-
-
-def by_pattern(names: Sequence[Name], pattern: str) -> bool:
-    """Reads the names with the user's pattern. Other fields, such as ``{date}``, are skipped.
-
-    Returns False if no name matches. Raises `ConfigError` if only some do, or if the pattern is not valid.
-    """
-    parts = re.split(r"\{(\w*)\}", pattern)
-    fields = [name for name in parts[1::2] if name]
-    if not {*_FIELDS} & {*fields}:
-        raise ConfigError(f"--pattern {pattern!r} must hold {{variant}} or {{seed}}, as in '{{variant}}-s{{seed}}'")
-    if len({*fields}) < len(fields):
-        raise ConfigError(f"--pattern {pattern!r} names a part twice: use each name once")
-    groups = {name: f"(?P<{name}>{form})" for name, form in _FIELDS.items()} | {"": r"(?:\D.*)?"}
-    expression = re.compile(
-        "".join(groups.get(part, ".*?") if at % 2 else re.escape(part) for at, part in enumerate(parts))
-    )
-    matches = [next(filter(None, map(expression.fullmatch, forms)), None) for forms in _forms(names)]
-    if not any(matches):
-        return False
-    for name, match in zip(names, matches, strict=True):
-        if match is None:
-            raise mismatch("/".join(name.raw), pattern)
-        found = match.groupdict()
-        name.parts = [found.get("variant") or ""]
-        name.seed = int(found["seed"]) if "seed" in found else name.seed
-        name.step = int(found["step"]) if "step" in found else name.step
-        name.split, name.benchmark = found.get("split", ""), found.get("benchmark", name.benchmark)
-    return True
-
-
-def mismatch(name: str, pattern: str) -> ConfigError:
-    return ConfigError(f"the run's name {name!r} does not match --pattern {pattern!r}")
-
-
-def _forms(names: Sequence[Name]) -> list[list[str]]:
-    """Each name without the folders and files that all have, then with them."""
-    copies = [Name(list(name.raw)) for name in names]
-    _without_shared(copies)
-    lengths = [range(len(name.raw)) for name in names]
-    return [
-        [copy.text, *("/".join(name.raw[start:]) for start in reversed(starts))]
-        for name, copy, starts in zip(names, copies, lengths, strict=True)
-    ]

@@ -104,12 +104,16 @@ class Note:
 
 @dataclass
 class Family:
-    """Parts of the same form, such as the training logs of all runs. used: the options that have had an effect."""
+    """Parts of the same form, such as the training logs of all runs.
+
+    used: the options that have had an effect. in_order: the variants whose repeats are numbered by their order.
+    """
 
     parts: Sequence[Part]
     placed: list[Placed] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
     used: set[str] = field(default_factory=set)
+    in_order: set[str] = field(default_factory=set)
 
     @property
     def variants(self) -> list[str]:

@@ -11,10 +11,12 @@ from pathlib import Path
 from analysis.imports import LoggedRun
 from analysis.imports.cells import label_of
 from analysis.imports.clashes import tell_apart, use_dimensions
-from analysis.imports.names import AS_WRITTEN, Name, by_pattern, read_names
+from analysis.imports.names import AS_WRITTEN, Name, read_names
 from analysis.imports.options import ReadOptions
+from analysis.imports.patterns import by_pattern
 from analysis.imports.pieces import Family, Note, Part, Piece, Placed
 from analysis.imports.problems import with_benchmarks, without_shards
+from analysis.imports.repeats import number_repeats
 from analysis.imports.roles import COLUMNS, RUNS
 from analysis.imports.words import (
     HELD_OUT,
@@ -61,6 +63,8 @@ def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
         is_numbered = piece.is_numbered or any(name.is_numbered and name.seed == seeds[at] for name in (own, path))
         family.placed.append(replace(found, is_numbered=is_numbered and seeds[at] is not None))
     use_dimensions(family, is_named=len({*variants}) > 1)
+    if not options.newest and options.seed is None and options.pattern is None:
+        number_repeats(family, ["/".join(name.raw) for name in paths])
     tell_apart(family, [name.text for name in inner], [name.text for name in paths], options.newest)
     family.placed = [replace(each, variant=label_of(each.variant)) for each in family.placed]
     return family

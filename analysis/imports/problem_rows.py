@@ -11,8 +11,9 @@ import pandas as pd
 
 from analysis.imports import Series
 from analysis.imports.columns import Frame
-from analysis.imports.dimensions import Roles
-from analysis.imports.scores import ByStep, Scores
+from analysis.imports.dimensions import Roles, count
+from analysis.imports.roles import NUMBERED
+from analysis.imports.scores import ByStep, Ids, Scores
 from analysis.imports.settings import LONGEST
 from analysis.imports.words import is_result
 from analysis.runs.problems import position_ids, text_id
@@ -21,19 +22,23 @@ from trainer.tables import name_key
 
 _TEXTS = ("question", "prompt", "input")
 _OTHER_TEXTS = re.compile(r"(\w+_)?(query|question|prompt|problem|instruction|puzzle)(_text|_statement)?")
+_OTHER_IDS = re.compile(r"(challenge|item|case|puzzle|query|data|test|q)_?(id|idx|index)")
+_FEWEST, _MOST_RESPONSES = 6, 256  # different values of such a column, and rows for each
 _LONGEST_ID = 100  # characters
 
 
 class ProblemRows:
-    """A problem is named by the column `roles.problem`, or else by another column of texts, or else by its position."""
+    """Names a problem by the column `roles.problem`, by another one with texts or ids, or by its position."""
 
     def __init__(self, frame: Frame, roles: Roles) -> None:
         self._frame, self._roles = frame, roles
-        column = roles.problem or next((name for name in frame.names if _has_texts(frame, name)), None)
+        others = (name for form in (_OTHER_TEXTS, _OTHER_IDS) for name in frame.names if _names(frame, name, form))
+        column = roles.problem or next(others, None)
         self._codes: Ints = frame.codes(column)[0] if column else np.full(len(frame), -1)
         texts = frame.distinct(column) if column else []
         is_text = name_key(column or "") in _TEXTS or any(" " in text or len(text) > _LONGEST_ID for text in texts)
         self._ids = np.array([*map(text_id, texts)] if is_text else texts, object)
+        self._other_ids = _other_ids(frame, self._codes) if is_text else None
 
     def means(
         self, series: Mapping[str, Series], rows: Mapping[str, Ints]
@@ -82,14 +87,31 @@ class ProblemRows:
                 found[int(steps[at[0]])] = Scores(np.array(position_ids(len(at)), object)[known], own[known])
             else:
                 places, problems = pd.factorize(codes[known])
-                means = np.bincount(places, own[known]) / np.bincount(places)
-                found[int(steps[at[0]])] = Scores(self._ids[problems], means)
+                responses = np.bincount(places)
+                means = np.bincount(places, own[known]) / responses
+                others = None if self._other_ids is None else self._other_ids[problems]
+                found[int(steps[at[0]])] = Scores(self._ids[problems], means, responses, others)
         return found
 
 
-def _has_texts(frame: Frame, name: str) -> bool:
-    is_named = _OTHER_TEXTS.fullmatch(name_key(name.rpartition("/")[2])) and frame.numbers(name) is None
-    return bool(is_named) and len(frame.distinct(name)) >= max(2, len(frame) / 64)
+def _names(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
+    """Whether the column has such a name, and enough different values to name problems."""
+    if not form.fullmatch(name_key(name.rpartition("/")[2])) or (form is _OTHER_TEXTS and frame.holds_numbers(name)):
+        return False
+    return len(frame.distinct(name)) >= max(_FEWEST, len(frame) / _MOST_RESPONSES)
+
+
+def _other_ids(frame: Frame, problems: Ints) -> Ids | None:
+    """The id of each problem, if a column has exactly one for each."""
+    for name in filter(None, (frame.first((known,)) for known in NUMBERED)):
+        codes, texts = frame.codes(name)
+        if min(codes.min(), problems.min()) >= 0 and len(texts) == count(problems) == count(
+            frame.groups([name], problems)
+        ):
+            found = np.empty(len(texts), object)
+            found[problems] = np.array(texts, object)[codes]
+            return found
+    return None
 
 
 def _mean(steps: Ints, problems: Ints | None, values: Floats) -> Series:

@@ -11,8 +11,8 @@ from analysis.imports.account import account
 from analysis.imports.assemble import assemble
 from analysis.imports.families import Choice, choose
 from analysis.imports.joining import join
-from analysis.imports.names import mismatch
 from analysis.imports.options import ReadOptions
+from analysis.imports.patterns import mismatch
 from analysis.imports.pieces import Note
 from analysis.imports.placing import GENERAL
 from analysis.imports.roles import ATTEMPT, COLUMNS, ROW

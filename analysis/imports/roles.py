@@ -37,6 +37,7 @@ RUNS = (
 NOT_LOGGED = {"point", "timestamp", "runtime", "wall_time", "created", "relative_time_(process)"}
 _KEYS, _VALUES = ("key", "metric", "metric_name", "tag"), ("value", "metric_value")
 _REPEATS = ("run", "rep", "repeat", "replicate", "repetition", "trial", "run_idx", "run_id")
+_REPEAT = re.compile(r"((run|rep|repeat|trial)[-_ ]?)?\d+", re.IGNORECASE)
 _SPLITS = ("split", "type", "phase", "mode", "stage", "event", "kind", "subset", "set")
 _FLAGS = ("eval", "is_eval", "is_val", "is_validation", "is_test")
 _BENCHMARKS = ("benchmark", "dataset", "task", "data_source", "eval_set", "test_set", "bench", "dataset_name")
@@ -44,7 +45,7 @@ _PROBLEMS = (
     *("problem", "problem_id", "problem_idx", "problem_index", "question_id", "qid", "doc_id", "example_id", "task_id"),
     *("prompt_id", "unique_id", "instance_id", "question", "prompt", "input"),
 )
-_NUMBERED = ("idx", "index", "id", "uid", "sample_id", "i")
+NUMBERED = ("idx", "index", "id", "uid", "sample_id", "i")
 _COUNTER = re.compile(
     r"(\w+[_/])?(step|iter|iteration|checkpoint|ckpt|update|round|episode|batch|epoch)(_?(idx|index|num|id|no))?"
 )
@@ -52,7 +53,7 @@ _NO_COUNTER = re.compile(r"per_|best|max|total|time|loss|micro|mini|inner|^n_|^n
 _OF_TEXT = {"description", "note", "notes", "comment", "command", "reason", "message", "status"}
 _OF_TRAINING = {"loss", "lr", "kl", "grad", "epoch"}
 _RESPONSES = ("response", "completion", "output", "generation", "prediction", "pred")
-_NOT_OF_RESULTS = {*_NUMBERED, *_PROBLEMS, *_RESPONSES}
+_NOT_OF_RESULTS = {*NUMBERED, *_PROBLEMS, *_RESPONSES}
 
 
 def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
@@ -65,7 +66,7 @@ def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
     roles.split = next((name for name in _present(frame, _SPLITS, roles) if _is_split(frame, name)), None)
     roles.split = roles.split or next((name for name in _present(frame, _FLAGS, roles) if _is_flag(frame, name)), None)
     if roles.has_problems:
-        roles.problem = next(iter(_present(frame, (*_PROBLEMS, *_NUMBERED), roles)), None)
+        roles.problem = next(iter(_present(frame, (*_PROBLEMS, *NUMBERED), roles)), None)
     roles.dimensions = [name for axis in options.axes if (name := frame.first((axis,)))]
     roles.metrics = _metrics(frame, roles, options, is_log)
     nested = [name for name in frame.names if name.partition("/")[2] in _BENCHMARKS and not SETTING.search(name)]
@@ -88,7 +89,7 @@ def _has_problems(frame: Frame) -> bool:
     named = [name for known in (*_PROBLEMS, *_RESPONSES) if (name := frame.first((known,)))]
     if any(_names_problems(frame, name) for name in named):
         return True
-    if len(frame) < 10 or (frame.first(STEPS) and not frame.first(_NUMBERED)):
+    if len(frame) < 10 or (frame.first(STEPS) and not frame.first(NUMBERED)):
         return False
     if frame.first(STEPS) is None and _has_ids(frame):
         return True
@@ -108,8 +109,13 @@ def _names_problems(frame: Frame, name: str) -> bool:
 def _has_ids(frame: Frame) -> bool:
     """Whether a column numbers many rows of each run, and the others are not those of a training log."""
     naming = [name for known in (*VARIANTS, *SEEDS, *RUNS[:-1]) if (name := frame.first((known,)))]
-    is_log = any({*words_of(name)} & _OF_TRAINING for name in frame.names)
-    return frame.first(_NUMBERED) is not None and not is_log and len(frame) >= 8 * count(frame.groups(naming))
+    is_numbered = frame.first(NUMBERED) is not None
+    return is_numbered and not is_of_training(frame) and len(frame) >= 8 * count(frame.groups(naming))
+
+
+def is_of_training(frame: Frame) -> bool:
+    """Whether it has columns of a training log, such as a loss."""
+    return any({*words_of(name)} & _OF_TRAINING for name in frame.names)
 
 
 def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
@@ -129,7 +135,7 @@ def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
         roles.variant = known[0]
     runs = varying(("run_name", "run", "model", "model_name", "model_id", "name") if roles.has_problems else RUNS)
     if roles.seed is None and options.seed is None and (roles.variant or {*runs} - {*varying(_REPEATS)}):
-        repeats = [name for name in varying(_REPEATS) if all(map(str.isdigit, frame.distinct(name)))]
+        repeats = [name for name in varying(_REPEATS) if all(map(_REPEAT.fullmatch, frame.distinct(name)))]
         if repeats and len(frame.distinct(repeats[0])) < len(frame):
             roles.seed, roles.is_numbered = repeats[0], True
             roles.notes.append(f"the column {roles.seed} numbers repeated runs without seeds")

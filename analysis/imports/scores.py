@@ -15,21 +15,38 @@ import pyarrow as pa
 from analysis.imports import Series
 from analysis.imports.words import is_result
 from analysis.runs.problems import SCHEMA, matched_by, position_ids, reproduces
-from analysis.stores.points import Floats
+from analysis.stores.points import Floats, Ints
 
 Ids = npt.NDArray[np.object_]
 
 
 @dataclass(frozen=True)
 class Scores:
-    """The result on each problem, for one run, metric and step."""
+    """The result on each problem, for one run, metric and step.
+
+    responses: their number for each problem. other_ids: from a column such as ``idx``, if `ids` are from texts.
+    """
 
     ids: Ids
     values: Floats
+    responses: Ints | None = None
+    other_ids: Ids | None = None
 
     @cached_property
     def mean(self) -> float:
         return float(self.values.mean())
+
+    @cached_property
+    def weighted(self) -> Scores:
+        """With values whose mean is that over all responses."""
+        if self.responses is None or self.responses.min() == self.responses.max():
+            return self
+        return replace(self, values=self.values * self.responses / self.responses.mean(), responses=None)
+
+    def giving(self, logged: float, unit: int = 1) -> Scores | None:
+        """The scores, times `unit`, if this is their mean over problems or over responses."""
+        found = next((each for each in (self, self.weighted) if reproduces(unit * each.mean, logged)), None)
+        return found if found is None or unit == 1 else replace(found, values=unit * found.values)
 
 
 ByStep = Mapping[int | None, Scores]  # None: a final result that has no step yet
@@ -51,8 +68,8 @@ def behind(metrics: Mapping[str, Series], scores: Mapping[str, ByStep]) -> dict[
         logged = _by_step(metrics[key])
         for step, each in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
             at = max(logged, default=0) if step is None else step
-            if at in logged and reproduces(each.mean, logged[at]):
-                found[key][at] = each
+            if at in logged and (fitting := each.giving(logged[at])):
+                found[key][at] = fitting
     return dict(found)
 
 
@@ -65,7 +82,7 @@ def with_summaries(
     has both. If several columns fit, they must have the same values.
     """
     found = [dict(each) for each in scores]
-    columns = [*dict.fromkeys(key for each in scores for key in each if is_result(key))]
+    columns = [*dict.fromkeys(key for each in scores for key in each)]
     for key in dict.fromkeys(key for each in metrics for key in each if columns and is_result(key)):
         logged = [_by_step(each[key]) if key in each else {} for each in metrics]
         fitting = [
@@ -74,9 +91,10 @@ def with_summaries(
         for own, given, values in zip(found, scores, logged, strict=True) if fitting else ():
             added = {}
             for step in values.keys() - given.get(key, {}).keys():
-                same = [(given[name][step], unit) for name, unit in fitting if step in given.get(name, {})]
-                if same and all(np.array_equal(it.values, same[0][0].values) for it, _ in same):
-                    added[step] = replace(same[0][0], values=same[0][0].values * same[0][1])
+                having = [(given[name][step], unit) for name, unit in fitting if step in given.get(name, {})]
+                same = [it for each, unit in having if (it := each.giving(values[step], unit))]
+                if same and all(np.array_equal(it.values, same[0].values) for it in same):
+                    added[step] = same[0]
             if added:
                 own[key] = {**given.get(key, {}), **added}
     return found
@@ -85,14 +103,39 @@ def with_summaries(
 def _fits(
     logged: Sequence[Mapping[int, float]], scores: Sequence[Mapping[str, Mapping[int, Scores]]], name: str, unit: int
 ) -> bool:
-    """Means of 0 or 1 show nothing, because many columns have them."""
+    """Means of 0 or 1 show nothing, because many columns have them. A column that is no result must fit twice."""
     both = [
-        (each.mean, values[step])
+        (each, values[step])
         for values, own in zip(logged, scores, strict=True)
         for step, each in own.get(name, {}).items()
         if step in values
     ]
-    return all(reproduces(unit * mean, value) for mean, value in both) and any(mean not in (0, 1) for mean, _ in both)
+    is_shown = sum(each.mean not in (0, 1) for each, _ in both) >= (1 if is_result(name) else 2)
+    return is_shown and all(each.giving(value, unit) for each, value in both)
+
+
+def with_shared_ids(scores: Sequence[Mapping[str, Mapping[int, Scores]]]) -> list[dict[str, Mapping[int, Scores]]]:
+    """Names the problems of a metric by their `other_ids` if some runs have no texts, or if their prompts differ.
+
+    Ids that only count the rows do not show that different prompts are the same problem.
+    """
+    found = [dict(each) for each in scores]
+    for key in {key for each in scores for key in each}:
+        lasts = [each[key][max(each[key])] for each in scores if key in each]
+        others = [each.ids if each.other_ids is None else each.other_ids for each in lasts]
+        if all(each.other_ids is None for each in lasts) or _overlap([it.ids for it in lasts]) or not _overlap(others):
+            continue
+        are_counted = all(map(str.isdigit, others[0])) and max(map(int, others[0])) <= len(others[0])
+        if not are_counted or any(each.other_ids is None for each in lasts):
+            for own in (each for each in found if key in each):
+                own[key] = {
+                    step: it if it.other_ids is None else replace(it, ids=it.other_ids) for step, it in own[key].items()
+                }
+    return found
+
+
+def _overlap(ids: Sequence[Ids]) -> bool:
+    return bool(set(ids[0]).intersection(*ids[1:]))
 
 
 def _by_step(series: Series) -> dict[int, float]:

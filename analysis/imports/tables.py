@@ -18,7 +18,7 @@ from analysis.imports.layouts import long_form
 from analysis.imports.options import ReadOptions
 from analysis.imports.pieces import NO_STEP, Part, Piece
 from analysis.imports.problem_rows import ProblemRows
-from analysis.imports.roles import ATTEMPT, COLUMNS, NOT_LOGGED, ROW, roles_of
+from analysis.imports.roles import ATTEMPT, COLUMNS, NOT_LOGGED, ROW, is_of_training, roles_of
 from analysis.imports.scores import ByStep
 from analysis.imports.settings import LONGEST
 from analysis.imports.sheet import Sheet, shown
@@ -30,6 +30,9 @@ from trainer.values import few
 
 EMPTY = "no run has a value"
 COUNTED = "there are no steps, so rows are counted as steps"
+REPEATED = (
+    f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW}`"
+)
 RESUMED = "the step counter goes back, as after a resume: the last attempt counts"
 RESTARTED = "the step counter starts again from its first value: the last attempt counts"
 _TOTALS = (
@@ -73,7 +76,7 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
             f"{shown(sheet.file)} has no column of numbers that could be a metric; it has {frame.listed()}"
         )
     frame = _without_summaries(frame, roles)
-    frame = _with_counted_rows(frame, roles, options)
+    frame = _with_counted_rows(frame, roles, options, is_plain=kind != "markdown" and not sheet.is_counted)
     _count_through_epochs(frame, roles)
     if frame.left_out:
         roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
@@ -137,13 +140,25 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
     return Frame(frame.table[kept], frame.source, frame.left_out)
 
 
-def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions) -> Frame:
-    """Numbers the rows of each run if nothing else tells them apart: as steps, or on request as seeds."""
+def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plain: bool) -> Frame:
+    """Numbers the rows of each run if nothing else tells them apart: as steps, or as repeats.
+
+    is_plain: a script wrote the table. In a document, a name may come again for another experiment.
+    """
     as_seeds = options.seed == ROW and roles.seed is None
     if not as_seeds and (roles.steps is not None or roles.has_problems or not conflicts(frame, roles)):
         return frame
     runs = frame.groups((*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1)
-    position = pd.Series(runs).groupby(runs).cumcount().to_numpy()
+    position = pd.Series(runs).groupby(runs).cumcount().to_numpy(np.int64)
+    if (
+        not as_seeds
+        and is_plain
+        and not options.newest
+        and options.step != ROW
+        and _are_repeats(frame, roles, position)
+    ):
+        as_seeds = True
+        roles.notes.append(REPEATED)
     if as_seeds:
         roles.seed, roles.is_numbered = ROW, True
         return Frame(frame.table.assign(**{ROW: position}), frame.source, frame.left_out)
@@ -168,6 +183,14 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions) -> Fram
     roles.steps = np.asarray(position + 1, np.float64)
     roles.notes.append(COUNTED)
     return frame
+
+
+def _are_repeats(frame: Frame, roles: Roles, position: Ints) -> bool:
+    """Whether a few rows of a variant are its runs. A single second row among many variants may be a correction."""
+    naming = roles.variant or roles.run
+    if naming is None or roles.seed or len(frame.distinct(naming)) < 2 or is_of_training(frame):
+        return False
+    return bool(position.max() + 1 < _MANY and (position.max() > 1 or (position > 0).mean() >= 0.2))
 
 
 def _count_through_epochs(frame: Frame, roles: Roles) -> None:

@@ -37,9 +37,10 @@ class ProblemResults:
 
         A series has the metric's unit, and the problems' ids as its index. `key` may be a prefix, as in `Endpoint.key`.
 
-        The mean of a series is the logged value, apart from the rounding of a summary. A step is left out where this
-        does not hold, as for a mean over all responses if some problems have more of them. In the mean over benchmarks,
-        each result is multiplied by the weight of its benchmark, so a value may be above 1.
+        The mean of a series is the logged value, apart from the rounding of a summary. Steps at which the records
+        do not give this value are left out. If problems count unequally in the metric, each result is multiplied by its
+        weight, so an accuracy may be above 1. This is so for the mean over benchmarks, and for a mean over all
+        responses if some problems have more of them.
 
         Raises `ConfigError` if a record is corrupted or its store does not answer.
         """
@@ -49,12 +50,13 @@ class ProblemResults:
             return {}
         if key == MEAN and (parts := benchmarks(self._sources[source])):
             return _weighted({name: self.of(run_id, each) for name, each in parts.items()})
-        logged = self._logged(source, key)
         if run_id == original:
             return self._checked(source, run_id, key)
         # The untrained model has one result. An import has stored it; otherwise it is step 0 of another run.
         own = self._checked(source, run_id, key) or self._checked(source, original, key, only=0)
-        return dict.fromkeys(sorted({*logged["step"].tolist()}), own[min(own)]) if own else {}
+        logged = self._logged(source, key)
+        steps = logged.loc[logged["run_id"] == run_id, "step"].tolist() or logged["step"].tolist()
+        return dict.fromkeys(sorted({*steps}), own[min(own)]) if own else {}
 
     def matched_by(self, run_id: str, key: str) -> MatchedBy | None:
         """What identifies the problems in `of`: "id", "text" or "position". None if nothing is recorded.

@@ -267,13 +267,20 @@ ADVISED = {
         ["2 variants, seeds 10, 20, 30, 40"],
     ),
     "variants from settings": (LAYOUTS["invented names, with settings"][0], ["6 variants"]),
-    "rows that nothing tells apart": (REPEATED, ["seeds 0-2", "last step 3"]),
+    "rows that nothing tells apart": (REPEATED, ["last step 3"]),
+    "rows with a loss": (
+        {"t.csv": csv({"variant": v, "acc": x, "loss": 1 - x} for v, _, x in RUNS)},
+        ["6 runs: 2 variants, no seeds", "last step 3"],
+    ),
     "rows of one seed": (
         {"t.csv": "variant,seed,acc\na,0,0.1\na,0,0.2\nb,0,0.3\nb,0,0.4"},
         ["final results", "last step 2"],
     ),
     "keys that may be seeds": ({"r.json": {v: {n: {"acc": x} for n in "012"} for v, x in FIRST}}, ["seeds 0-2"]),
-    "runs appended to one log": ({f"{v}.csv": csv(curve(x) + curve(x / 2)) for v, x in FIRST}, ["seeds 1-2"]),
+    "runs appended to one log": (
+        {f"{v}.csv": csv(curve(x) + curve(x / 2)) for v, x in FIRST},
+        ["4 runs: 2 variants, no seeds"],
+    ),
     "ids": (LAYOUTS["ids after the seed"][0], ["6 variants"]),
     "two attempts with a seed": (logs("a-s0", "a_seed0", "b-s0"), ["2 runs"]),
     "two attempts without a seed": (logs("a_20260101", "a_20260102", "b_20260101"), ["2 runs"]),
