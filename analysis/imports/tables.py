@@ -149,7 +149,7 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
     if not as_seeds and (roles.steps is not None or roles.has_problems or not conflicts(frame, roles)):
         return frame
     runs = frame.groups((*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1)
-    position = pd.Series(runs).groupby(runs).cumcount().to_numpy(np.int64)
+    position = np.asarray(pd.Series(runs).groupby(runs).cumcount(), np.int64)
     if (
         not as_seeds
         and is_plain
