@@ -19,6 +19,7 @@ import pandas as pd
 from analysis.compare.comparisons import Comparisons
 from analysis.compare.require import Fit, fit_for
 from analysis.imports import LoggedRun
+from analysis.imports.baseline_file import FORMAT, is_baseline
 from analysis.imports.study import Cell, as_study
 from analysis.measures.benchmarks import MEAN, benchmarks
 from analysis.measures.conditions import FAILED, Condition, run_conditions
@@ -28,28 +29,14 @@ from analysis.runs import IMPORTED, Runs, without_seed
 from analysis.runs.replicates import BASE_SEED, bases
 from analysis.statistics.means import LEAST
 from trainer import keys
-from trainer.encodings import decoded, encoding_of
+from trainer.encodings import decoded
 from trainer.errors import ConfigError
 from trainer.files import write_atomically
 from trainer.values import few, plural
 
-FORMAT, VERSION = "minrl-baseline", 1
+VERSION = 1
 STORED = "baseline_file"  # marks the plan of the runs from such a file
-_START = 2**20  # bytes of a file in which the name of the format must be
 _DESCRIBED = ("model", "task")
-
-
-def is_baseline(path: Path) -> bool:
-    """Whether this is a file that `save_baseline` wrote, whatever its name and encoding."""
-    if path.suffix.lower() != ".json" or not path.is_file():
-        return False
-    try:
-        with path.open("rb") as file:
-            start = file.read(_START)
-        text = start.decode(encoding_of(start[:4096]), errors="ignore")
-    except (OSError, ConfigError):
-        return False  # the readers of other files report the cause
-    return re.search(rf'"format"\s*:\s*"{FORMAT}"', text) is not None
 
 
 def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: Sequence[str] = ()) -> list[str]:

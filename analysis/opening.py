@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from analysis.imports.baseline_file import is_baseline
 from analysis.imports.options import ReadOptions as ReadOptions  # commands import it from here
 from analysis.runs import ALL_KEYS, IMPORTED, Runs
 from analysis.runs.archive import ENDING
@@ -89,8 +90,7 @@ def find_sources(
     A sweep or an imported study wins over a folder of the same name. Raises `ConfigError` for a name that is not found,
     for sources that form no study, and for reading options without a source to which they apply.
     """
-    files = [each for each in given if each.lower().endswith(".json") and not _is_address(each)]
-    stored = [each for each in files if is_baseline_file(each)]
+    stored = [each for each in given if is_baseline_file(each)]
     found = _sources(
         [each for each in given if each not in stored],
         runs_dir,
@@ -109,9 +109,7 @@ def find_sources(
 
 def is_baseline_file(given: str) -> bool:
     """Whether a name is that of a file from `minrl compare --save-baseline`."""
-    from analysis.baselines import is_baseline  # only here, because it needs the readers
-
-    return not _is_address(given) and is_baseline(local_path(given, "SOURCE"))
+    return given.lower().endswith(".json") and not _is_address(given) and is_baseline(local_path(given, "SOURCE"))
 
 
 def _sources(

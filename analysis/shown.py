@@ -27,5 +27,3 @@ class NoFigure(Html):
         raise ConfigError(unescape(self.html))
 
     show = write_html = write_image = write_json = to_html = to_image = to_json = update_layout = _raise
-
-

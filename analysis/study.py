@@ -5,10 +5,9 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
-from html import escape, unescape
+from html import escape
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 import pandas as pd
 import plotly.graph_objects as go
@@ -173,7 +172,11 @@ class Study:
         return compare(self._sources, of, against, endpoint, at, accept_differences, budget_named(budget), unpaired)
 
     def beside(
-        self, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False, unpaired: bool = False
+        self,
+        against: str | None = None,
+        at: Mapping[str, Any] | None = None,
+        accept_differences: bool = False,
+        unpaired: bool = False,
     ) -> pd.DataFrame:
         """Compares every variant with a baseline late in training: one row per endpoint and variant, largest first.
 
@@ -182,12 +185,14 @@ class Study:
         not used, such as "2 diverged"), notes (text), method, n_of, n_against, repeat_range, problems_low,
         problems_high, without_collapsed (as in `PairedDifference`). A variant that cannot be compared has n = 0.
 
-        The baseline `against` is by default grpo, or else the first variant of the sweep file. The other arguments are
-        as in `compare`. Raises `ConfigError` like `compare`, and if no variant can be compared with the baseline.
+        The baseline `against` is by default grpo, or else the first variant of the sweep file. `at`, `unpaired` and
+        `accept_differences` are as in `compare`. Raises `ConfigError` like it, and if no variant can be compared.
         """
         against = find_variant(self._sources, against) if against else reference(self._pooled)
         variants = everyone(self._sources, against)
-        return beside_frame(beside(Comparisons(self._sources, variants, at, accept_differences, unpaired=unpaired), against))
+        return beside_frame(
+            beside(Comparisons(self._sources, variants, at, accept_differences, unpaired=unpaired), against)
+        )
 
     def benchmarks(
         self, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False

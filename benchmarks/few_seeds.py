@@ -52,7 +52,11 @@ def residuals() -> Array:
     """Final accuracies of SmolLM2 and of the toy task around the means of their variant and base model, scaled to 1."""
     found = []
     for runs in map(included, ("word_problems.zip", "tuned.zip:ranking_tuned")):
-        table = runs.runs.assign(value=Histories(runs).measure(FINAL).to_numpy()).dropna(subset="value")
+        table = (
+            runs.runs[["point", "model.base_seed"]]
+            .assign(value=Histories(runs).measure(FINAL).to_numpy())
+            .dropna(subset="value")
+        )
         for name in ("point", "model.base_seed"):
             table["value"] -= table.groupby(name)["value"].transform("mean")
         found.append(table["value"] / table["value"].std(ddof=0))
@@ -138,7 +142,19 @@ def over_problems(studies: int) -> Iterator[str]:
     by_problem = ByProblem([runs], Subtraction(Histories(runs)))
     pairs = [pair for _, ids in runs.runs.groupby("variant")["run_id"] for pair in itertools.combinations(ids, 2)]
     found = [it for pair in pairs if not isinstance(it := by_problem.interval(*pair, FINAL), str | None)]
-    yield f"two seeds of one method on SmolLM2: {np.mean([it.low > 0 or it.high < 0 for it in found]):.0%} of {len(found)} pairs"
+    share = np.mean([it.low > 0 or it.high < 0 for it in found])
+    yield f"two seeds of one method on SmolLM2: {share:.0%} of {len(found)} pairs"
+
+
+def search(studies: int, gain: float, candidates: int = 20) -> str:
+    """One run of each candidate, then five new seeds of the best and of the baseline. One candidate has the `gain`."""
+    rng, truths, better, confirmed = np.random.default_rng(2), np.append(gain, np.zeros(candidates - 1)), [], []
+    for _ in range(studies):
+        tried = truths + _normal(rng, candidates)
+        better.append(tried.max() > _normal(rng, 1)[0])
+        found = compared(_normal(rng, 5) + truths[tried.argmax()], _normal(rng, 5), True)
+        confirmed.append(star(found) and found.effect > 0)
+    return f"gain {gain:g}: one run is better in {np.mean(better):.0%}, confirmed in {np.mean(confirmed):.1%}"
 
 
 def calibration(studies: int) -> pd.DataFrame:
@@ -167,15 +183,19 @@ def collapses() -> Iterator[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--studies", type=int, default=2000, help="for each number")
+    parser.add_argument("--studies", type=int, default=2000, help="for each error rate; a quarter for each power")
     studies = parser.parse_args().studies
     print(f"Wrong / right, in percent\n\n| Result | Runs | {' | '.join(f'{n} seeds' for n in SEEDS)} |")
     print("|---|---|" + "---:|" * len(SEEDS))
     for row, data in itertools.product(ROWS, DATA):
-        cells = (" / ".join(f"{100 * rate(row, data, n, studies, it):.0f}" for it in (False, True)) for n in SEEDS)
+        cells = (
+            " / ".join(f"{100 * rate(row, data, n, *it):.0f}" for it in ((studies, False), (studies // 4, True)))
+            for n in SEEDS
+        )
         print(f"| {row * (data == 'normal')} | {data} | {' | '.join(cells)} |", flush=True)
     print("\nIntervals over problems that exclude 0", *over_problems(studies), sep="\n")
     print(f"\nChance of a star with {MORE} new seeds\n{calibration(2 * studies)}")
+    print("\nThe best of 20 candidates", search(studies, 0), search(studies, EFFECT), sep="\n")
     print("\nCollapsed", *collapses(), sep="\n")
 
 

@@ -142,7 +142,7 @@ def compare_command(
     from analysis.selection import find_variant
     from trainer.terminal import open_console
 
-    if against is not None and against.lower().endswith(".json") and is_baseline_file(against):
+    if against is not None and is_baseline_file(against):
         sweeps, against = [*sweeps, against], Path(against).stem
     _check_flags(of, against, bool(require), png or out is not None, csv, markdown, as_json, save_baseline)
     if expect_runs is not None and not require:

@@ -38,9 +38,8 @@ def check(
     comparisons: Comparisons, of: str, against: str, required: Sequence[Requirement], runs: int | None = None
 ) -> int:
     """Prints each requirement with its result, and returns the exit code."""
-    from analysis.compare.require import lines
     from analysis.compare.methods import collapse_lines, method_lines, not_excluded
-    from analysis.compare.require import judge, overall
+    from analysis.compare.require import judge, lines, overall
 
     found = judge(comparisons, of, against, required, runs)
     for each in found:

@@ -11,7 +11,6 @@ from analysis.compare import accounts
 from analysis.compare.accounts import Account
 from analysis.compare.estimator import Checked, Differences, Doubt, Method, estimated, two_sided
 from analysis.compare.over_problems import OverProblems
-from analysis.measures.conditions import Condition
 from analysis.measures.endpoints import Endpoint
 from analysis.measures.headlines import more_is_better
 from analysis.measures.numbers import number

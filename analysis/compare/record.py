@@ -53,9 +53,7 @@ def of_requirements(
     deciding = next(each for each in judged if each.answer is answer)
     warnings = [*warnings, *(line for each in judged for line in require.warnings(each))]
     found = [_requirement(comparisons, each) for each in judged]
-    return _document(
-        _answer(deciding), int(answer), comparisons, against, found, require.next_step(deciding), warnings
-    )
+    return _document(_answer(deciding), int(answer), comparisons, against, found, require.next_step(deciding), warnings)
 
 
 def _document(

@@ -13,7 +13,7 @@ No requirement holds while a run of the new variant has failed or is missing, wh
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
@@ -125,7 +125,7 @@ def judge(
         if flaws:
             found.append(Judged(each, difference, Answer.opposite, flaws=flaws))
             continue
-        judged = decided(each, difference, len(asked), comparisons.seconds(of, against))
+        judged = _with_chances(decided(each, difference, len(asked)), len(asked), comparisons.seconds(of, against))
         fit = fit_of(each, difference, comparisons.spread(against, each.metric))
         found.append(replace(judged, fit=fit, is_counted=is_counted))
     return found
@@ -182,23 +182,13 @@ def overall(found: Sequence[Judged]) -> Answer:
     return next((each for each in (Answer.opposite, Answer.undecided) if each in answers), Answer.shown)
 
 
-def decided(asked: Requirement, difference: PairedDifference, several: int = 1, seconds: float | None = None) -> Judged:
-    """The answer for complete runs. seconds: the time of one seed of both variants.
-
-    One failed requirement is enough to fail, so with `several`, each opposite is tested at its share of 5%.
-    """
+def decided(asked: Requirement, difference: PairedDifference, several: int = 1) -> Judged:
+    """The answer for complete runs. several: the number of requirements."""
     found = difference.found
     assert found is not None
     if difference.untested is not None or not (difference.is_tested or difference.method is Method.repeats):
         return Judged(asked, difference, Answer.undecided)
-
-    def holds(estimate: Estimate) -> Array:
-        return (estimate.above if asked.at_least else estimate.below)(asked.margin)
-
-    def fails(estimate: Estimate) -> Array:
-        return several * (estimate.below if asked.at_least else estimate.above)(asked.margin)
-
-    judged, tests = Judged(asked, difference, Answer.undecided), {Answer.shown: holds, Answer.opposite: fails}
+    judged, tests = Judged(asked, difference, Answer.undecided), _tests(asked, several)
     if not difference.is_tested:
         beyond = as_float(found.interval(1 - 2 * ALPHA / several)[1] - found.mean)
         judged = replace(judged, alarm=asked.margin + (-beyond if asked.at_least else beyond))
@@ -208,8 +198,24 @@ def decided(asked: Requirement, difference: PairedDifference, several: int = 1, 
             return replace(judged, answer=answer)
         if p_value(found.unchecked) <= ALPHA:
             return replace(judged, doubt=found.doubt(p_value))
-    adds = difference.is_tested and is_interim(found, difference.n)
-    odds = chances(found, lambda each: np.minimum(holds(each), fails(each)) <= ALPHA, seconds, adds)
+    return judged
+
+
+def _tests(asked: Requirement, several: int) -> dict[Answer, Callable[[Estimate], Array]]:
+    """The p-value of each answer. One failed requirement is enough to fail, so each opposite gets its share of 5%."""
+    return {
+        Answer.shown: lambda found: (found.above if asked.at_least else found.below)(asked.margin),
+        Answer.opposite: lambda found: several * (found.below if asked.at_least else found.above)(asked.margin),
+    }
+
+
+def _with_chances(judged: Judged, several: int, seconds: float | None) -> Judged:
+    """seconds: the time of one seed of both variants."""
+    found, tests = judged.difference.found, _tests(judged.requirement, several).values()
+    if found is None or judged.answer is not Answer.undecided or judged.doubt or judged.difference.untested:
+        return judged
+    adds = judged.difference.is_tested and is_interim(found, judged.difference.n)
+    odds = chances(found, lambda each: np.min([test(each) for test in tests], axis=0) <= ALPHA, seconds, adds)
     return replace(judged, chances=odds, adds=adds)
 
 

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from shlex import quote
 
-from analysis.imports import LoggedRun, trackers
+from analysis.imports import LoggedRun, baseline_file, trackers
 from analysis.imports.files import READERS, is_table, read_packed_log
 from analysis.imports.formats import FORMATS, console, sidecars
 from analysis.imports.formats.reading import NO_METRICS
@@ -178,6 +178,9 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
         skipped |= dict.fromkeys(links, "links to folders")
         dotted = [Path(place, name) for name in sorted(names) if name.startswith(".") and is_table(Path(name))]
         skipped |= dict.fromkeys(dotted, "hidden files")
+        stored = [name for name in names if name.endswith(".json") and baseline_file.is_baseline(Path(place, name))]
+        skipped |= {Path(place, name): baseline_file.SKIPPED for name in stored}
+        names[:] = [name for name in names if name not in stored]
         files = (Path(place, name) for name in sorted(names) if not name.startswith((".", "~$")))
         yield from (file for file in files if file.is_file())
 

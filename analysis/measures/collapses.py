@@ -15,7 +15,7 @@ from analysis.measures.headlines import columns, headlines, is_accuracy, meaning
 from analysis.measures.histories import Histories
 from analysis.measures.numbers import number, scale_of
 from analysis.runs.untrained import is_untrained
-from analysis.statistics.falls import LEAST_VALUES, Scale, far_below, shape
+from analysis.statistics.falls import LEAST_VALUES, Scale, far_below, shapes
 from trainer import keys
 
 
@@ -99,13 +99,13 @@ class Collapses:
         curves = [self._histories.curve(key) for key in endpoint.parts or (endpoint.key,)]
         wide = sum(curves[1:], curves[0]) / len(curves)
         rows = {
-            str(run): (wide.columns[np.isfinite(row)], shape(row[np.isfinite(row)]))
+            str(run): (wide.columns[np.isfinite(row)], row[np.isfinite(row)])
             for run, row in zip(wide.index, wide.to_numpy(dtype=float), strict=True)
             if np.isfinite(row).sum() >= LEAST_VALUES
         }
-        ends = [value for _, each in rows.values() for value in (each.peak, each.end)]
-        scale, size = _scales(endpoint, ends)
-        for run, (steps, each) in rows.items():
+        found = shapes([values for _, values in rows.values()])
+        scale, size = _scales(endpoint, [value for each in found for value in (each.peak, each.end)])
+        for (run, (steps, _)), each in zip(rows.items(), found, strict=True):
             is_far = scale.is_far(each.peak, each.end, each.noise)
             yield run, Fall(_name(endpoint), each.peak, int(steps[each.at]), each.end, size, is_far)
 

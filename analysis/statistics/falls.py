@@ -5,6 +5,7 @@ A fall counts if it is large in three ways: compared with the level, with the sc
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -17,6 +18,7 @@ OF_SCALE = 0.1  # ten points of an accuracy
 NOISES = 4.0  # standard deviations
 WINDOW = 0.1  # share of a curve's values over which peak and end are means
 LEAST_VALUES = 3
+_LEAST_BENDS = 8  # second differences that show the noise, although a fall and a rise disturb four of them
 _LONE_NOISE = 0.05  # of the scale, if nothing shows the noise: a fall must then be 20 points
 _MEDIAN_OF_NORMAL = 0.6745  # of absolute values
 
@@ -34,7 +36,7 @@ class Scale(NamedTuple):
 
 
 class Shape(NamedTuple):
-    """Of a curve: its highest running mean, the index of this mean's middle, its last one, and their noise."""
+    """A curve's highest running mean, the index of its middle, the last one, and the noise of their gap."""
 
     peak: float
     at: int
@@ -42,17 +44,20 @@ class Shape(NamedTuple):
     noise: float | None
 
 
-def shape(values: Array) -> Shape:
-    """values: at least `LEAST_VALUES`, all finite.
+def shapes(curves: Sequence[Array]) -> list[Shape]:
+    """curves: of one metric, each with at least `LEAST_VALUES` finite values.
 
-    The noise comes from the median of the second differences, which neither a trend nor one fall raises. A fall and a
-    rise disturb four of them, so a short curve does not show its noise.
+    The noise comes from the median of the second differences, which neither a trend nor one fall raises. A short curve
+    takes it from all curves.
     """
-    width = max(1, round(WINDOW * len(values)))
-    means = np.convolve(values, np.full(width, 1 / width), "valid")
-    one = np.median(np.abs(np.diff(values, 2))) / _MEDIAN_OF_NORMAL / np.sqrt(6)
-    noise = float(one * np.sqrt(2 / width)) if len(values) >= 10 else None
-    return Shape(float(means.max()), int(means.argmax()) + width // 2, float(means[-1]), noise)
+    bends, found = [np.abs(np.diff(values, 2)) for values in curves], []
+    for values, own in zip(curves, bends, strict=True):
+        width = max(1, round(WINDOW * len(values)))
+        means = np.convolve(values, np.full(width, 1 / width), "valid")
+        used = own if len(own) >= _LEAST_BENDS else np.concatenate(bends)
+        noise = float(np.median(used) / _MEDIAN_OF_NORMAL / np.sqrt(3 * width)) if len(used) >= _LEAST_BENDS else None
+        found.append(Shape(float(means.max()), int(means.argmax()) + width // 2, float(means[-1]), noise))
+    return found
 
 
 def far_below(values: Array, scale: Scale) -> dict[int, float]:

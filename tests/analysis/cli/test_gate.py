@@ -79,7 +79,12 @@ def test_a_baseline_of_a_sweep_gives_the_numbers_of_the_sweep(minrl, tmp_path):
     assert (tmp_path / "main.json").stat().st_size < 10_000
     study = open_study([sweep, tmp_path / "main.json"], tmp_path)
     direct, through = open_study(sweep).compare("raftpp", "grpo"), study.compare("raftpp", "main")
-    assert (through.endpoint, through.low, through.high, through.notes) == (direct.endpoint, direct.low, direct.high, ())
+    assert (through.endpoint, through.low, through.high, through.notes) == (
+        direct.endpoint,
+        direct.low,
+        direct.high,
+        (),
+    )
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -118,7 +123,10 @@ def test_a_baseline_in_the_folder_of_the_new_runs_is_not_read_as_a_run(minrl, tm
     assert [it["of"] for it in as_json(minrl, ".", "--against", "main.json")["comparisons"]] == ["grpo"]
 
 
-@pytest.mark.parametrize(("values", "name", "cause"), [([0.6], "b.json", "one run"), ([0.6, "nan", 0.5], "b.json", "seed 1"), (OLD, "other.json", "new file")])
+@pytest.mark.parametrize(
+    ("values", "name", "cause"),
+    [([0.6], "b.json", "one run"), ([0.6, "nan", 0.5], "b.json", "seed 1"), (OLD, "other.json", "new file")],
+)
 def test_what_is_no_baseline_is_not_saved(minrl, tmp_path, values, name, cause):
     write(tmp_path, "old.csv", values)
     (tmp_path / "other.json").write_text("{}")
@@ -138,7 +146,9 @@ def test_json_has_the_numbers_and_the_runs_and_every_field_is_documented(minrl, 
     write(tmp_path, "other.csv", [0.62, 0.65, 0.58], 40, "other")
     found = as_json(minrl, "new.csv", "other.csv", "--against", "main.json")
     other, new = found["comparisons"]
-    assert other["interval"] == pytest.approx([*stats.ttest_ind([0.62, 0.65, 0.58], OLD, equal_var=False).confidence_interval()])
+    assert other["interval"] == pytest.approx(
+        [*stats.ttest_ind([0.62, 0.65, 0.58], OLD, equal_var=False).confidence_interval()]
+    )
     assert (other["verdict"], [each["seeds"] for each in other["next_step"]["chances"]]) == ("undecided", [3, 5, 10])
     assert (new["of"], new["collapsed"], new["next_step"]["action"]) == ("a [b]", 1, "inspect")
     assert {(run["variant"], run["seed"]) for run in new["left_out"]} == {("a [b]", 5), ("main", 5)}

@@ -18,7 +18,13 @@ def study(new, old=OLD, metric="acc"):
     def values(each):
         return dict(enumerate(each)) if np.ndim(each) else each
 
-    return imported({(name, seed): {metric: values(each)} for name, of in (("old", old), ("new", new)) for seed, each in enumerate(of)})
+    return imported(
+        {
+            (name, seed): {metric: values(each)}
+            for name, of in (("old", old), ("new", new))
+            for seed, each in enumerate(of)
+        }
+    )
 
 
 def collapsed(runs):
@@ -77,7 +83,9 @@ def test_the_gap_from_peak_to_end_is_named():
 
 def test_the_training_reward_shows_a_collapse_if_the_main_result_has_no_curve():
     rewards = {"old": [0.2, 0.4, 0.6, 0.6], "new": [0.2, 0.6, 0.3, 0.0]}
-    runs = imported({name: {"eval_acc": {3: 0.4}, "train_reward": dict(enumerate(each))} for name, each in rewards.items()})
+    runs = imported(
+        {name: {"eval_acc": {3: 0.4}, "train_reward": dict(enumerate(each))} for name, each in rewards.items()}
+    )
     assert collapsed(runs) == ["new-0"]
 
 

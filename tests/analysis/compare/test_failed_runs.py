@@ -137,7 +137,10 @@ def test_variants_with_other_seeds_or_without_runs_keep_their_rows(planted: Plan
     columns = beside(Comparisons([runs], everyone([runs], "old")), "old")
     _, rows = beside_rows(columns[:1], {**NAMES, "planned": "planned"})
     found = {each.difference.of: each.difference for each in columns[0].ranked}
-    assert [(found[name].method, found[name].counts) for name in ("new", "other")] == [("paired", (3, 3)), ("welch", (3, 3))]
+    assert [(found[name].method, found[name].counts) for name in ("new", "other")] == [
+        ("paired", (3, 3)),
+        ("welch", (3, 3)),
+    ]
     assert (rows[3][0], rows[3][1].strip(), rows[3][-1]) == ("planned", "-", "6 missing")
     assert any("planned seeds 0-5" in line for line in run_notes(columns))
 

@@ -1,7 +1,5 @@
 """The design of a study decides how its variants are compared."""
 
-from dataclasses import replace
-
 import numpy as np
 import pandas as pd
 import pytest
@@ -36,7 +34,12 @@ def step_of(found):
 
 @pytest.mark.parametrize(
     ("runs", "unpaired"),
-    [(scores(NEW, OLD, 40), False), (scores(NEW, OLD, 8), False), (scores(NEW, OLD), True), (scores(NEW, OLD, has_seeds=False), False)],
+    [
+        (scores(NEW, OLD, 40), False),
+        (scores(NEW, OLD, 8), False),
+        (scores(NEW, OLD), True),
+        (scores(NEW, OLD, has_seeds=False), False),
+    ],
     ids=["other seeds", "two common seeds", "asked for", "no seeds"],
 )
 def test_runs_without_pairs_get_welchs_test(runs, unpaired):
@@ -106,7 +109,9 @@ def test_each_benchmark_has_the_same_weight_in_the_interval_over_problems(tmp_pa
     found, wide = problems(tmp_path, {"gsm8k": 200, "aime24": 30})
     by_set = (wide["new"] - wide["old"]).groupby("benchmark")
     variances = by_set.var() / by_set.size() / 4
-    half = stats.t.ppf(0.975, variances.sum() ** 2 / (variances**2 / (by_set.size() - 1)).sum()) * variances.sum() ** 0.5
+    half = (
+        stats.t.ppf(0.975, variances.sum() ** 2 / (variances**2 / (by_set.size() - 1)).sum()) * variances.sum() ** 0.5
+    )
     middle = by_set.mean().mean()
     assert [found.over_problems.low, found.over_problems.high] == pytest.approx([middle - half, middle + half])
 
@@ -129,10 +134,16 @@ def test_a_failed_run_does_not_help_in_welchs_test(planted):
 
 
 def test_base_models_are_the_units_if_the_sides_have_different_ones(planted):
-    sources = [planted({name: {}}, range(2), base=base) for name, bases in (("old", (0, 1, 2)), ("new", (3, 4, 5))) for base in bases]
+    sources = [
+        planted({name: {}}, range(2), base=base)
+        for name, bases in (("old", (0, 1, 2)), ("new", (3, 4, 5)))
+        for base in bases
+    ]
     late = pool(sources).metrics.query("key == @SCORE and step == 20")
     means = late.groupby(["variant", late["run_id"].astype(str).str.split("-").str[2]], observed=True)["value"].mean()
-    assert compare(sources, "new", "old").p == pytest.approx(stats.ttest_ind(means["new"], means["old"], equal_var=False).pvalue)
+    assert compare(sources, "new", "old").p == pytest.approx(
+        stats.ttest_ind(means["new"], means["old"], equal_var=False).pvalue
+    )
 
 
 def test_runs_without_pairs_use_the_values_of_an_axis_that_both_variants_have(planted):
@@ -146,14 +157,23 @@ def test_runs_without_pairs_use_the_values_of_an_axis_that_both_variants_have(pl
 def test_runs_without_pairs_are_compared_at_the_budget_that_all_have_reached():
     def run(cost, offset):
         steps = range(1, 41)
-        return {SCORE: {s: offset + cost * s / 1000 for s in steps}, keys.PERF_GENERATED_TOKENS: {s: cost * s for s in steps}}
+        return {
+            SCORE: {s: offset + cost * s / 1000 for s in steps},
+            keys.PERF_GENERATED_TOKENS: {s: cost * s for s in steps},
+        }
 
     offsets = {"old": (0.10, 0.11, 0.13), "new": (0.20, 0.23, 0.21)}
     runs = imported(
-        {(name, seed + first): run(cost + seed, offset) for name, first, cost in (("old", 0, 5), ("new", 10, 8)) for seed, offset in enumerate(offsets[name])}
+        {
+            (name, seed + first): run(cost + seed, offset)
+            for name, first, cost in (("old", 0, 5), ("new", 10, 8))
+            for seed, offset in enumerate(offsets[name])
+        }
     )
     found = compare([runs], "new", "old", budget=XAxis.generated_tokens)
-    assert [found.low, found.high] == pytest.approx([*stats.ttest_ind(offsets["new"], offsets["old"], equal_var=False).confidence_interval()])
+    assert [found.low, found.high] == pytest.approx(
+        [*stats.ttest_ind(offsets["new"], offsets["old"], equal_var=False).confidence_interval()]
+    )
 
 
 def test_the_figure_has_the_interval_of_the_table(planted):
@@ -164,7 +184,7 @@ def test_the_figure_has_the_interval_of_the_table(planted):
 
 
 def test_advice_never_names_more_than_ten_seeds():
-    unclear, promising = (compare([scores(np.add(OLD[5:], gain), OLD[:5])], "new", "old") for gain in (0.008, 0.05))
+    unclear, promising = (compare([scores(np.add(OLD[5:], gain), OLD[:5])], "new", "old") for gain in (0.008, 0.03))
     steps = [step_of(unclear), step_of(promising)]
     assert [step.action for step in steps] == [Action.stop, Action.new_seeds]
     assert all([each.seeds for each in step.chances] == [3, 5, 10] for step in steps)
@@ -177,7 +197,9 @@ def test_simulations_give_the_result_of_the_command(new, first_seed):
     simulated = compared(np.array(NEW[:new]), np.array(OLD[: 4 if new == 1 else new]), paired=not first_seed)
     fields = ("effect", "low", "high", "p", "repeat_range")
     assert simulated.method == found.method
-    assert [getattr(simulated, it) for it in fields] == pytest.approx([getattr(found, it) for it in fields], nan_ok=True)
+    assert [getattr(simulated, it) for it in fields] == pytest.approx(
+        [getattr(found, it) for it in fields], nan_ok=True
+    )
 
 
 @pytest.mark.parametrize("row", ["star, Welch", "one run outside the range of repeats", "alarm of one run"])

@@ -51,7 +51,10 @@ def test_of_few_runs_the_differences_are_named_with_their_doubt() -> None:
         replace(each, difference=replace(each.difference, low=-inf, high=inf))
         for each in (ranked("a", 0.0004, 1.0), ranked("c", -0.0256, 1.0))
     )
-    assert told([equal, lower], NAMES) == f"In late accuracy, RAFT is equal to GRPO; PPO (-0.026) is below GRPO. {TOO_FEW}."
+    assert (
+        told([equal, lower], NAMES)
+        == f"In late accuracy, RAFT is equal to GRPO; PPO (-0.026) is below GRPO. {TOO_FEW}."
+    )
 
 
 def test_a_variant_with_too_few_runs_is_not_called_similar() -> None:

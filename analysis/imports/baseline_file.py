@@ -1,0 +1,26 @@
+"""Recognises the files of `minrl compare --save-baseline`, which are no logs of another tool."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from trainer.encodings import encoding_of
+from trainer.errors import ConfigError
+
+FORMAT = "minrl-baseline"
+SKIPPED = "baselines of minrl, which count only if they are named"
+_START = 4096  # bytes of a file in which the name of the format must be
+
+
+def is_baseline(path: Path) -> bool:
+    """Whether this is such a file, in any encoding."""
+    if path.suffix.lower() != ".json" or not path.is_file():
+        return False
+    try:
+        with path.open("rb") as file:
+            start = file.read(_START)
+        text = start.decode(encoding_of(start), errors="ignore")
+    except (OSError, ConfigError):
+        return False  # the readers of other files report the cause
+    return re.search(rf'"format"\s*:\s*"{FORMAT}"', text) is not None
