@@ -116,7 +116,8 @@ ROWS: Mapping[str, tuple[Callable[[PairedDifference], bool], bool, bool, float, 
     "gate passes, paired": (_answers(Answer.shown), False, True, -EFFECT, 0),
     "gate passes, Welch": (_answers(Answer.shown), False, False, -EFFECT, 0),
     "gate fails, Welch": (_answers(Answer.opposite), False, False, -EFFECT, -2 * EFFECT),
-    "alarm of one run": (_answers(Answer.opposite), True, False, -EFFECT, -2 * EFFECT),
+    "alarm of one run, loss at the margin": (_answers(Answer.opposite), True, False, -EFFECT, -2 * EFFECT),
+    "alarm of one run, no loss": (_answers(Answer.opposite), True, False, 0, -3 * EFFECT),
 }
 
 

@@ -16,6 +16,8 @@ from trainer.values import few
 def method_lines(found: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
     """One line for each method. If there are several, each line names its variants, or its endpoints."""
     compared = [each for each in found if each.n]
+    explained = {each.of for each in compared if each.method is not Method.numbers}
+    compared = [each for each in compared if each.method is not Method.numbers or each.of not in explained]
     groups: dict[tuple[Method, bool], list[PairedDifference]] = {}
     for each in compared:
         groups.setdefault((each.method, each.repeated == each.of), []).append(each)
@@ -41,7 +43,7 @@ def _method(method: Method, found: Sequence[PairedDifference], names: Mapping[st
     of_runs, against_runs = (_span(each.counts[side] for each in found) for side in (0, 1))
     if method is Method.paired:
         has_more = any(run.unused == NO_PARTNER for each in found for run in each.accounts)
-        hint = " `minrl compare --unpaired` also uses the runs without a partner." * has_more
+        hint = " The flag --unpaired of compare also uses the runs without a partner." * has_more
         return f"paired t test, over {of_runs} pairs of runs with the same seed and base model.{hint}"
     if method is Method.welch:
         return f"Welch's t test, over all runs without pairing them ({of_runs}, and {against_runs} of {against})."
@@ -73,7 +75,7 @@ def collapse_lines(found: Sequence[PairedDifference], names: Mapping[str, str] |
         for each in found
         if each.without_collapsed is not None
     ]
-    return [f"Collapsed runs change {found[0].endpoint}: {'; '.join(told)}."] if told else []
+    return [f"effect of collapsed runs on {found[0].endpoint}: {'; '.join(told)}"] if told else []
 
 
 def collapsed_variants(found: Sequence[PairedDifference], names: Mapping[str, str]) -> str:

@@ -33,7 +33,7 @@ class ByProblem:
         self._results, self._subtraction = ProblemResults(sources), subtraction
 
     def interval(self, of: str, against: str, endpoint: Endpoint) -> OverProblems | str | None:
-        """The interval for two run_ids, or why their results give none. None if either has no such results."""
+        """The interval for two run_ids, or why their problems give none. None without results that differ."""
         parts: list[Estimate] = []
         keys = endpoint.parts or (endpoint.key,)
         for key in keys if endpoint.measure is late else ():
@@ -47,7 +47,7 @@ class ByProblem:
             return None
         found = mean_of(parts)
         if not found.se:
-            return "the difference is the same on every problem"
+            return None
         by_position = any(self._results.matched_by(of, key) == "position" for key in keys)
         low, high = map(as_float, found.interval())
         return OverProblems(low, high, found.n, by_position)

@@ -281,7 +281,7 @@ class Pairing:
             why = (NOT_MEASURED if run in paired_up else NO_PARTNER) if run in complete else condition
             unused = "" if run in used else why
             rest = unused, row["gaps"], row["thin"], row["length"], row["is_planned"]
-            collapse = self.collapses.found.get(run) if condition is Condition.complete else None
+            collapse = self.collapses.found.get(run)
             found.append(Account(run, variant, point, base, int(seed), condition, step, *rest, collapse))
         return (*found, *paired.gaps)
 

@@ -131,8 +131,9 @@ def _sentence(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: boo
         parts.append(f"{subject} clearly different from {against}")
     else:
         parts += exceptions
+    sized = {it.of: f"{names[it.of]} ({written(it, it.effect, 3)})" for it in (each.difference for each in short)}
     untested = [f"{len(short)} more {'has' if len(short) == 1 else 'have'} too few runs for a test"] if short else []
-    return f"In {endpoint}, {'; '.join([*parts, *untested, *_beyond(short, names), *fallen])}.", ""
+    return f"In {endpoint}, {'; '.join([*parts, *untested, *_beyond(short, sized), *fallen])}.", ""
 
 
 def _beyond(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:

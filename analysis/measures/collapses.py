@@ -10,6 +10,7 @@ import numpy as np
 import pandas as pd
 
 from analysis.measures.benchmarks import MEAN, benchmarks
+from analysis.measures.conditions import Condition, run_conditions
 from analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
 from analysis.measures.headlines import columns, headlines, is_accuracy, meaning, more_is_better
 from analysis.measures.histories import Histories
@@ -60,10 +61,12 @@ class Collapses:
 
     @cached_property
     def found(self) -> dict[str, Collapse]:
-        """The collapsed runs by run_id."""
+        """The collapsed runs by run_id. Runs that have failed count as that instead."""
         found = {run: collapse for endpoint in reversed(self._scores) for run, collapse in self._below(endpoint)}
         fallen = {run: each for run, each in self.falls.items() if each.is_far}
-        return found | {run: Collapse(it.metric, it.peak, it.end, it.step, it.scale) for run, it in fallen.items()}
+        found |= {run: Collapse(it.metric, it.peak, it.end, it.step, it.scale) for run, it in fallen.items()}
+        conditions = run_conditions(self._histories) if found else pd.Series(dtype=object)
+        return {run: each for run, each in found.items() if conditions[run] == Condition.complete}
 
     @cached_property
     def falls(self) -> dict[str, Fall]:

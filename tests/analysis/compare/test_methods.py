@@ -202,6 +202,8 @@ def test_simulations_give_the_result_of_the_command(new, first_seed):
     )
 
 
-@pytest.mark.parametrize("row", ["star, Welch", "one run outside the range of repeats", "alarm of one run"])
+@pytest.mark.parametrize(
+    "row", ["star, Welch", "one run outside the range of repeats", "alarm of one run, loss at the margin"]
+)
 def test_about_5_percent_are_wrong(row):
     assert 0.02 < rate(row, "normal", 5, 500, is_right=False) < 0.08
