@@ -16,7 +16,9 @@ from itertools import count, islice
 
 from rich.console import Console
 
+from analysis.claims.advice import Advice
 from analysis.claims.catalogue import Catalogue
+from analysis.claims.confirmation import with_outlooks
 from analysis.claims.decision import Status
 from analysis.claims.judge import judge
 from analysis.claims.precision import responses_before_test
@@ -26,6 +28,7 @@ from analysis.claims.verdicts import Verdict
 from analysis.measures.evaluation_time import problems_to_ask
 from analysis.runs import Runs
 from analysis.runs.source import open_sources
+from analysis.runs.untrained import UNTRAINED
 from sweeps.plan import all_seeds, read_plan
 from sweeps.preparation import Submission
 from sweeps.progress.ledger import FINISHED, read_ledger
@@ -34,6 +37,7 @@ from sweeps.repair.syncing import sync
 from sweeps.spec import SweepSpec
 from sweeps.submission import submit
 from trainer.appraisal.size import Size, final_size
+from trainer.commands import with_commands
 from trainer.errors import ConfigError
 from trainer.record.directory import TrialRecord
 from trainer.record.reevaluation import asked as evaluated_as
@@ -76,9 +80,12 @@ def submit_until_decided(
             evaluation, is_open = _choose(*_judged(submission, claims, catalogue), console), False
         if evaluation is not None and (code := _evaluate(submission, evaluation, console)):
             return code
-        _, asked = _judged(submission, claims, catalogue)
-        for verdict in asked:
-            text = f"with {size} seeds, claim {verdict.claim.id}: {sentence(replace(verdict, more_seeds=None))}"
+        source, asked = _judged(submission, claims, catalogue)
+        for verdict in with_outlooks(asked, Advice([source], catalogue)):
+            said = sentence(verdict if size == most else replace(verdict, more_seeds=None))  # this command continues
+            text = with_commands(
+                f"with {size} seeds, claim {verdict.claim.id}: {said}", submission.runs_dir, submission.uri
+            )
             console.print(text, highlight=False, markup=False, soft_wrap=True)
         if not any(verdict.status is Status.undecided for verdict in asked):
             break
@@ -136,17 +143,25 @@ def _judged(submission: Submission, claims: Collection[int], catalogue: Catalogu
 
 
 def _check(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> None:
-    known = {claim.id: claim for claim in catalogue.claims}
+    known = [claim.id for claim in catalogue.claims]
     for number in claims:
         if number not in known:
             raise ConfigError(f"--until-decided {number}: the claims are {', '.join(map(str, known))}")
-        labels = [catalogue.roles[role] for role in known[number].roles]
-        absent = [label for label in labels if label not in spec.variants]
-        if absent:
+    compared_variants(claims, catalogue, spec)
+
+
+def compared_variants(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> set[str]:
+    """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
+    found: set[str] = set()
+    for claim in (claim for claim in catalogue.claims if claim.id in claims):
+        labels = [catalogue.roles[role] for role in claim.roles]
+        if absent := [label for label in labels if label not in (*spec.variants, UNTRAINED)]:
             raise ConfigError(
-                f"claim {number} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another claim, "
-                "or add the variant"
+                f"claim {claim.id} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another "
+                "claim, or add the variant"
             )
+        found.update(labels)
+    return found
 
 
 def _check_plan(submission: Submission, sizes: tuple[int, ...]) -> None:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from analysis.claims.new_study import plans_for_new_study
+from analysis.claims.new_study import detectable_in_new_study, plans_for_new_study
 from analysis.claims.next_step import OFFERED, Plan
 from analysis.claims.reading import find_claims, load_claims
 from analysis.measures.endpoints import KEY_PATTERNS
 from analysis.runs import Runs
 from analysis.runs.archive import built_in_runs
 from analysis.runs.load import load
+from analysis.statistics.means import LEAST
 from analysis.statistics.power import POWER
 from sweeps.plan import Trial, read_plan
 from sweeps.preparation import Submission
@@ -20,10 +21,13 @@ from trainer import keys
 from trainer.errors import ConfigError, MachineError
 
 METRICS = (*KEY_PATTERNS, keys.PERF_WALL_TIME, keys.timing("*"))
+AFFORDABLE = 30  # seeds; a larger study is not suggested
 
 
 def describe_power(submission: Submission, trials: Sequence[Trial]) -> str | None:
     """How many seeds, and which final evaluation, would find the smallest relevant differences in final accuracy.
+
+    If that is more than `AFFORDABLE`, it says which differences the planned seeds would find.
 
     None if there are no claims about the sweep's variants, or no similar runs that show how much results vary.
     """
@@ -32,7 +36,10 @@ def describe_power(submission: Submission, trials: Sequence[Trial]) -> str | Non
     offered = sorted({*OFFERED, *([own] if own else [])})
     for source in (_earlier(submission), _included(submission.spec)):
         if source is not None and (plans := plans_for_new_study(source, catalogue, offered)):
-            return _told(plans)
+            if max(plan.units for plan in plans) <= AFFORDABLE:
+                return _told(plans)
+            seeds = max(LEAST, len({trial.identity.seed for trial in trials}))
+            return _detected(detectable_in_new_study(source, catalogue, seeds, own or 0), seeds)
     return None
 
 
@@ -62,6 +69,14 @@ def _told(plans: Sequence[Plan]) -> str:
         f"{POWER:.0%} power for the smallest relevant difference in final accuracy needs "
         f"{_range(str(seeds[0]), str(seeds[-1]))} seeds{several} with evaluation.final_k={plans[0].responses}: "
         f"about {_range(duration(seconds[0]), duration(seconds[-1]))} at the speed of earlier runs"
+    )
+
+
+def _detected(differences: Sequence[float], seeds: int) -> str:
+    sizes = _range(f"{min(differences):.3f}", f"{max(differences):.3f}")
+    return (
+        f"{seeds} seeds have {POWER:.0%} power for a difference of {sizes} in final accuracy, after correction for the "
+        f"claims; smaller ones may stay undecided"
     )
 
 

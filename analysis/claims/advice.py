@@ -6,21 +6,25 @@ sweep, with the variants or axis values that it lacks.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
+from shlex import quote
 
 from analysis.claims.catalogue import Catalogue, Claim
-from analysis.claims.cost import Cost, about, cost_of
+from analysis.claims.cost import Cost, about, cost_of, later_evaluation
+from analysis.claims.declared import confirmation_name, declared_in
 from analysis.claims.reading import claims_option
+from analysis.claims.verdicts import Verdict
 from analysis.compare.pairs import Differences, has_value
 from analysis.compare.width import RESPONSES
-from analysis.measures.evaluation_time import problems_to_ask
 from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
+from analysis.runs import Runs, is_custom, is_imported
+from analysis.runs.archive import BUILT_IN, ENDING
 from analysis.runs.completeness import Standing, completeness
 from analysis.runs.names import Names, kinds, told
+from analysis.runs.replicates import seed_range
 
-MOST_SEEDS = 200  # a claim that needs more gets no command
+FIRST_SEEDS = 4  # added to runs that are too few for a test
 _UNFINISHED = (Standing.missing, Standing.running, Standing.interrupted)
 _SHIPPED_SCALE = "tiny"
 _REPLICATE = "model.base_seed="  # the same toy model with other initial weights
@@ -29,10 +33,11 @@ _REPLICATE = "model.base_seed="  # the same toy model with other initial weights
 class Advice:
     """Suggests commands for `sources`, the sweeps that are tested, with their plans if the store has them."""
 
-    def __init__(self, sources: Sequence[Runs], catalogue: Catalogue) -> None:
-        self._sources = sources
+    def __init__(self, sources: Sequence[Runs], catalogue: Catalogue, options: str = "") -> None:
+        """options: other options of `minrl claims` that a test of new seeds needs, each after a space."""
+        self._sources, self._given = sources, options
         self._roles, self._file, self._budget = catalogue.roles, catalogue.file, catalogue.budget
-        self._costs: dict[int, Cost] = {}  # by the id of the source
+        self._costs: dict[tuple[object, ...], Cost] = {}  # by the id of the source, and the variants
         self._unfinished: dict[int, set[str]] = {}  # variants with trials left, by the id of the source
 
     def runs_for(self, claim: Claim, pairs: Sequence[Differences]) -> str:
@@ -67,83 +72,98 @@ class Advice:
         plural = "s" if len(claim.sweeps) > 1 else ""
         return text + (f" (as in the built-in sweep{plural} {' and '.join(claim.sweeps)})" if lacking or places else "")
 
-    def more_seeds(
-        self,
-        claim: Claim,
-        pairs: Sequence[Differences],
-        needed: tuple[int, int] | None,
-        looked: bool,
-        responses: int = 0,
-    ) -> str | None:
-        """The commands that add the smallest number of seeds that would decide a claim, or None.
+    def more_seeds(self, verdict: Verdict) -> str | None:
+        """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.
 
-        needed: the range of units (4 if None).
-        looked: whether the runs were already enough for a verdict. The new seeds are then tested alone, because a test
-        of old and new seeds together would be wrong more often than 5% of the time. If the sweep has further planned
-        looks or unfinished trials, the command resumes it instead.
-        responses: to each problem, in another evaluation before the test; 0 without one.
-
-        Returns None without a `source`.
+        They may if the sweep has planned looks or trials left, or too few runs for a test. None otherwise, and without
+        a `source`.
         """
-        source = self.source(claim, pairs)
+        source = self.source(verdict)
         if source is None:
             return None
-        there = min(len(each.values) for each in pairs)
-        if there < max(source.looks, default=0):
+        if min(each.n for each in verdict.findings) < max(source.looks, default=0):
             if self._budget is not XAxis.step:
                 return None  # `minrl sweep --until-decided` compares at equal steps
-            asked = f"--until-decided {claim.id} --max-seeds {source.looks[-1]}"
+            asked = f"--until-decided {verdict.claim.id} --max-seeds {source.looks[-1]}"
             return f"`minrl sweep {_file(source)} {asked}{claims_option(self._file, [source.sweep])}`"
-        if self.is_unfinished(claim, pairs):
+        if self.is_unfinished(verdict):
+            if declared := declared_in(source.plan):
+                return self._confirm(source, [*map(int, declared)], (source.plan or {})["seeds"])
             return _command(source)
-        more = 4 if needed is None else needed[0] if looked else needed[0] - there
-        if not 0 < more <= MOST_SEEDS:
+        if not verdict.has_few_units or declared_in(source.plan):
             return None
-        first = int(source.runs["seed"].max()) + 1
-        seeds = str(first) if more == 1 else f"{first}-{first + more - 1}"
-        cost = self.cost(source)
-        steps = [f"`minrl sweep {_file(source)} --add-seeds {seeds}`{about(cost.training * more)}"]
-        if responses:
-            size = "" if responses == RESPONSES else f" --k {responses}"
-            size += "" if (problems := problems_to_ask(source)) is None else f" --problems {problems}"
-            seconds = cost.response * responses * (source.runs["seed"].nunique() + more)
-            steps.append(f"`minrl reevaluate {source.sweep}{size}`{about(seconds)}")
-        test = f", then `minrl claims {source.sweep} --only-seeds {seeds}{self._options(source)}`" if looked else ""
-        return ", ".join(steps) + test
+        seeds = seed_range(_new_seeds(source, FIRST_SEEDS))
+        return f"`minrl sweep {_file(source)} --add-seeds {seeds}`{about(self.cost(source).training * FIRST_SEEDS)}"
 
-    def is_unfinished(self, claim: Claim, pairs: Sequence[Differences]) -> bool:
+    def confirmation(self, verdicts: Sequence[Verdict], more: int) -> str:
+        """The commands that train `more` new seeds, evaluate them like the old ones, and test these claims on them.
+
+        Without a `source`, only the command that tests them.
+        """
+        source, ids = self.source(verdicts[0]), [each.claim.id for each in verdicts]
+        if source is None:
+            options = self._options([])
+            return f"train them, then `minrl claims NEW_RUNS --confirm {_joined(ids)}{options}`"
+        seeds = _new_seeds(source, more)
+        name, cost = confirmation_name(source.sweep, seeds), self.cost(source, self.variants(verdicts))
+        steps = [f"{self._confirm(source, ids, seeds)}{about(cost.training * more)}"]
+        if (later := _reevaluated(source, verdicts)) is not None:
+            responses, problems = later
+            size = ("" if responses == RESPONSES else f" --k {responses}") + (
+                f" --problems {problems}" if problems else ""
+            )
+            steps.append(f"`minrl reevaluate {name}{size}`{about(cost.response * responses * more)}")
+        return f"{', '.join(steps)}, then `minrl claims {name}{self._options([name])}`"
+
+    def variants(self, verdicts: Sequence[Verdict]) -> tuple[str, ...]:
+        """The trained variants that these claims compare."""
+        trained = {str(label) for source in self._sources for label in source.runs["variant"].unique()}
+        return tuple(sorted(trained & {label for each in verdicts for label in self._labels(each.claim)}))
+
+    def seconds(self, verdicts: Sequence[Verdict], whole: bool = False) -> float:
+        """The time for one more seed of these claims' variants, or with `whole` of all variants; 0 if unknown."""
+        source = self.source(verdicts[0])
+        if source is None:
+            return 0.0
+        cost = self.cost(source, None if whole else self.variants(verdicts))
+        responses, _ = _reevaluated(source, verdicts) or (0, None)
+        return cost.training + cost.response * responses
+
+    def is_unfinished(self, verdict: Verdict) -> bool:
         """Whether the claim's sweep has planned trials of its variants that are still to be trained."""
-        source = self.source(claim, pairs)
+        source = self.source(verdict)
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
         if id(source) not in self._unfinished:  # `completeness` reads all metrics
             trials = completeness(source)
             self._unfinished[id(source)] = set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"])
-        return bool(self._unfinished[id(source)] & self._labels(claim))
+        return bool(self._unfinished[id(source)] & self._labels(verdict.claim))
 
-    def source(self, claim: Claim, pairs: Sequence[Differences]) -> Runs | None:
+    def source(self, verdict: Verdict) -> Runs | None:
         """The sweep that can add units to a claim.
 
-        None if no single command adds them: they come from several sweeps, or from several seeds on several base
-        models.
+        None if no single command adds them: they come from several sweeps, or new base models are needed.
         """
-        labels = self._labels(claim)
+        labels = self._labels(verdict.claim)
         sources = [each for each in self._sources if labels & set(each.runs["variant"].astype(str))]
-        mixed = any(len(set(each.bases)) not in (1, len(each.bases)) for each in pairs)
-        if len(sources) != 1 or mixed or is_imported(sources[0]) or sources[0].plan is None:
+        if len(sources) != 1 or verdict.needs_new_bases or is_imported(sources[0]) or sources[0].plan is None:
             return None
         return sources[0]
 
-    def cost(self, source: Runs) -> Cost:
+    def cost(self, source: Runs, variants: tuple[str, ...] | None = None) -> Cost:
         """`cost_of` one of the sources. It reads all metrics, so it is calculated only once."""
-        if id(source) not in self._costs:
-            self._costs[id(source)] = cost_of(source)
-        return self._costs[id(source)]
+        if (id(source), variants) not in self._costs:
+            self._costs[id(source), variants] = cost_of(source, variants)
+        return self._costs[id(source), variants]
 
-    def _options(self, source: Runs) -> str:
-        """The options that repeat a test of these claims."""
+    def _confirm(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
+        asked = f"--add-seeds {seed_range(seeds).replace(' ', '')} --confirm {_joined(ids)}"
+        return f"`minrl sweep {_file_or_archive(source)} {asked}{claims_option(self._file, [source.sweep])}`"
+
+    def _options(self, sweeps: Sequence[str]) -> str:
+        """The options that repeat a test of these claims on these sweeps."""
         budget = "" if self._budget is XAxis.step else f" --budget {self._budget}"
-        return claims_option(self._file, [source.sweep]) + budget
+        return claims_option(self._file, sweeps) + budget + self._given
 
     def _labels(self, claim: Claim) -> set[str]:
         return {self._roles[role] for role in claim.roles}
@@ -169,6 +189,30 @@ def _file(source: Runs) -> str:
     """The file as `minrl sweep` takes it. Older plans do not name it: built-in sweeps are then found by name."""
     written = f"{source.sweep}.yaml" if _is_own(source) else source.sweep
     return str((source.plan or {}).get("file", written))
+
+
+def _file_or_archive(source: Runs) -> str:
+    """For `minrl sweep --confirm`, which also takes an archive. Its reader may not have the sweep file."""
+    archive = Path(source.source)
+    if archive.suffix != ENDING or is_custom(source):
+        return quote(_file(source))
+    return quote(f"{archive.name if archive.parent == BUILT_IN else archive}:{source.sweep}")
+
+
+def _new_seeds(source: Runs, more: int) -> range:
+    """The next seeds. The plan also lists those that `--only-seeds` has left out."""
+    first = max([int(source.runs["seed"].max()), *(source.plan or {}).get("seeds", ())]) + 1
+    return range(first, first + more)
+
+
+def _reevaluated(source: Runs, verdicts: Sequence[Verdict]) -> tuple[int, int | None] | None:
+    """The `later_evaluation` of the sweep, if these claims use it."""
+    endpoints = {finding.comparison.endpoint for each in verdicts for finding in each.findings}
+    return later_evaluation(source) if any(name.startswith("final") for name in endpoints) else None
+
+
+def _joined(ids: Sequence[int]) -> str:
+    return ",".join(map(str, sorted(ids)))
 
 
 def _command(source: Runs) -> str:

@@ -2,30 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 
-from rich.table import Table
-
-from analysis.claims.decision import Status, label
+from analysis.claims.decision import Status
+from analysis.claims.shown import shown
 from analysis.claims.verdicts import Finding, Verdict
-from analysis.compare.contrast import plain_table
 from analysis.compare.dependence import caveat, changes
 from analysis.measures.x_axis import XAxis
 
-__all__ = ["COMPARED", "budgets_table", "caveat", "changes", "with_budget"]
+__all__ = ["COMPARED", "at_other_budgets", "caveat", "changes", "with_budget"]
 
 # Budgets at which verdicts are compared. Time is left out, because it depends on the machine and its load.
 COMPARED = (XAxis.generated_tokens, XAxis.trained_tokens, XAxis.samples)
 
 
 def with_budget(verdict: Verdict, other: Verdict, budget: XAxis) -> Verdict:
-    """Adds the status of `other`, the verdict on the same claim at equal `budget`, if it is different."""
+    """Adds `other`, the verdict on the same claim at equal `budget`, if it is different."""
     tested = Status.not_tested not in (verdict.status, other.status)
     moved = any(_has_moved(each, there) for each, there in zip(verdict.findings, other.findings, strict=True))
     if not tested or verdict.status is other.status or not moved:
         return verdict
-    return replace(verdict, budgets={**verdict.budgets, budget: other.status})
+    return replace(verdict, at_budgets={**verdict.at_budgets, budget: other})
 
 
 def _has_moved(steps: Finding, other: Finding) -> bool:
@@ -33,14 +30,15 @@ def _has_moved(steps: Finding, other: Finding) -> bool:
     return steps.effect < low or steps.effect > high
 
 
-def budgets_table(verdicts: Sequence[Verdict]) -> Table | None:
-    """One row for each verdict that changes with the budget, one column per budget; None if there is none."""
-    shown = [budget for budget in COMPARED if any(budget in verdict.budgets for verdict in verdicts)]
-    if not shown:
-        return None
-    table = plain_table("claim", "at equal steps", *(budget.label for budget in shown))
-    for verdict in verdicts:
-        if verdict.budgets:
-            found = [verdict.status, *(verdict.budgets.get(budget, verdict.status) for budget in shown)]
-            table.add_row(str(verdict.claim.id), *(label(status, verdict.claim) for status in found))
-    return table
+def at_other_budgets(verdict: Verdict) -> list[str]:
+    """One sentence for each verdict that other budgets give. If it is against the claim, the sentence says why."""
+    found: dict[str, list[XAxis]] = {}
+    for budget, other in verdict.at_budgets.items():
+        found.setdefault(other.label, []).append(budget)
+    sentences = []
+    for name, budgets in found.items():
+        other = verdict.at_budgets[budgets[0]]
+        why = "".join(f": {each.text}" for each in shown(other)[:1] if other.status is Status.contradicted)
+        why = why.replace(budgets[0].at_equal, "") if len(budgets) == 1 else why
+        sentences.append(f'At equal {" or ".join(each.label for each in budgets)}, the verdict is "{name}"{why}.')
+    return sentences

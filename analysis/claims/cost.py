@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
-from analysis.measures.evaluation_time import heldout_problems, response_seconds
-from analysis.runs import Runs
+import pandas as pd
+
+from analysis.measures.endpoints import FINAL
+from analysis.measures.evaluation_time import heldout_problems, problems_to_ask, response_seconds
+from analysis.runs import Runs, is_custom
 from trainer import keys
 
 
@@ -21,26 +25,52 @@ class Cost:
     problems: float = 0.0
 
 
-def cost_of(source: Runs) -> Cost:
-    """At the sweep's pace: with as many trials at a time as it had, and without its pauses."""
+def cost_of(source: Runs, variants: Collection[str] | None = None) -> Cost:
+    """At the sweep's pace: with as many trials at a time as it had, and without its pauses.
+
+    variants: counts only their trials; by default all.
+    """
     steps = source.metrics[source.metrics["key"] == keys.REWARD_ACCURACY]  # an evaluation may be days later
     times = steps.groupby("run_id", observed=True)["timestamp"].agg(["min", "max"]).sort_values("min")
     busy, until = 0.0, times["min"].min()
     for begin, end in times.itertuples(index=False):
         busy += max(0.0, (end - max(begin, until)).total_seconds())
         until = max(until, end)
-    alone = float((times["max"] - times["min"]).dt.total_seconds().sum())
+    spans = (times["max"] - times["min"]).dt.total_seconds()
+    alone = float(spans.sum())
     if not alone:
         return Cost()
-    seeds = source.runs["seed"].nunique()
+    runs = source.runs if variants is None else source.runs[source.runs["variant"].isin(variants)]
+    seeds = runs["seed"].nunique()
+    training = float(spans[spans.index.isin(runs["run_id"])].sum()) / seeds * busy / alone
     problems = heldout_problems(source)
-    response = response_seconds(source) * problems * len(source.runs) / seeds * busy / alone
-    return Cost(busy / seeds, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
+    response = response_seconds(source) * problems * len(runs) / seeds * busy / alone
+    return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
+
+
+def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
+    """The `--k` and `--problems` with which `minrl reevaluate` has replaced the trials' own final evaluation.
+
+    None if the runs have their own final evaluation, or none. The second value is None for all problems.
+    """
+    sizes = [int(name.removeprefix(FINAL)) for name in source.logged if name.startswith(FINAL)]
+    if not sizes or is_custom(source):
+        return None
+    used = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
+    own_k, own_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
+    if pd.notna(own_k) and own_k == max(sizes) and not (pd.notna(own_problems) and used > own_problems):
+        return None
+    return max(sizes), int(used) if used < heldout_problems(source) else problems_to_ask(source)
 
 
 def about(seconds: float) -> str:
     """`` for about 50 min``; "" for less than a minute, or if unknown."""
+    return f" for about {duration(seconds)}" if round(seconds / 60) else ""
+
+
+def duration(seconds: float) -> str:
+    """``50 min``, ``2.5 h`` or ``14 h``."""
     minutes = round(seconds / 60)
-    if not minutes:
-        return ""
-    return f" for about {minutes} min" if minutes < 120 else f" for about {round(minutes / 60)} h"
+    if minutes < 120:
+        return f"{minutes or '<1'} min"
+    return f"{minutes / 60:.{1 if minutes < 600 else 0}f} h"

@@ -45,11 +45,21 @@ class Status(StrEnum):
 
 # Labels for claims of papers. A few runs of one model show a direction; they cannot contradict a paper.
 OF_PAPERS: Mapping[str, str] = {Status.supported: "same direction", Status.contradicted: "opposite direction"}
+NOT_EQUIVALENT, FAILS = "not equivalent", "a test fails"
 
 
-def label(status: Status, claim: Claim) -> str:
-    """The verdict as shown to readers. Files contain the status itself."""
-    return OF_PAPERS.get(status, str(status)) if claim.paper else str(status)
+def label(status: Status, claim: Claim, failed: Comparison | None = None) -> str:
+    """The verdict as shown to readers. Files contain the status itself.
+
+    failed: the test that contradicts the claim, if known. A claim of equivalence has no direction, so its opposite is
+    not the "opposite direction".
+    """
+    if not claim.paper:
+        return str(status)
+    equivalences = [test.test is Kind.equivalence for test in (claim.tests if failed is None else [failed])]
+    if status is Status.contradicted and any(equivalences):
+        return NOT_EQUIVALENT if all(equivalences) else FAILS
+    return OF_PAPERS.get(status, str(status))
 
 
 @dataclass(frozen=True)

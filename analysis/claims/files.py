@@ -11,21 +11,26 @@ from typing import Any
 
 import pandas as pd
 
+from analysis.claims.chances import commands, next_step
 from analysis.claims.former import former_columns, former_test_columns, note_former_verdicts
 from analysis.claims.markdown import markdown
 from analysis.claims.page import page
 from analysis.claims.sentences import sentence
-from analysis.claims.verdicts import Finding, Verdict
+from analysis.claims.shown import headline, shown
+from analysis.claims.verdicts import Finding, Joint, Verdict
 from analysis.compare.accounts import carried, thin
 from analysis.compare.estimator import Doubt
 from analysis.runs.names import columns_of
+from analysis.statistics.forecast import MORE
 from analysis.statistics.means import as_float
 from trainer.escapes import to_csv
 from trainer.files import write_atomically
 
+CHANCES = {f"chance_{more}": more for more in MORE}  # of a verdict with this many new seeds
 VERDICT_COLUMNS = [
     *("claim", "statement", "verdict", "sentence", "comparison", "effect", "low", "high", "unit", "n", "about"),
     *("p_corrected", "p_holm", "units_needed", "units_needed_at_most"),
+    *("label", "shown", *CHANCES, "seeds_advised", "next_step"),
 ]
 
 
@@ -37,7 +42,10 @@ def frame(verdicts: Sequence[Verdict]) -> pd.DataFrame:
 def verdict_frame(verdicts: Sequence[Verdict]) -> pd.DataFrame:
     """One row per claim, with its deciding test. `Study.verdicts` documents the columns."""
     table = pd.DataFrame([_deciding(verdict) for verdict in verdicts], columns=VERDICT_COLUMNS)
-    return table.astype({"units_needed": "Int64", "units_needed_at_most": "Int64"})
+    return table.astype(
+        dict.fromkeys(("units_needed", "units_needed_at_most", "seeds_advised"), "Int64")
+        | dict.fromkeys(CHANCES, "float64")
+    )
 
 
 def _deciding(verdict: Verdict) -> dict[str, Any]:
@@ -56,6 +64,40 @@ def _deciding(verdict: Verdict) -> dict[str, Any]:
         "n": deciding.n,
         "about": None if deciding.measured is None else str(deciding.measured.about),
         **_of_claim(verdict),
+        **_for_readers(verdict),
+    }
+
+
+def _for_readers(verdict: Verdict) -> dict[str, Any]:
+    """What the claim shows, and what more seeds would add."""
+    outlook = verdict.outlook
+    chances = outlook.chances if outlook and outlook.claims else {}
+    return {
+        "label": headline(verdict),
+        "shown": " ".join(f"{each.text}." for each in shown(verdict)),
+        **{name: chances.get(more) for name, more in CHANCES.items()},
+        "seeds_advised": None if outlook is None else outlook.seeds,
+        "next_step": next_step(verdict),
+    }
+
+
+def _joint(verdict: Verdict, finding: Finding) -> dict[str, Any]:
+    """What a test shows after correction; None for tests that do not decide, and without an interval."""
+    joint = verdict.joint(finding) if any(finding is each for each in verdict.findings) else Joint()
+    values = (joint.low, joint.high, str(joint.status)) if math.isfinite(joint.high - joint.low) else (None,) * 3
+    return dict(zip(("joint_low", "joint_high", "jointly"), values, strict=True))
+
+
+def _outlook(verdict: Verdict) -> dict[str, Any] | None:
+    outlook = verdict.outlook
+    if outlook is None:
+        return None
+    return {
+        "chances": dict(outlook.chances),
+        "seconds": {more: more * outlook.seconds or None for more in outlook.chances},
+        "pooled": not outlook.claims,
+        "claims": outlook.claims,
+        "variants": outlook.variants,
     }
 
 
@@ -76,9 +118,16 @@ def _records(verdict: Verdict) -> list[dict[str, Any]]:
         "claims_in_question": verdict.family,
     }
     both = [("decides", verdict.findings), ("beside", verdict.beside)]
-    former = former_columns(verdict)
+    former, added = former_columns(verdict), _for_readers(verdict)
     return [
-        shared | {"role": role} | _record(finding) | _names(verdict, finding) | former | former_test_columns(finding)
+        shared
+        | {"role": role}
+        | _record(finding)
+        | _names(verdict, finding)
+        | former
+        | former_test_columns(finding)
+        | added
+        | _joint(verdict, finding)
         for role, findings in both
         for finding in findings
     ]
@@ -145,10 +194,14 @@ def _nested(verdict: Verdict) -> dict[str, Any]:
         claim
         | _of_claim(verdict)
         | former_columns(verdict)
+        | _for_readers(verdict)
         | {
             "verdict": str(verdict.status),
             "sentence": sentence(verdict),
-            "units_needed_if_reevaluated": verdict.planned if verdict.responses else None,
+            "units_needed_if_reevaluated": verdict.needed_if_reevaluated,
+            "outlook": _outlook(verdict),
+            "commands": [command for command, _ in commands(verdict)],
+            "confirms": verdict.confirms,
             "by_value": {
                 axis: {value: str(status) for value, status in found.items()}
                 for axis, found in verdict.by_value.items()
@@ -162,7 +215,7 @@ def _nested(verdict: Verdict) -> dict[str, Any]:
             "tuned": list(verdict.tuned),
             **_names(verdict, verdict.deciding),
             "units": units,
-            "tests": [_with_differences(finding) for finding in verdict.findings],
+            "tests": [_with_differences(finding) | _joint(verdict, finding) for finding in verdict.findings],
             "beside": [_with_differences(finding) for finding in verdict.beside],
         }
     )

@@ -18,6 +18,7 @@ from analysis.claims.advice import Advice
 from analysis.claims.budgets import with_budget
 from analysis.claims.catalogue import Catalogue, Claim, Comparison
 from analysis.claims.decision import Decision, Status, decide
+from analysis.claims.declared import confirmed
 from analysis.claims.measured import Measured, looks_of, measure
 from analysis.claims.needed import units_to_decide
 from analysis.claims.reading import load_claims
@@ -45,6 +46,7 @@ def judge(
     budgets: Sequence[XAxis] = (),
     by_value: bool = False,
     only: Collection[int] | None = None,
+    confirm: Collection[int] | None = None,
 ) -> list[Verdict]:
     """A verdict on every claim, in the order of the claims file.
 
@@ -53,6 +55,8 @@ def judge(
     budgets: also finds the verdicts that change at these budgets, if the runs have logged them.
     by_value: also finds the verdicts at each value of the axes.
     only: the ids of the claims to test. They are still corrected for all claims of their question.
+    confirm: the ids of the claims that were chosen before these runs were trained; by default those in their plan. Only
+    these are tested, and they are corrected only for each other.
 
     Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
     a warning.
@@ -60,6 +64,8 @@ def judge(
     pooled = pool(sources, accept)
     tuned = tuned_settings(sources)
     catalogue = (catalogue or load_claims()).allowing(studied(sources), tuned)
+    if confirms := confirmed(sources, catalogue, confirm):
+        catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
     families = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
@@ -69,7 +75,7 @@ def judge(
     measured = partial(measure, looks=looks_of(sources), about=about)
     verdicts_of = partial(_judge, advice=Advice(sources, catalogue), measured=measured, families=families)
     pairing = Pairing(pooled, catalogue, accept=accept)
-    verdicts = [replace(each, tuned=tuned) for each in verdicts_of(pairing, catalogue)]
+    verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(pairing, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and pairing.subtraction.has_logged(budget):
             others = verdicts_of(pairing, catalogue.at_budget(budget))
@@ -119,7 +125,6 @@ def _verdict(
 ) -> Verdict:
     """judged: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
     pairs = [finding.pairs for finding in findings]
-    looked = all(finding.measured is not None and finding.measured.found.is_shown for finding in findings)
     status, p, p_opposite, level, needed, doubt = Status.not_tested, math.nan, math.nan, math.nan, None, None
     if judged is not None:
         decision, row = judged
@@ -128,8 +133,7 @@ def _verdict(
         doubt = _doubt(findings, status, family)
         needed = units_to_decide(findings, level) if status is Status.undecided and doubt is None else None
         p_opposite = _opposite(findings, level)
-    is_open = status is Status.undecided and doubt is None  # more seeds do not remove a doubt
-    return Verdict(
+    verdict = Verdict(
         claim=claim,
         status=status,
         findings=tuple(findings),
@@ -141,13 +145,15 @@ def _verdict(
         sweeps=tuple(dict.fromkeys(pairing.table["sweep"].astype(str))),
         kinds=pairing.kinds(claim.roles),
         to_run=advice.runs_for(claim, pairs),
-        more_seeds=advice.more_seeds(claim, pairs, needed, looked) if is_open else None,
+        more_seeds=None,
         p_opposite=p_opposite,
         family=family,
         level=level,
-        unfinished=is_open and advice.is_unfinished(claim, pairs),
         doubt=doubt,
     )
+    if not verdict.is_open:
+        return verdict
+    return replace(verdict, more_seeds=advice.more_seeds(verdict), unfinished=advice.is_unfinished(verdict))
 
 
 def _doubt(findings: Sequence[Finding], status: Status, family: int) -> Doubt | None:

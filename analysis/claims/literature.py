@@ -6,12 +6,15 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from analysis.claims.advice import Advice
 from analysis.claims.budgets import COMPARED
 from analysis.claims.catalogue import Catalogue, Claim
+from analysis.claims.confirmation import with_outlooks
 from analysis.claims.decision import Status, label
 from analysis.claims.judge import judge
 from analysis.claims.reading import CLAIMS_FILE, load_claims, of_other_papers
 from analysis.claims.sentences import found
+from analysis.claims.shown import progress
 from analysis.claims.verdicts import Verdict
 from analysis.runs import Runs
 from analysis.runs.tuning import TUNED
@@ -62,6 +65,15 @@ class Statement:
         return Status.not_tested if self.verdict is None else self.verdict.status
 
     @property
+    def label(self) -> str:
+        return str(Status.not_tested) if self.verdict is None else self.verdict.label
+
+    @property
+    def progress(self) -> str:
+        """What an undecided claim has shown, in a few words."""
+        return "" if self.verdict is None else progress(self.verdict)
+
+    @property
     def said(self) -> str:
         """The deciding difference, or the command that would test the claim."""
         if self.verdict is None:
@@ -108,8 +120,12 @@ def _on_named_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> Judged:
 
 
 def _on_any_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> Judged:
-    verdicts = judge(sources, catalogue, budgets=COMPARED)
+    verdicts = _judged(sources, catalogue)
     return Judged(catalogue, [verdict for verdict in verdicts if verdict.status is not Status.not_tested])
+
+
+def _judged(sources: Sequence[Runs], catalogue: Catalogue, only: Collection[int] | None = None) -> list[Verdict]:
+    return with_outlooks(judge(sources, catalogue, budgets=COMPARED, only=only), Advice(sources, catalogue))
 
 
 def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, Verdict]:
@@ -145,7 +161,7 @@ def _tested(
     found: dict[int, Verdict] = {}
     for sweeps, ids in tested_on.items():
         if own := [source for source in sources if source.sweep in sweeps]:
-            found |= {verdict.claim.id: verdict for verdict in judge(own, catalogue, budgets=COMPARED, only=ids)}
+            found |= {verdict.claim.id: verdict for verdict in _judged(own, catalogue, ids)}
     return found
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from html import escape
 
-from analysis.claims.decision import label
 from analysis.claims.literature import Judged, Statement, disagreements
 from analysis.claims.page import PAGE_STYLE, STYLE, badge, count_verdicts, prose
 from analysis.claims.reading import claims_option
@@ -13,7 +12,7 @@ from analysis.claims.verdicts import all_of, heading
 from analysis.runs.tuning import TUNED
 
 TITLE = "Papers' claims, and these runs"
-OWN_STYLE = "table { table-layout: fixed; } th.v { width: 15em; } code { font-size: 12px; }"
+OWN_STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size: 12px; }"
 DISAGREE = "Where papers disagree"
 
 
@@ -36,14 +35,12 @@ def literature_markdown(judged: Mapping[str, Judged]) -> str:
     lines = [f"# {TITLE}", "", _told(judged), "", f"## {DISAGREE}"]
     for question, statements in disagreements(judged).items():
         lines += ["", f"### {question}", "", f"| Claim | Paper | {column} |", "|---|---|---|"]
-        lines += [
-            f"| {s.claim.statement} | {s.claim.paper} | {label(s.status, s.claim)}{_mark(s)} |" for s in statements
-        ]
+        lines += [f"| {s.claim.statement} | {s.claim.paper} | {s.label}{_progress(s)}{_mark(s)} |" for s in statements]
     for each in judged.values():
         lines += ["", f"## {each.catalogue.title}", "", _paper(each), ""]
         lines += [f"| Claim | {column} | Difference |", "|---|---|---|"]
         lines += [
-            f"| {s.claim.statement} ({s.claim.where}) | **{label(s.status, s.claim)}**{_mark(s)} | {s.said} |"
+            f"| {s.claim.statement} ({s.claim.where}) | **{s.label}**{_progress(s)}{_mark(s)} | {s.said} |"
             for s in each.statements.values()
         ]
         lines += [line for commands in _commands(each) for line in ("", f"`{commands}`")]
@@ -61,6 +58,10 @@ def _told(judged: Mapping[str, Judged]) -> str:
     if tuned := sum(bool(verdict.tuned) for verdict in verdicts):
         told += f' In the {tuned} marked "tuned", each variant has its own best settings.'
     return told
+
+
+def _progress(statement: Statement) -> str:
+    return f", {statement.progress}" if statement.progress else ""
 
 
 def _mark(statement: Statement) -> str:
@@ -87,7 +88,7 @@ def _commands(judged: Judged) -> list[str]:
 def _short_table(statements: Iterable[Statement], column: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(each.claim.statement)}<td>{escape(each.claim.paper)}<td>"
-        f"{badge(each.status, each.claim)}{_mark(each)}</tr>"
+        f"{badge(each.status, each.label, each.progress)}{_mark(each)}</tr>"
         for each in statements
     )
     return f"<table><thead><tr><th>claim<th>paper<th class=v>{column}</tr></thead><tbody>{rows}</tbody></table>"
@@ -96,7 +97,7 @@ def _short_table(statements: Iterable[Statement], column: str) -> str:
 def _table(statements: Iterable[Statement], column: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(each.claim.statement)}<br><span class=faint>{escape(each.claim.where)}</span>"
-        f"<td>{badge(each.status, each.claim)}{_mark(each)}<td>{prose(each.said)}</tr>"
+        f"<td>{badge(each.status, each.label, each.progress)}{_mark(each)}<td>{prose(each.said)}</tr>"
         for each in statements
     )
     return f"<table><thead><tr><th>claim<th class=v>{column}<th>difference</tr></thead><tbody>{rows}</tbody></table>"

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from analysis.claims.catalogue import Catalogue
 from analysis.claims.cost import cost_of
+from analysis.claims.decision import Status
 from analysis.claims.judge import judge
-from analysis.claims.next_step import Plan, plan_with, with_widths
+from analysis.claims.next_step import Plan, detectable, plan_with, with_widths
+from analysis.claims.verdicts import Verdict
 from analysis.compare.width import Widths
 from analysis.measures.ends import END
 from analysis.runs import Runs
@@ -23,18 +24,26 @@ def plans_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterable[in
 
     Empty if `source` has too few seeds, or does not show how much responses vary.
     """
-    widths, cost = Widths([source]), cost_of(source)
-    if not cost.response:
-        return []
-    chosen = tuple(claim for claim in catalogue.claims if any(test.endpoint == END for test in claim.tests))
-    verdicts = [with_widths(each, widths) for each in judge([source], replace(catalogue, claims=chosen))]
-    # The correction is for all claims of a question, also for those that are left out here.
-    known = [
-        replace(each, level=each.level * each.family / len(catalogue.by_question[each.claim.question]))
-        for each in verdicts
-        if any(finding.width for finding in each.findings)
-    ]
+    cost = cost_of(source)
+    known = _on_final_accuracy(source, catalogue) if cost.response else []
     found = [[plan_with(responses, each, source, cost) for each in known] for responses in offered]
     # With fewer responses, a claim may need too many seeds for any plan.
     plans = [[plan for plan in each if plan is not None] for each in found]
     return min(plans, key=lambda each: (-len(each), sum(plan.seconds for plan in each)), default=[])
+
+
+def detectable_in_new_study(source: Runs, catalogue: Catalogue, units: int, responses: int) -> list[float]:
+    """For each claim on final accuracy, the difference that a study of this size detects with 80% probability.
+
+    responses: to each problem in its final evaluation; 0 for the evaluation of the trials in `source`.
+    """
+    cost = cost_of(source)
+    return [detectable(each, source, cost, responses, units) for each in _on_final_accuracy(source, catalogue)]
+
+
+def _on_final_accuracy(source: Runs, catalogue: Catalogue) -> list[Verdict]:
+    """The verdicts on claims on final accuracy, if it is known how much their responses vary."""
+    widths = Widths([source])
+    ids = [claim.id for claim in catalogue.claims if any(test.endpoint == END for test in claim.tests)]
+    verdicts = [with_widths(each, widths) for each in judge([source], catalogue, only=ids)]
+    return [each for each in verdicts if each.status is not Status.not_tested and any(f.width for f in each.findings)]

@@ -1,8 +1,7 @@
-"""Finds the cheapest way to decide a claim: how many new seeds, and how many responses to how many problems.
+"""Completes verdicts for readers, and plans studies that find the smallest relevant difference.
 
-Tested runs are never evaluated again and tested a second time: if the first test could end the study, a second one
-would raise the error rate. Instead, new seeds are tested alone, and a more precise evaluation reduces how many are
-needed. Which is cheaper depends on how long training and evaluation take.
+A more precise evaluation reduces how many seeds such a study needs. Which is cheaper depends on how long training and
+evaluation take.
 
 A new evaluation always uses all held-out problems: 200 responses reduce the variance more as 2 to each of 100 problems
 than as 4 to each of 50. More base models are no separate choice: where they matter, each new seed has its own.
@@ -10,21 +9,25 @@ than as 4 to each of 50. More base models are no separate choice: where they mat
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 import pandas as pd
+from scipy.optimize import brentq
 
 from analysis.claims.advice import Advice
 from analysis.claims.catalogue import Catalogue
+from analysis.claims.confirmation import with_outlooks
 from analysis.claims.cost import Cost
-from analysis.claims.decision import Status
 from analysis.claims.needed import Noise, units_to_plan
 from analysis.claims.verdicts import Finding, Verdict
 from analysis.compare.width import RESPONSES, Widths
 from analysis.measures.ends import END
 from analysis.runs import Runs, is_custom
+from analysis.statistics.means import as_float
+from analysis.statistics.power import POWER, power_t
 from trainer import keys
 
 OFFERED = (4, 16, RESPONSES, 256)  # responses to each problem
@@ -40,36 +43,27 @@ class Plan:
     responses: int
 
 
-def with_next_steps(verdicts: Sequence[Verdict], sources: Sequence[Runs], catalogue: Catalogue) -> list[Verdict]:
-    """Adds the sources of each interval's width, and the cheapest next step for undecided claims.
+def with_next_steps(
+    verdicts: Sequence[Verdict], sources: Sequence[Runs], catalogue: Catalogue, options: str = ""
+) -> list[Verdict]:
+    """Adds the sources of each interval's width, and what more seeds would add to undecided claims.
 
     This reads the recorded evaluations, which takes a moment, so call it only for verdicts that are shown.
+
+    options: as in `Advice`.
     """
-    widths, advice = Widths(sources), Advice(sources, catalogue)
+    widths, advice = Widths(sources), Advice(sources, catalogue, options)
     findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
     for endpoint in dict.fromkeys(finding.comparison.endpoint for finding in findings):
         widths.read(endpoint, [each.pairs for each in findings if each.comparison.endpoint == endpoint])
-    return [_with_next_step(verdict, widths, advice) for verdict in verdicts]
+    return with_outlooks([_with_needed(with_widths(verdict, widths), advice) for verdict in verdicts], advice)
 
 
-def _with_next_step(verdict: Verdict, widths: Widths, advice: Advice) -> Verdict:
-    verdict = with_widths(verdict, widths)
-    findings = verdict.findings
-    if verdict.status is not Status.undecided or verdict.needed is None or verdict.is_interim or verdict.unfinished:
-        return verdict
-    pairs = [each.pairs for each in findings]
-    source = advice.source(verdict.claim, pairs)
-    if source is None:
-        return verdict
-    cost = advice.cost(source)
-    plans = _plans(verdict, source, cost)
-    if not plans:
-        return replace(verdict, more_seeds=None)
-    best = min(plans)
-    steps = advice.more_seeds(verdict.claim, pairs, (best.units, best.units), looked=True, responses=best.responses)
-    used = max((finding.width.problems for finding in findings if finding.width), default=0)
-    problems = int(cost.problems) if cost.problems > used else 0
-    return replace(verdict, planned=best.units, responses=best.responses, problems=problems, more_seeds=steps)
+def _with_needed(verdict: Verdict, advice: Advice) -> Verdict:
+    """Adds `needed_if_reevaluated`."""
+    source = None if verdict.needed is None or verdict.is_interim or verdict.unfinished else advice.source(verdict)
+    best = None if source is None else min(_plans(verdict, source, advice.cost(source)), default=None)
+    return replace(verdict, needed_if_reevaluated=best.units) if best and best.responses else verdict
 
 
 def _plans(verdict: Verdict, source: Runs, cost: Cost) -> list[Plan]:
@@ -93,6 +87,25 @@ def plan_with(responses: int, verdict: Verdict, source: Runs, cost: Cost, earlie
     if units is None:
         return None
     return Plan(cost.training * units + cost.response * responses * (units + earlier), units, responses)
+
+
+def detectable(verdict: Verdict, source: Runs, cost: Cost, responses: int, units: int) -> float:
+    """The difference in final accuracy that so many units detect with 80% probability, at the claim's level.
+
+    responses: as in `plan_with`. For several tests of final accuracy it is the largest difference; 0 without any.
+    """
+    found = [0.0]
+    for test, finding in zip(verdict.claim.tests, verdict.findings, strict=True):
+        if test.endpoint in REEVALUATED and finding.measured is not None:
+            noise = _noise(finding, source, responses, cost.problems)
+            variance = max(0.0, as_float(finding.measured.found.sd) ** 2 - noise.variance) + noise.variance * noise.left
+            found.append(math.sqrt(variance) * _detectable(units, verdict.level / len(verdict.findings)))
+    return max(found)
+
+
+def _detectable(units: int, level: float) -> float:
+    """The same in standard deviations of a unit."""
+    return float(brentq(lambda size: power_t(size, 1.0, units, level) - POWER, 0.0, 1000.0))
 
 
 def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> Noise:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import math
 import re
-from collections import Counter
 from collections.abc import Sequence
 from html import escape
 
-from analysis.claims.catalogue import Claim, Kind
-from analysis.claims.decision import OF_PAPERS, Status, label
-from analysis.claims.sentences import interval, needed, number, p_value, sentence, units
-from analysis.claims.verdicts import Finding, Verdict, all_of, heading
+from analysis.claims.catalogue import Kind
+from analysis.claims.chances import HEADING, cell
+from analysis.claims.decision import Status
+from analysis.claims.sentences import confirming, interval, number, p_value, sentence, units
+from analysis.claims.shown import progress, shown
+from analysis.claims.verdicts import Finding, Verdict, all_of, counted, heading
 
 PAGE_STYLE = """
 body { font: 15px/1.45 Helvetica, Arial, "Liberation Sans", sans-serif; color: #222; max-width: 66em;
@@ -23,6 +24,7 @@ table { border-collapse: collapse; width: 100%; margin: .5em 0 1em; font-size: 1
   font-variant-numeric: tabular-nums; }
 th, td { text-align: left; vertical-align: top; padding: .25em .6em .25em 0; border-bottom: 1px solid #e6e6e6; }
 td.n, th.n { text-align: right; white-space: nowrap; }
+th.c { text-align: right; width: 9em; }
 section { break-inside: avoid; margin: 1.6em 0; }
 h2 { font-size: 17px; margin: 0 0 .2em; }
 h3 { font-size: 13px; margin: .8em 0 0; color: #666; }
@@ -32,6 +34,7 @@ h3 { font-size: 13px; margin: .8em 0 0; color: #666; }
 .contradicted { color: #a33b00; }
 .no-relevant-difference, .does-not-fully-hold { color: #00567f; }
 .undecided { color: #8a6100; }
+.partly { background: #fdf0cf; }
 .not-tested, .faint { color: #666; }
 a { color: inherit; }
 """
@@ -69,9 +72,7 @@ def summary_and_tested(verdicts: Sequence[Verdict]) -> str:
 
 def count_verdicts(verdicts: Sequence[Verdict]) -> str:
     """``4 supported, 2 contradicted``, or for claims of papers ``4 same direction, 2 opposite direction``."""
-    counts = Counter(label(verdict.status, verdict.claim) for verdict in verdicts)
-    order = [name for status in Status for name in (str(status), OF_PAPERS.get(status, ""))]
-    return ", ".join(f"{counts[each]} {each}" for each in order if counts[each])
+    return ", ".join(text for _, text in counted(verdicts))
 
 
 PROTOCOL = (
@@ -79,22 +80,31 @@ PROTOCOL = (
     "the same way if there are at least five, or one for each seed; otherwise to these base models only. A difference "
     "below the one that matters, which the claims file defines, is no relevant difference. All tests of a claim must "
     "hold. If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). The "
-    "interval and the two-sided p of a single test are not corrected for the number of claims. Pairs needed: how many "
-    "a new study needs to find a relevant difference with 80% probability."
+    "interval and the two-sided p of a single test are not corrected for the number of claims. Joint intervals are: "
+    "those of one question hold together with 95%. Chance: that new seeds, tested on their own, give a verdict."
 )
 
 
 def summary(verdicts: Sequence[Verdict]) -> str:
     rows = [
-        f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a></td>"
-        f"<td>{badge(v.status, v.claim)}{_marks(v)}</td>"
+        f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a>"
+        f"{_shown(v)}</td><td>{badge(v.status, v.label, progress(v))}{_marks(v)}</td>"
         f"<td class=n>{'-' if v.status is Status.not_tested else v.deciding.n}</td>"
-        f"<td class=n>{p_value(v.p)}</td><td class=n>{needed(v)}</td></tr>"
+        f"<td class=n>{p_value(v.p)}</td><td class=n>{escape(cell(v))}</td></tr>"
         for v in verdicts
     ]
     head = f"<tr><th class=n>#<th>claim<th>{heading(verdicts)}<th class=n>pairs<th class=n>corrected p"
-    head += "<th class=n>pairs needed</tr>"
-    return f"<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
+    head += f"<th class=c>{HEADING}</tr>"
+    note = f"<p>{escape(confirming(verdicts))}</p>" if confirming(verdicts) else ""
+    return f"{note}<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
+
+
+def _shown(verdict: Verdict) -> str:
+    """A line for each test that `shown` lists. Those without a result are faint."""
+    return "".join(
+        f"<br><span{'' if each.joint.has_result else ' class=faint'}>\N{BULLET} {escape(each.text)}</span>"
+        for each in shown(verdict)
+    )
 
 
 def _marks(verdict: Verdict) -> str:
@@ -107,13 +117,14 @@ def prose(text: str) -> str:
     return re.sub("`([^`]+)`", r"<code>\1</code>", escape(text))
 
 
-def badge(status: Status, claim: Claim) -> str:
-    """A verdict with its colour. It needs the CSS in `STYLE`."""
-    return f"<span class='badge {status.replace(' ', '-')}'>{label(status, claim)}</span>"
+def badge(status: Status, label: str, progress: str = "") -> str:
+    """A verdict with its colour, and what an undecided claim has shown. It needs the CSS in `STYLE`."""
+    text = ", ".join(filter(None, (label, progress)))
+    return f"<span class='badge {status.replace(' ', '-')}{' partly' if progress else ''}'>{text}</span>"
 
 
 def section(verdict: Verdict) -> str:
-    claim, shown = verdict.claim, badge(verdict.status, verdict.claim)
+    claim, result = verdict.claim, badge(verdict.status, verdict.label, progress(verdict))
     about = [claim.where] if claim.where else []
     about += [f"question: {claim.question.replace('_', ' ')}"] if claim.question else []
     about += [f"runs of {verdict.of}"] if verdict.of else []
@@ -123,7 +134,7 @@ def section(verdict: Verdict) -> str:
     about += [f"{role}: {k} of {n} runs were stopped" for role, (k, n) in verdict.stopped.items() if k]
     beside = f"<h3>Beside</h3>{_findings(verdict.beside)}" if verdict.beside else ""
     return (
-        f"<section id=claim-{claim.id}><h2>{claim.id}. {escape(claim.statement)} {shown}</h2>"
+        f"<section id=claim-{claim.id}><h2>{claim.id}. {escape(claim.statement)} {result}</h2>"
         f"<p>{prose(sentence(verdict))}<br><span class=faint>{escape('; '.join(about))}.</span></p>"
         f"{_findings(verdict.findings)}{beside}</section>"
     )

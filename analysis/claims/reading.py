@@ -12,6 +12,7 @@ from shlex import quote
 from typing import Any
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from analysis.claims.declared import first_sweep
 from analysis.claims.former import in_todays_form
 from analysis.claims.own_endpoints import FIELDS, own_endpoint
 from analysis.measures.budget import is_measurable
@@ -37,12 +38,12 @@ SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "qu
 def find_claims(given: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     """The claims file at this path, or the built-in one with this name.
 
-    Without `given`, it is the file of the sweep (tuned or not), if there is only one and it has claims, or else that of
-    arXiv 2504.11343. Raises `ConfigError` if the file does not exist.
+    Without `given`, it is the file of the sweep (also if tuned or a confirmation), if there is only one and it has
+    claims, or else that of arXiv 2504.11343. Raises `ConfigError` if the file does not exist.
     """
     shipped = of_other_papers()
     if given is None:
-        return shipped.get(sweeps[0].removesuffix(TUNED), CLAIMS_FILE) if len(sweeps) == 1 else CLAIMS_FILE
+        return shipped.get(first_sweep(sweeps[0]).removesuffix(TUNED), CLAIMS_FILE) if len(sweeps) == 1 else CLAIMS_FILE
     path = local_path(given, "--claims")
     if path.is_file():
         return path

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
+from analysis.claims.budgets import at_other_budgets
 from analysis.claims.catalogue import Kind
-from analysis.claims.decision import Status, label
+from analysis.claims.chances import claims, next_step
+from analysis.claims.decision import Status
+from analysis.claims.shown import shown
 from analysis.claims.verdicts import Finding, Verdict
 from analysis.measures.endpoints import STEPS
 from analysis.statistics.means import About
-from analysis.statistics.power import MOST_UNITS, POWER
 from analysis.statistics.skewness import is_skewed
 
 FEW = 5  # with fewer pairs, a verdict mentions that it assumes normally distributed differences
@@ -20,27 +22,24 @@ def sentence(verdict: Verdict) -> str:
     """The verdict, the base models that it applies to, and the reasons."""
     if verdict.status is Status.not_tested:
         return found(verdict)
-    return f"{label(verdict.status, verdict.claim).capitalize()} {subject(verdict.deciding)}: {found(verdict)}"
+    return f"{verdict.label.capitalize()} {subject(verdict.deciding)}: {found(verdict)}"
 
 
 def found(verdict: Verdict) -> str:
-    """The deciding test with its numbers, and everything that readers must know about it."""
+    """The deciding test with its numbers, or what an undecided claim shows, and what else readers must know."""
     if verdict.status is Status.not_tested:
         return (
             f"Not tested: {'; '.join(verdict.missing)}. {verdict.to_run[:1].upper()}{verdict.to_run[1:]} would test it."
         )
     deciding = verdict.deciding
-    which = ""
-    if len(verdict.findings) > 1:
-        weakest = verdict.status in (Status.supported, Status.undecided)
-        which = f"{'weakest' if weakest else 'clearest'} of {len(verdict.findings)} tests: "
-    parts = [f"{which}{fact(deciding)}{_needed(verdict)}."]
-    if verdict.unfinished:
-        parts.append(f"Finish the planned trials first{f': {verdict.more_seeds}' if verdict.more_seeds else ''}.")
-    elif _few_units(verdict):
-        parts.append(
-            f"Too few runs to estimate the spread: add seeds{f', {verdict.more_seeds}' if verdict.more_seeds else ''}."
-        )
+    said = shown(verdict) if verdict.status is Status.undecided else []
+    if said:
+        parts = [*(f"{_capital(each.text)}." for each in said), f"Joint intervals; {units(deciding)}."]
+    else:
+        weakest = "weakest" if verdict.status in (Status.supported, Status.undecided) else "clearest"
+        which = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
+        parts = [f"{which}{fact(deciding)}."]
+    parts += filter(None, [next_step(verdict)])
     parts += [f"Runs: {verdict.marks}."] if verdict.marks else []
     parts += cautions(verdict)
     differing = deciding.bases_differ
@@ -50,22 +49,16 @@ def found(verdict: Verdict) -> str:
         parts.append(
             f"This depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}."
         )
-    parts += _at_other_budgets(verdict)
+    parts += at_other_budgets(verdict)
     for axis, statuses in verdict.by_value.items():
         it = "If all variants share one value, it" if axis in verdict.tuned else "It"
         parts.append(f"{it} holds at {holds_at(statuses)} values of {axis}.")
     return " ".join(parts)
 
 
-def _at_other_budgets(verdict: Verdict) -> list[str]:
-    """One sentence for each verdict that other budgets give."""
-    budgets: dict[Status, list[str]] = {}
-    for budget, status in verdict.budgets.items():
-        budgets.setdefault(status, []).append(budget.label)
-    return [
-        f'At equal {" or ".join(labels)}, the verdict is "{label(status, verdict.claim)}".'
-        for status, labels in budgets.items()
-    ]
+def _capital(text: str) -> str:
+    """Only for "the" before the name of a comparison, because names of variants keep their case."""
+    return f"The{text[3:]}" if text.startswith("the ") else text
 
 
 def holds_at(found: Mapping[str, Status]) -> str:
@@ -118,36 +111,12 @@ def _relevance(finding: Finding) -> str:
     return f", more than the relevant {relevant:g}" if known else f", perhaps by less than the relevant {relevant:g}"
 
 
-def _needed(verdict: Verdict) -> str:
-    if verdict.status is not Status.undecided or verdict.unfinished or verdict.doubt or _few_units(verdict):
+def confirming(verdicts: Sequence[Verdict]) -> str:
+    """A sentence on what the verdicts of a confirmation are corrected for; "" for an ordinary study."""
+    ids = next((each.confirms for each in verdicts), ())
+    if not ids:
         return ""
-    if verdict.needed is None:
-        return "; no realistic number of seeds would decide it"
-    units, measured = f"{_unit(verdict.deciding)}s", verdict.deciding.measured
-    if not verdict.is_interim and measured is not None and measured.found.is_shown:
-        units = f"new {units}, tested on their own,"
-    sharper = f", or about {verdict.planned}{_evaluated(verdict)}" if verdict.responses else ""
-    commands = f" ({verdict.more_seeds})" if verdict.more_seeds else ""
-    return f"; {needed(verdict)} {units} would decide it{sharper}{commands}"
-
-
-def next_step(verdict: Verdict) -> str:
-    """What to run for an undecided claim that has `more_seeds`."""
-    if verdict.unfinished:
-        return f"next step, finish the planned trials: {verdict.more_seeds}"
-    if _few_units(verdict):
-        return f"next step, for a first test: {verdict.more_seeds}"
-    if verdict.planned is None:
-        return f"next step: {verdict.more_seeds}"
-    units = f"{verdict.planned} new {_unit(verdict.deciding)}s{_evaluated(verdict)}"
-    return f"next step, {units} decide it with {POWER:.0%} probability: {verdict.more_seeds}"
-
-
-def _evaluated(verdict: Verdict) -> str:
-    if not verdict.responses:
-        return ""
-    each = f"of {verdict.problems} problems" if verdict.problems else "problem"
-    return f" evaluated with {verdict.responses} responses to each {each}"
+    return f"Confirmation of {claims(ids)}: not corrected for other claims, so valid only if chosen before training."
 
 
 def doubted(verdict: Verdict) -> str:
@@ -160,15 +129,6 @@ def cautions(verdict: Verdict) -> list[str]:
     """What readers must know about the tests behind a verdict."""
     found = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
     deciding, decided = verdict.deciding, verdict.status not in (Status.undecided, Status.not_tested)
-    if (
-        not decided
-        and not found
-        and deciding.status is not Status.undecided
-        and verdict.family > 1
-        and deciding.measured
-    ):
-        low, high = (number(end, deciding) for end in verdict.corrected_interval)
-        found.append(f"The joint interval for the {verdict.family} claims of its question is {low} to {high}.")
     if decided and deciding.n < FEW:
         found.append(f"With {deciding.n} pairs of runs, this relies on normally distributed differences.")
     skewed = [each for each in verdict.findings if is_skewed(each.pairs.values)]
@@ -178,21 +138,6 @@ def cautions(verdict: Verdict) -> list[str]:
     return found
 
 
-def _few_units(verdict: Verdict) -> bool:
-    """Whether there are too few units for a test and for an estimate of the spread."""
-    return any(finding.measured is not None and not finding.measured.found.is_shown for finding in verdict.findings)
-
-
-def needed(verdict: Verdict) -> str:
-    """The units that would decide a claim, such as ``12 to 20``; a dash if unknown."""
-    return "-" if verdict.needed is None else _range(verdict.needed)
-
-
-def _range(units: tuple[int, int]) -> str:
-    least, most = units
-    return f"{least}" if most == least else f"{least} to {most if most < MOST_UNITS else 'more'}"
-
-
 def units(finding: Finding) -> str:
     """``5 seeds``, ``10 seeds on 2 base models``, or ``10 base models`` if each seed has its own."""
     several = len(finding.pairs.by_base)
@@ -200,10 +145,6 @@ def units(finding: Finding) -> str:
         return f"{several} base models"
     told = f"{finding.n} seed" + ("s" if finding.n != 1 else "")
     return told + (f" on {several} base models" if several > 1 else "")
-
-
-def _unit(finding: Finding) -> str:
-    return "base model" if finding.measured is not None and finding.measured.about is About.recipe else "seed"
 
 
 def number(value: float, finding: Finding, signed: bool = False) -> str:
@@ -226,7 +167,7 @@ def interval(finding: Finding) -> str:
 
 def corrected_p(verdict: Verdict) -> str:
     """The p of a verdict; a dash if there are too few runs for a test."""
-    return "-" if _few_units(verdict) else p_value(verdict.p)
+    return "-" if verdict.has_few_units else p_value(verdict.p)
 
 
 def p_value(p: float) -> str:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 
 from rich.console import Group, RenderableType
@@ -13,20 +11,15 @@ from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
 
+from analysis.claims import chances
+from analysis.claims.budgets import at_other_budgets
 from analysis.claims.catalogue import Comparison
-from analysis.claims.decision import Status, label
-from analysis.claims.sentences import (
-    cautions,
-    corrected_p,
-    doubted,
-    interval,
-    needed,
-    next_step,
-    number,
-    p_value,
-    subject,
-)
-from analysis.claims.verdicts import Finding, Verdict, all_of, heading
+from analysis.claims.cost import duration
+from analysis.claims.decision import Status
+from analysis.claims.outlook import Outlook
+from analysis.claims.sentences import cautions, confirming, corrected_p, doubted, interval, number, p_value, subject
+from analysis.claims.shown import headline, shown
+from analysis.claims.verdicts import Finding, Verdict, all_of, counted, heading
 from analysis.compare.accounts import merged
 from analysis.runs.replicates import seed_range
 from trainer.values import plural
@@ -48,116 +41,150 @@ MARKS = {
     Status.undecided: "?",
 }
 NOTE = (
-    "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). needed: pairs of "
-    "runs in a new study that would decide the claim. effect: mean difference between paired runs, with its 95% "
-    "interval. n: pairs of runs. "
+    "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). effect: mean "
+    "difference between paired runs, with its 95% interval. n: pairs of runs. "
     f"{' '.join(MARKS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
-    "Intervals, marks and the p of a test (two-sided) are not corrected for the number of claims."
+    "The row of a test is not corrected for the number of claims, and its p is two-sided. Intervals in sentences are "
+    "joint: all of one question hold together with 95%."
 )
+OVERVIEW = "Intervals are corrected for all tests of a question. --details prints more."
 
-OVERVIEW = (
-    "needed: pairs of runs in a new study that would decide the claim. --details prints the tests behind each verdict."
-)
-
-# Headings and widths of the columns after a claim and after a test. The text before them gets the remaining width.
-_OF_CLAIM = (("on these runs", 22), ("needed", 12))
+# Headings and widths of the columns after a test. The text before them gets the remaining width.
 _OF_TEST = (("holds if", 14), ("effect", 8), ("95% interval", 19), ("n", 3))
 _P = ("p", 7)
 _FEW_SWEEPS = 2
-_COMMAND = re.compile(r"`([^`]+)`(?: for (about [^,]+))?")
+_CELL = 9  # width of a claim's column in the table of chances
+Columns = Sequence[tuple[str, int]]
 
 
 def overview(verdicts: Sequence[Verdict], width: int) -> Group:
-    """One line per tested claim, then the counts and the next step. Print it with ``crop=False``.
+    """Each tested claim with what it shows, the counts, and what more seeds would add. Print it with ``crop=False``.
 
     The sweeps that would test the others are named if they are few, or if no claim is tested.
     """
-    wide = width >= WIDE
-    of = all_of(verdicts)
-    names = [heading(verdicts), *(name for name, _ in _of_claim(wide)[1:])]
-    parts: list[RenderableType] = [Text(f"Runs of {of}", style="italic"), ""] if of else []
-    head = [Text(name, style="bold") for name in names]
     tested = [verdict for verdict in verdicts if verdict.status is not Status.not_tested]
+    parts, columns = _above(verdicts), _of_claim(verdicts, width >= WIDE)
     if tested:
-        parts += [_line(Text("#".rjust(INDENT - 2) + "  claim", style="bold"), head, _of_claim(wide), 0)]
-        parts += [Rule(style="dim"), *(line for verdict in tested for line in _marked(verdict, wide)), ""]
+        parts += [_head(columns), Rule(style="dim"), *(line for each in tested for line in _marked(each, columns)), ""]
     by_sweep: dict[str, list[int]] = {}
     for verdict in verdicts:
         if verdict.status is Status.not_tested:
             by_sweep.setdefault(f"run {verdict.to_run}", []).append(verdict.claim.id)
     if tested and len(by_sweep) > _FEW_SWEEPS:
-        by_sweep = {"--details names the sweeps that test them": [*chain(*by_sweep.values())]}
+        by_sweep = {"--details says what to run": [*chain(*by_sweep.values())]}
     untested = [Text(f"not tested: {seed_range(ids)} ({to_run})", style="dim") for to_run, ids in by_sweep.items()]
-    return Group(*parts, _counts(verdicts), *untested, *_cheapest(tested))
+    return Group(*parts, _counts(verdicts), *untested, *_next_steps(tested, width))
 
 
-def _marked(verdict: Verdict, wide: bool) -> Iterator[RenderableType]:
-    yield _claim_line(verdict, wide)
+def _marked(verdict: Verdict, columns: Columns) -> Iterator[RenderableType]:
+    yield _claim_line(verdict, columns)
+    yield from _shown(verdict)
     if told := "; ".join(filter(None, (verdict.marks, verdict.doubt and doubted(verdict)))):
         yield _note(told, "magenta")
+    yield from (_note(sentence, "magenta") for sentence in at_other_budgets(verdict))
 
 
-def _cheapest(verdicts: Sequence[Verdict]) -> Iterator[RenderableType]:
-    """How to decide the claim that needs the fewest new seeds. A first test needs the fewest."""
-    open_ones = [verdict for verdict in verdicts if verdict.more_seeds]
-    if open_ones:
-        verdict = min(open_ones, key=lambda each: each.planned or (each.needed or (0,))[0])
-        yield Text(f"\nclaim {verdict.claim.id}, {next_step(verdict).partition(' `')[0]}")
-        for command, time in _COMMAND.findall(verdict.more_seeds or ""):  # each on one line, so that it can be copied
-            after = f"  # {time}" if time else ""
-            yield Text.assemble("  ", (command, "bold"), (after, "dim"), no_wrap=True, overflow="ignore")
+def _shown(verdict: Verdict) -> Iterator[RenderableType]:
+    """A line for each test. Those without a result are dim."""
+    for each in shown(verdict):
+        mark = Text(" " * INDENT + MARKS[each.joint.status], COLOURS[each.joint.status])
+        yield _line(Text(each.text, "" if each.joint.has_result else "dim"), [], (), INDENT + 2, mark)
+
+
+def _next_steps(verdicts: Sequence[Verdict], width: int) -> Iterator[RenderableType]:
+    """The step that must come first, or else the confirmation with the most claims. Then the chances of the others."""
+    hopeful = {each.claim.id: each for each in verdicts if each.outlook and each.outlook.claims}
+    first = next((each for each in verdicts if each.claim.id not in hopeful and chances.next_step(each)), None)
+    if first is not None:
+        yield Text(f"\nClaim {first.claim.id}: {chances.next_step(first).partition(' `')[0]}")
+        yield from _commands(first)
+        return
+    if not hopeful:
+        return
+    outlooks = {n: each.outlook for n, each in hopeful.items() if each.outlook}
+    last = {n: max(each.chances.values()) for n, each in outlooks.items()}
+    best = max(outlooks, key=lambda n: (outlooks[n].seeds is not None, len(outlooks[n].claims), last[n]))
+    outlook, advised = outlooks[best], hopeful[best]
+    listed = outlook.claims if outlook.seeds else (best,)
+    yield Text("\nChance of a verdict from new runs alone:")
+    per_table = max(1, (width - 3 * _CELL) // _CELL)
+    for start in range(0, len(listed), per_table):
+        yield _chances({n: outlooks[n] for n in listed[start : start + per_table]}, chances.units(advised))
+    if others := [f"claim {n} ({chances.percent(last[n])})" for n in outlooks if n not in listed]:
+        yield Text(f"Others, with {max(outlook.chances)} {chances.units(advised)}: {', '.join(others)}.")
+    if outlook.seeds is None:
+        yield Text("A verdict is unlikely. Differences outside the intervals above are already excluded.")
+    else:
+        yield Text(f"{chances.confirmation(advised)}:")
+        yield from _commands(advised)
+
+
+def _chances(outlooks: Mapping[int, Outlook], units: str) -> RenderableType:
+    """One row for each number of new seeds, and one column for each claim."""
+    first = next(iter(outlooks.values()))
+    table = Table(box=None, padding=(0, 0, 0, 2), header_style="bold")
+    for name in (units, *(["time"] if first.seconds else []), *(f"claim {n}" for n in outlooks)):
+        table.add_column(name, justify="right")
+    for more in first.chances:
+        time = [duration(first.seconds * more)] if first.seconds else []
+        table.add_row(str(more), *time, *(chances.percent(each.chances[more]) for each in outlooks.values()))
+    return table
+
+
+def _commands(verdict: Verdict) -> Iterator[RenderableType]:
+    """Each command on one line, so that it can be copied."""
+    for command, time in chances.commands(verdict):
+        after = f"  # {time}" if time else ""
+        yield Text.assemble("  ", (command, "bold"), (after, "dim"), no_wrap=True, overflow="ignore")
 
 
 def terminal_table(verdicts: Sequence[Verdict], width: int) -> Group:
     """All claims with their tests in `width` columns, at least 80. p-values are shown if they fit."""
     wide = width >= WIDE
-    first = Text("#".rjust(INDENT - 2) + "  claim", style="bold")
-    of = all_of(verdicts)
-    names = [heading(verdicts), *(name for name, _ in _of_claim(wide)[1:])]
-    heading_of: list[RenderableType] = [Text(f"Runs of {of}", style="italic"), ""] if of else []
-    parts: list[RenderableType] = [
-        *heading_of,
-        _line(first, [Text(name, style="bold") for name in names], _of_claim(wide), 0),
-        _line(
-            Text("test", style="bold"), [Text(name, style="bold") for name, _ in _of_test(wide)], _of_test(wide), INDENT
-        ),
-        Rule(style="dim"),
-    ]
+    columns, names = _of_claim(verdicts, wide), [Text(name, style="bold") for name, _ in _of_test(wide)]
+    parts = [*_above(verdicts), _head(columns), _line(Text("test", style="bold"), names, _of_test(wide), INDENT)]
+    parts.append(Rule(style="dim"))
     for verdict in verdicts:
-        parts += [*_lines(verdict, wide), ""]
+        parts += [*_lines(verdict, columns, wide), ""]
     return Group(*parts, _counts(verdicts))
 
 
+def _above(verdicts: Sequence[Verdict]) -> list[RenderableType]:
+    of = all_of(verdicts)
+    lines = [Text(line, style="italic") for line in (of and f"Runs of {of}", confirming(verdicts)) if line]
+    return [*lines, ""] if lines else []
+
+
+def _head(columns: Columns) -> RenderableType:
+    names = [Text(name, style="bold") for name, _ in columns]
+    return _line(Text("#".rjust(INDENT - 2) + "  claim", style="bold"), names, columns, 0)
+
+
 def _counts(verdicts: Sequence[Verdict]) -> Text:
-    counted = Counter((verdict.status, label(verdict.status, verdict.claim)) for verdict in verdicts)
-    order = [*Status]
-    shown = sorted(counted, key=lambda each: order.index(each[0]))
-    told = [Text(f"{counted[each]} {each[1]}", style=COLOURS[each[0]]) for each in shown]
+    told = [Text(text, style=COLOURS[status]) for status, text in counted(verdicts)]
     return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(told))
 
 
-def _of_claim(wide: bool) -> tuple[tuple[str, int], ...]:
-    return (_OF_CLAIM[0], ("p corr.", _P[1]), _OF_CLAIM[1]) if wide else _OF_CLAIM
+def _of_claim(verdicts: Sequence[Verdict], wide: bool) -> Columns:
+    """Headings and widths of the columns after a claim."""
+    name = heading(verdicts)
+    results = (name, max(len(text) for text in (name, *map(headline, verdicts))))
+    return (results, ("p corr.", _P[1])) if wide else (results,)
 
 
-def _of_test(wide: bool) -> tuple[tuple[str, int], ...]:
+def _of_test(wide: bool) -> Columns:
     return (*_OF_TEST, _P) if wide else _OF_TEST
 
 
-def _claim_line(verdict: Verdict, wide: bool) -> RenderableType:
+def _claim_line(verdict: Verdict, columns: Columns) -> RenderableType:
     claim = verdict.claim
-    cells = [
-        Text(label(verdict.status, claim), style=COLOURS[verdict.status]),
-        *([Text(corrected_p(verdict))] if wide else []),
-        Text(needed(verdict)),
-    ]
-    number = Text(f"{claim.id:>{INDENT - 2}}", "bold")
-    return _line(Text(claim.statement, style="bold"), cells, _of_claim(wide), INDENT, number)
+    cells = [Text(headline(verdict), style=COLOURS[verdict.status]), Text(corrected_p(verdict))][: len(columns)]
+    return _line(Text(claim.statement, style="bold"), cells, columns, INDENT, Text(f"{claim.id:>{INDENT - 2}}", "bold"))
 
 
-def _lines(verdict: Verdict, wide: bool) -> Iterator[RenderableType]:
+def _lines(verdict: Verdict, columns: Columns, wide: bool) -> Iterator[RenderableType]:
     tested = verdict.status is not Status.not_tested
-    yield _claim_line(verdict, wide)
+    yield _claim_line(verdict, columns)
     pictured = [finding for finding in verdict.beside if finding.comparison.picture]
     for finding in (*verdict.findings, *pictured):
         if finding.n:
@@ -166,6 +193,8 @@ def _lines(verdict: Verdict, wide: bool) -> Iterator[RenderableType]:
                 yield Padding(_note(_by_base(finding), "magenta"), (0, 0, 0, 2))
     if not tested:
         yield _note(f"{'; '.join(verdict.missing)}: run {verdict.to_run}", "dim")
+    if verdict.status is Status.undecided:
+        yield from (_note(f"{each.text}.", "") for each in shown(verdict))
     for note in notes(verdict):
         yield _note(note, "magenta")
 
@@ -216,7 +245,7 @@ def notes(verdict: Verdict) -> list[str]:
         return []
     found = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
     found += cautions(verdict)
-    found += [next_step(verdict)] if verdict.more_seeds else []
+    found += filter(None, [chances.next_step(verdict), *at_other_budgets(verdict)])
     if verdict.without_carrying is not None:
         found.append(
             f"depends on runs that ended early: with accuracy 0 after their end it is {verdict.without_carrying}"

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from analysis.claims.catalogue import Claim, Comparison, Kind
-from analysis.claims.decision import Evidence, Status
+from analysis.claims.decision import Evidence, Status, decide, label
 from analysis.claims.measured import Measured, is_interim
+from analysis.claims.outlook import Outlook
 from analysis.compare.accounts import marks
-from analysis.compare.estimator import Doubt
+from analysis.compare.estimator import Checked, Doubt
 from analysis.compare.pairs import Differences, no_run_of, place
 from analysis.compare.width import Width
 from analysis.measures.x_axis import XAxis
 from analysis.runs.names import Names, told
-from analysis.statistics.means import ALPHA, LEVEL, Heterogeneity, as_float
+from analysis.statistics.means import ALPHA, LEVEL, About, Heterogeneity, as_float
 
 
 @dataclass(frozen=True)
@@ -80,25 +82,45 @@ class Finding:
 
 
 @dataclass(frozen=True)
+class Joint:
+    """What a test shows after correction for all tests of its claim and all claims of its question.
+
+    low, high: the joint interval; infinite if the runs give none. status: the verdict of this test at the same level.
+    """
+
+    low: float = -math.inf
+    high: float = math.inf
+    status: Status = Status.undecided
+
+    @property
+    def direction(self) -> int:
+        """1 if the difference is shown to be above 0, -1 if below, and 0 if neither is shown."""
+        return (self.low > 0) - (self.high < 0)
+
+    @property
+    def has_result(self) -> bool:
+        return bool(self.direction) or self.status is not Status.undecided
+
+
+@dataclass(frozen=True)
 class Verdict:
     """A claim with its result.
 
     p: of the best supported statement, corrected for all `family` claims of the question (`analysis.claims.decision`);
     NaN if the claim was not tested. p_opposite: of the claim's opposite.
-    needed: how many units would decide an undecided claim, by the observed spread and by its upper bound. None if
-    10,000 are not enough or the spread is unknown. They form a new study, or extend this one if further looks are
-    planned (`is_interim`).
+    needed: how many units a study needs to find the smallest relevant difference, by the observed spread and by its
+    upper bound. None if 10,000 are not enough or the spread is unknown. needed_if_reevaluated: the same with a more
+    precise evaluation, if that takes less time. Both are only for files: readers get `outlook`.
     without_carrying: the verdict if diverged and stopped runs have accuracy 0 after their end, if it differs. The claim
     then depends on runs that ended early.
     diverged, stopped: for each role, the number of such runs and of all runs.
     kinds: the models and tasks of the runs.
     to_run: what creates the missing runs.
     more_seeds: the commands that train and test more seeds, if any.
-    planned: how many new units `more_seeds` adds, so that they decide the claim with 80% probability.
-    responses: to each problem, if `more_seeds` includes another evaluation; otherwise 0. problems: how many this
-    evaluation uses, if they are more than before; otherwise 0.
+    outlook: what more seeds would add to an undecided claim (`analysis.claims.confirmation`).
+    confirms: the ids of all claims that the runs confirm (`analysis.claims.declared`); empty in an ordinary study.
     level: the level at which each statement about the claim is tested.
-    budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
+    at_budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
     by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
     tuned: the settings that `minrl tune` has chosen for each variant.
     unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
@@ -121,10 +143,10 @@ class Verdict:
     p_opposite: float = math.nan
     family: int = 1
     level: float = math.nan
-    planned: int | None = None
-    responses: int = 0
-    problems: int = 0
-    budgets: Mapping[XAxis, Status] = field(default_factory=dict)
+    needed_if_reevaluated: int | None = None
+    outlook: Outlook | None = None
+    confirms: tuple[int, ...] = ()
+    at_budgets: Mapping[XAxis, Verdict] = field(default_factory=dict)
     by_value: Mapping[str, Mapping[str, Status]] = field(default_factory=dict)
     tuned: tuple[str, ...] = ()
     unfinished: bool = False
@@ -136,9 +158,41 @@ class Verdict:
         return "; ".join(dict.fromkeys(mark for finding in self.findings for mark in marks(finding.pairs.accounts)))
 
     @property
-    def corrected_interval(self) -> tuple[float, float]:
-        """The deciding test's interval, corrected so that all intervals of the question hold together with 95%."""
-        return self.deciding.interval_at(1 - ALPHA / self.family)
+    def label(self) -> str:
+        """The verdict as shown to readers."""
+        return label(self.status, self.claim, self.deciding.comparison)
+
+    @property
+    def budgets(self) -> dict[XAxis, Status]:
+        """The status of each verdict in `at_budgets`."""
+        return {budget: other.status for budget, other in self.at_budgets.items()}
+
+    def joint(self, finding: Finding) -> Joint:
+        """What one of `findings` shows. The intervals of all tests of a question hold together with 95%."""
+        if finding.measured is None or self.status is Status.not_tested:
+            return Joint()
+        return joint(finding.comparison, finding.measured.found, self.family * len(self.findings))
+
+    @property
+    def is_open(self) -> bool:
+        """Whether more seeds could decide the claim. They do not remove a doubt."""
+        return self.status is Status.undecided and self.doubt is None
+
+    @property
+    def has_few_units(self) -> bool:
+        """Whether there are too few units for a test and for an estimate of the spread."""
+        return any(each.measured is not None and not each.measured.found.is_shown for each in self.findings)
+
+    @property
+    def is_about_recipe(self) -> bool:
+        return any(each.measured is not None and each.measured.about is About.recipe for each in self.findings)
+
+    @property
+    def needs_new_bases(self) -> bool:
+        """Whether base models are the units, and new seeds would start from the same ones."""
+        return self.is_about_recipe and any(
+            len(set(each.pairs.bases)) < len(each.pairs.bases) for each in self.findings
+        )
 
     @property
     def is_interim(self) -> bool:
@@ -176,9 +230,30 @@ class Verdict:
         return told(self.kinds)
 
 
+def joint(test: Comparison, found: Checked, several: int) -> Joint:
+    """What a test shows after correction for `several` tests. The interval also covers those of its checks."""
+    missed = ALPHA / several
+    # Equal differences have a single point as their interval. It only counts if their p is small enough.
+    is_exact = as_float(found.se) > 0 or as_float(found.looks.corrected(0.5**found.n)) <= missed / 2
+    if not found.is_shown or not is_exact:
+        return Joint()
+    low, high = map(as_float, found.interval(1 - missed))
+    for check, other in found.checks:
+        lower, higher = map(as_float, other.interval(1 - missed))
+        low, high = min(low, lower) if check.above else low, max(high, higher) if check.below else high
+    return Joint(low, high, decide([[(test, found)]], several).status(0))
+
+
 def _evidence(finding: Finding) -> Evidence:
     assert finding.measured is not None
     return finding.measured.evidence
+
+
+def counted(verdicts: Sequence[Verdict]) -> list[tuple[Status, str]]:
+    """``4 supported`` for each label that occurs, with its status, in the order of `Status`."""
+    counts = Counter((verdict.status, verdict.label) for verdict in verdicts)
+    order = sorted(counts, key=lambda each: ([*Status].index(each[0]), -counts[each], each[1]))
+    return [(status, f"{counts[status, name]} {name}") for status, name in order]
 
 
 def all_of(verdicts: Sequence[Verdict]) -> str:

@@ -57,6 +57,15 @@ def claims_command(
     ] = None,
     budget: Budget = XAxis.step,
     only_seeds: OnlySeeds = None,
+    confirm: Annotated[
+        str | None,
+        typer.Option(
+            metavar="CLAIMS",
+            help="Test only these claims, e.g. 3,6, without correction for the others. Valid only if you chose them "
+            "before you trained these runs.",
+            show_default=False,
+        ),
+    ] = None,
     accept_differences: Annotated[
         bool,
         typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
@@ -96,7 +105,8 @@ def claims_command(
         return
     if not sweeps:
         raise ConfigError("name the sweeps to test, as in `minrl claims quickstart`")
-    from analysis.claims.budgets import COMPARED, budgets_table
+    from analysis.claims.budgets import COMPARED
+    from analysis.claims.declared import claim_ids
     from analysis.claims.files import as_json as verdicts_as_json
     from analysis.claims.files import write
     from analysis.claims.judge import judge
@@ -118,8 +128,10 @@ def claims_command(
     # The default file depends on the sweep's name, which an archive or a sweep file contains.
     catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
     chosen, scope = with_seeds(found, only_seeds), None if about is None else About(about)
-    judged = judge(chosen, catalogue, accept_differences, scope, COMPARED, by_value=True)
-    verdicts = with_next_steps(judged, chosen, catalogue)
+    ids = None if confirm is None else claim_ids(confirm, "--confirm")
+    judged = judge(chosen, catalogue, accept_differences, scope, COMPARED, by_value=True, confirm=ids)
+    options = (f" --about {about}" if about else "") + (" --accept-differences" if accept_differences else "")
+    verdicts = with_next_steps(judged, chosen, catalogue, options)
     if as_json:
         typer.echo(verdicts_as_json(verdicts), nl=False)
     else:
@@ -130,12 +142,10 @@ def claims_command(
             for each in verdicts
         ]
         console.print((terminal_table if details else overview)(here, console.width), "", crop=False)
-        if (changed := budgets_table(verdicts)) is not None:
-            console.print("Verdicts that change with the budget (--budget):", changed, "", sep="\n", highlight=False)
         for table in values_tables(verdicts, catalogue):
             console.print(table, "", sep="\n", highlight=False)
         console.print(NOTE if details else OVERVIEW, style="dim", highlight=False)
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
-    for path in write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label):
-        typer.echo(str(path), err=as_json)
+    first, *others = write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label)
+    typer.echo(f"{first} (also {', '.join(path.suffix for path in others)})", err=as_json)

@@ -6,7 +6,6 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.claims.decision import OF_PAPERS
 from analysis.claims.reading import of_other_papers
 from analysis.claims.verdicts import heading_for
 from analysis.runs.names import described
@@ -14,7 +13,20 @@ from dashboards.documents.shown import Seen, Shown
 from trainer.commands import with_commands
 from trainer.errors import ConfigError, nearest
 
-COLUMNS = ["claim", "statement", "verdict", "sentence", "comparison", "unit", "effect", "low", "high", "p_holm", "n"]
+COLUMNS = [
+    "claim",
+    "statement",
+    "verdict",
+    "sentence",
+    "comparison",
+    "unit",
+    "effect",
+    "low",
+    "high",
+    "p_holm",
+    "n",
+    "label",
+]
 
 
 def claims(shown: Shown, file: str | None = None) -> dict[str, Any]:
@@ -38,11 +50,8 @@ def claims(shown: Shown, file: str | None = None) -> dict[str, Any]:
 def judged(seen: Seen, file: str | None = None) -> list[dict[str, Any]]:
     """The rows of `claims`."""
     table = seen.study.verdicts(claims=file, accept_differences=seen.accept_differences)
-    rows = table[COLUMNS].rename(columns={"p_holm": "p"}).to_dict("records")
-    plain: list[dict[str, Any]] = [
-        {str(key): None if pd.isna(value) else _plain(value) for key, value in row.items()} for row in rows
-    ]
-    return [{**row, "shown": OF_PAPERS.get(row["verdict"], row["verdict"])} for row in plain]
+    rows = table[COLUMNS].rename(columns={"p_holm": "p", "label": "shown"}).to_dict("records")
+    return [{str(key): None if pd.isna(value) else _plain(value) for key, value in row.items()} for row in rows]
 
 
 def _plain(value: Any) -> Any:

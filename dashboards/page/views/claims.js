@@ -16,7 +16,7 @@ export async function show(place) {
     const asked = files.includes(state().claims) ? state().claims : "";
     const { rows, heading } = await get("claims", { file: asked });
     const pick = choice("claims of", [["", "these sweeps"], ...files.map((file) => [file, file.replaceAll("_", " ")])], asked, (value) => set({ claims: value }));
-    const order = (row) => (DECIDED.includes(row.verdict) ? 0 : row.verdict === "undecided" ? 1 : 2);
+    const order = (row) => (DECIDED.includes(row.verdict) ? 0 : row.verdict !== "undecided" ? 2 : row.shown === row.verdict ? 1 : 0.5);
     const tested = rows.filter((row) => order(row) < 2).sort((one, other) => order(one) - order(other));
     const untested = rows.filter((row) => order(row) === 2);
     const head = ["claim", heading, "difference", "95% interval", "corrected p", "pairs"];

@@ -1,0 +1,64 @@
+"""Adds to each undecided claim what more seeds would decide, how long they take, and the commands for them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+import pandas as pd
+
+from analysis.claims.advice import Advice
+from analysis.claims.outlook import Undecided, at_last_look, outlooks
+from analysis.claims.verdicts import Finding, Verdict
+from analysis.statistics.forecast import correlation_of
+from analysis.statistics.means import About
+
+
+def with_outlooks(verdicts: Sequence[Verdict], advice: Advice) -> list[Verdict]:
+    """Adds `outlook`, and `more_seeds` where new seeds are worth it. Claims of one sweep share these seeds."""
+    found = {verdict.claim.id: verdict for verdict in verdicts}
+    groups: dict[tuple[int, bool], list[Verdict]] = {}
+    for verdict in filter(_has_outlook, verdicts):
+        if verdict.is_interim:
+            found[verdict.claim.id] = _with_last_look(verdict, advice)
+        else:
+            groups.setdefault((id(advice.source(verdict)), verdict.is_about_recipe), []).append(verdict)
+    for group in groups.values():
+        for number, outlook in outlooks([undecided(each) for each in group]).items():
+            together = [found[each] for each in outlook.claims]
+            variants, seconds = advice.variants(together), advice.seconds(together)
+            commands = None if outlook.seeds is None else advice.confirmation(together, outlook.seeds)
+            planned = replace(outlook, variants=variants, seconds=seconds)
+            found[number] = replace(found[number], outlook=planned, more_seeds=commands)
+    return list(found.values())
+
+
+def undecided(verdict: Verdict) -> Undecided:
+    """The estimates of a tested claim, with the correlation that its runs show."""
+    measured = [each.measured for each in verdict.findings if each.measured]
+    bases = 1 if verdict.is_about_recipe else max(1, min(len(each.pairs.by_base) for each in verdict.findings))
+    common = pd.concat([_residuals(each) for each in verdict.findings], axis=1, join="inner")
+    return Undecided(verdict.claim, [each.found for each in measured], correlation_of(common.to_numpy().T), bases)
+
+
+def _residuals(finding: Finding) -> pd.Series[float]:
+    """The differences of the independent units, without the mean of their base model if the bases are fixed."""
+    pairs = finding.pairs
+    values = pd.Series(np.asarray(pairs.values), pd.MultiIndex.from_arrays([pairs.bases, pairs.seeds]), dtype=float)
+    if finding.measured is not None and finding.measured.about is About.recipe:
+        return values.groupby(level=0).mean()
+    return values - values.groupby(level=0).transform("mean")
+
+
+def _has_outlook(verdict: Verdict) -> bool:
+    return verdict.is_open and not verdict.has_few_units and not verdict.unfinished
+
+
+def _with_last_look(verdict: Verdict, advice: Advice) -> Verdict:
+    estimates = undecided(verdict)
+    if estimates.bases > 1:  # looks count seeds, and a pooled estimate counts seeds times base models
+        return verdict
+    more = max(estimates.found[0].looks.sizes) - verdict.deciding.n
+    outlook = at_last_look(estimates, more, verdict.family)
+    return replace(verdict, outlook=replace(outlook, seconds=advice.seconds([verdict], whole=True)))

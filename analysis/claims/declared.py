@@ -1,0 +1,76 @@
+"""Finds out whether runs are a confirmation: new seeds whose claims were named before they were trained.
+
+`minrl sweep --confirm` trains them as a separate sweep, and writes the claims into its plan.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from analysis.claims.catalogue import Catalogue
+from analysis.runs import Runs
+from analysis.runs.replicates import seed_range
+from trainer.errors import ConfigError
+from trainer.seeds import parse_seeds
+
+log = logging.getLogger(__name__)
+
+CONFIRMS = "confirms"  # the key in a sweep's plan: the statement of each claim, by its id as text
+_SUFFIX = re.compile(r"_confirm_\d+-\d+$")
+
+
+def confirmation_name(sweep: str, seeds: Collection[int]) -> str:
+    """``clipping_confirm_10-19``: the sweep that trains these seeds as a confirmation of `sweep`."""
+    return f"{first_sweep(sweep)}_confirm_{min(seeds)}-{max(seeds)}"
+
+
+def first_sweep(sweep: str) -> str:
+    """The sweep that a confirmation belongs to. Other names are returned unchanged."""
+    return _SUFFIX.sub("", sweep)
+
+
+def claim_ids(text: str, option: str) -> tuple[int, ...]:
+    """The ids in ``3,6`` or ``3-6``. Raises `ConfigError` for other text."""
+    try:
+        return parse_seeds(text)
+    except ConfigError as error:
+        raise ConfigError(f"{option} {text!r} is not a list of claims: write for example 3,6") from error
+
+
+def declaration(catalogue: Catalogue, ids: Collection[int]) -> dict[str, str]:
+    """These claims as a plan records them. Raises `ConfigError` for an unknown id."""
+    known = {claim.id: claim.statement for claim in catalogue.claims}
+    if unknown := sorted(set(ids) - set(known)):
+        raise ConfigError(f"--confirm {unknown[0]}: unknown claim; the claims are {seed_range(known)}")
+    return {str(number): known[number] for number in sorted(ids)}
+
+
+def declared_in(plan: Mapping[str, Any] | None) -> Mapping[str, str]:
+    """The `declaration` in a plan; empty if the sweep is no confirmation."""
+    return dict((plan or {}).get(CONFIRMS) or {})
+
+
+def confirmed(sources: Sequence[Runs], catalogue: Catalogue, given: Collection[int] | None) -> tuple[int, ...]:
+    """The ids of the claims that these runs confirm; empty if they are an ordinary study.
+
+    given: the claims that the user names, for runs whose plan does not. Raises `ConfigError` if it names others.
+    """
+    plans = [declared_in(source.plan) for source in sources]
+    named = next((source.sweep for source, plan in zip(sources, plans, strict=True) if plan), None)
+    asked = None if given is None else declaration(catalogue, given)
+    if named is None:
+        return tuple(sorted(given or ()))
+    planned = plans[0] if len(plans) == 1 else None
+    if asked is not None and asked != planned:
+        raise ConfigError(f"sweep {named} names its claims itself: test it alone, and leave out --confirm")
+    if planned is None:
+        log.warning("%s is a confirmation: test it alone, or the error rate is above 5%%", named)
+        return ()
+    own = declaration(catalogue, [claim.id for claim in catalogue.claims])
+    if not planned.items() <= own.items():
+        log.warning("%s confirms claims of another file, so these verdicts are corrected for all claims", named)
+        return ()
+    return tuple(sorted(map(int, planned)))

@@ -1,0 +1,85 @@
+"""Says what the tests of a claim show, also if the claim is undecided.
+
+All statements come from joint intervals (`Verdict.joint`), which hold together for all tests of a question.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from analysis.claims.catalogue import Comparison, Kind
+from analysis.claims.decision import Status
+from analysis.claims.verdicts import Finding, Joint, Verdict
+from analysis.measures.endpoints import STEPS
+
+
+@dataclass(frozen=True)
+class Shown:
+    """What one test shows, as a sentence without a full stop."""
+
+    joint: Joint
+    text: str
+
+
+def shown(verdict: Verdict) -> list[Shown]:
+    """All tests of an undecided claim, those with a result first. Of other claims, the tests against them."""
+    if verdict.status in (Status.not_tested, Status.supported):
+        return []
+    found = [(finding, verdict.joint(finding)) for finding in verdict.findings]
+    if verdict.status is not Status.undecided:
+        found = [
+            (finding, joint) for finding, joint in found if joint.status not in (Status.supported, Status.undecided)
+        ]
+    said = [Shown(joint, _text(finding, joint)) for finding, joint in found if math.isfinite(joint.high - joint.low)]
+    return sorted(said, key=lambda each: not each.joint.has_result)
+
+
+def progress(verdict: Verdict) -> str:
+    """``2 of 3 hold`` or ``direction shown`` for an undecided claim; "" if its tests show nothing, or it is decided."""
+    if verdict.status is not Status.undecided:
+        return ""
+    joints = [verdict.joint(finding) for finding in verdict.findings]
+    holding = sum(joint.status is Status.supported for joint in joints)
+    if holding:
+        return f"{holding} of {len(joints)} {'holds' if holding == 1 else 'hold'}"
+    return "direction shown" if any(joint.direction for joint in joints) else ""
+
+
+def headline(verdict: Verdict) -> str:
+    """The verdict's label with its `progress`: ``undecided, 2 of 3 hold``."""
+    return ", ".join(filter(None, (verdict.label, progress(verdict))))
+
+
+def _text(finding: Finding, joint: Joint) -> str:
+    test = finding.comparison
+    relevant, ends = test.relevant or 0.0, f"{_end(joint.low, test)} to {_end(joint.high, test)}"
+    at = "".join(f" at {key.rsplit('.', 1)[-1]} = {value}" for key, value in test.at.items())
+    words = f"{test.measured.words}{at}"
+    if -relevant < joint.low and joint.high < relevant:
+        relation = f"within {relevant:g} of"
+    elif joint.direction:
+        relation = "above" if joint.direction > 0 else "below"
+    elif _nearest(joint) < relevant:
+        relation = f"at most {_end(_nearest(joint), test)} {'below' if joint.low > -relevant else 'above'}"
+    else:
+        return f"{test.pair} in {words}: between {ends.replace(' to ', ' and ')}"
+    of, against = (" and ".join(side) for side in (test.of, test.against))
+    if test.name is not None:
+        of, against = f"the {test.name}", "0"
+    verb = "is" if test.name is not None or len(test.of) == 1 else "are together"
+    text = f"{of} {verb} {relation} {against} in {words} ({ends})"
+    is_open = joint.direction and joint.status is Status.undecided and test.test is not Kind.superiority
+    return text + (f"; a gap above {relevant:g} is not shown" if is_open and _nearest(joint) < relevant else "")
+
+
+def _nearest(joint: Joint) -> float:
+    return min(abs(joint.low), abs(joint.high))
+
+
+def _end(value: float, test: Comparison) -> str:
+    """An end of an interval, with more digits if it would otherwise look like 0 or like the relevant difference."""
+    usual = 1 if test.measured.unit == STEPS else 3
+    limits = (0.0, test.relevant)
+    digits = next((each for each in range(usual, usual + 3) if round(abs(value), each) not in limits), usual)
+    return f"{value:.{digits}f}".replace("-", "\N{MINUS SIGN}")
