@@ -35,6 +35,15 @@ PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 
 
 @dataclass(frozen=True)
+class Confirmation:
+    """sweep: the one whose claims are confirmed. claims: for the plan. test: the arguments of minrl that test them."""
+
+    sweep: str
+    claims: Mapping[str, str]
+    test: str
+
+
+@dataclass(frozen=True)
 class Submission:
     """A sweep file with the options of the command line.
 
@@ -43,6 +52,7 @@ class Submission:
     notify: a web address or a command (`sweeps.progress.notice`).
     storage: shared by the nodes of a cluster or the workers, if they do not share the runs folder.
     reuse: archives whose finished trials are not trained again.
+    confirms: set if the sweep is a confirmation (`sweeps.confirming`).
     """
 
     spec: SweepSpec
@@ -56,6 +66,7 @@ class Submission:
     notify: str | None = None
     storage: Storage | None = None
     reuse: tuple[str, ...] = ()
+    confirms: Confirmation | None = None
 
     @property
     def sweep_dir(self) -> Path:
@@ -68,7 +79,10 @@ class Submission:
     def trials(self, missing: list[str] | None = None) -> list[Trial]:
         """All trials. Missing models and data sets are added to `missing`; without it, they raise an error."""
         trials = expand(self.spec, all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir)
-        trials = with_recorded(self.spec, trials, self.sweep_dir)
+        began = self.sweep_dir
+        if self.confirms is not None and read_plan(began) is None:  # it starts with the settings of the first sweep
+            began = self.runs_dir / self.confirms.sweep
+        trials = with_recorded(self.spec, trials, began)
         return with_kept_bases(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
 
     def rows(self, trials: Sequence[Trial]) -> list[Row]:
@@ -149,6 +163,7 @@ def plan_of(submission: Submission, trials: Sequence[Trial], of: str) -> dict[st
     """The content of plan.json."""
     looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
     plan = describe(submission.spec, trials, code_hash())
+    plan |= {} if submission.confirms is None else {"confirms": dict(submission.confirms.claims)}
     return {**plan, "settings": settings_of(trials), "of": of, "looks": list(looks)}
 
 

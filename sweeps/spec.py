@@ -8,7 +8,7 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -160,11 +160,15 @@ def find_spec(name: str) -> Path:
 
 def load_spec(path: Path) -> SweepSpec:
     """The checked content of a sweep file. Raises `ConfigError` with one line that names the file and the key."""
-    content = read_yaml(path)
+    return replace(parse_spec(read_yaml(path), str(path)), about=what_for(path))
+
+
+def parse_spec(content: Any, source: str) -> SweepSpec:
+    """The same for content from `source`, which need not be a sweep file."""
     try:
-        return _parse(content, str(path))
+        return _parse(content, source)
     except ConfigError as error:
-        raise ConfigError(f"{path}: {error}") from error
+        raise ConfigError(f"{source}: {error}") from error
 
 
 def _parse(content: Any, source: str) -> SweepSpec:
@@ -197,7 +201,6 @@ def _parse(content: Any, source: str) -> SweepSpec:
         priority=_priority(content.get("priority"), content["variants"]),
         price=price(content.get("price")),
         notify=notify(content.get("notify")),
-        about=what_for(Path(source)),
         program=program,
         tuned=tuned(content.get("tuned")),
     )

@@ -170,7 +170,8 @@ def conclude(
     ended = submission.uri is not None and all(row.standing in FINISHED for row in rows)
     found = outcome(submission.spec.name, submission.runs_dir, submission.uri) if ended else None
     given = argument(submission.spec)
-    return print_end(rows, of, stop, submission.runs_dir, submission.uri, console, given, found)
+    test = None if submission.confirms is None else submission.confirms.test
+    return print_end(rows, of, stop, submission.runs_dir, submission.uri, console, given, found, test)
 
 
 def _run(

@@ -34,6 +34,14 @@ def sweep_command(
         ),
     ] = None,
     add_seeds: Annotated[str | None, typer.Option(help="Add seeds to those of the file, e.g. 5-9 or 5,7.")] = None,
+    confirm: Annotated[
+        str | None,
+        typer.Option(
+            metavar="CLAIMS",
+            help="Train the added seeds as a separate sweep that tests only these claims, e.g. 3,6. "
+            "FILE may then be an archive.",
+        ),
+    ] = None,
     until_decided: Annotated[
         str | None,
         typer.Option(
@@ -44,7 +52,7 @@ def sweep_command(
     max_seeds: Annotated[int | None, typer.Option(min=2, help="Most seeds for --until-decided.")] = None,
     claims: Annotated[
         str | None,
-        typer.Option(help="Claims file for --until-decided, as in `minrl claims`.", show_default=False),
+        typer.Option(help="Claims file for --confirm and --until-decided, as in `minrl claims`.", show_default=False),
     ] = None,
     concurrency: Annotated[
         int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")
@@ -80,6 +88,7 @@ def sweep_command(
     [bold]minrl sweep my_ablation.yaml --dry-run[/]               list the trials and what they need
     [bold]minrl sweep my_ablation.yaml --dry-run --machine 8xH100[/]
     [bold]minrl sweep paper_ablation --add-seeds 10-14[/]         train five more seeds
+    [bold]minrl sweep clipping --add-seeds 10-19 --confirm 4[/]   test claim 4 on new seeds
     [bold]minrl sweep clipping --until-decided 4 --max-seeds 15[/]
 
     Run the same command again to resume after Ctrl-C, a crash or a used-up
@@ -107,7 +116,7 @@ def sweep_command(
             console.print(line, highlight=False, soft_wrap=True)
         return
     runs_dir = runs_dir.resolve()
-    spec = read_spec(file, runs_dir, allow_code)
+    spec = read_spec(file, runs_dir, allow_code, archives=confirm is not None)
     submission = Submission(
         spec=spec,
         runs_dir=runs_dir,
@@ -120,6 +129,12 @@ def sweep_command(
         storage=Storage(storage) if storage else None,
         reuse=tuple(reuse or ()),
     )
+    if confirm is not None:
+        from sweeps.confirming import confirmation  # only here, because it needs pandas
+
+        if until_decided is not None:
+            raise ConfigError("--confirm tests new seeds once: leave out --until-decided")
+        submission, claims = confirmation(submission, confirm, claims), None
     if dry_run:
         from sweeps.cli.dry_run import print_plan
 
@@ -140,12 +155,17 @@ def sweep_command(
         raise typer.Exit(code)
 
 
-def read_spec(file: str, runs_dir: Path, allow_code: list[str] | None) -> SweepSpec:
-    """The sweep in a file or of a built-in name, if the user allows the Python code that it names."""
+def read_spec(file: str, runs_dir: Path, allow_code: list[str] | None, archives: bool = False) -> SweepSpec:
+    """The sweep that `file` names, if the user allows its Python code. archives: whether it may be an archive."""
     from sweeps.spec import find_spec, load_spec
     from trainer.cli.consent import with_consent
 
-    spec = load_spec(find_spec(file))
+    if archives and (file.endswith(".zip") or ".zip:" in file):
+        from sweeps.confirming import spec_in_archive  # only here, because it needs pandas
+
+        spec = spec_in_archive(file, runs_dir)
+    else:
+        spec = load_spec(find_spec(file))
     allowed = with_consent(allow_code or [], spec.code_names, runs_dir, spec.folder)
     return replace(spec, allowed_code=tuple(allowed))
 

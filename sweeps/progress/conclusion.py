@@ -45,8 +45,12 @@ def print_end(
     console: Console,
     given: str,
     outcome: Outcome | None,
+    test: str | None = None,
 ) -> int:
-    """Prints the summary, failed trials with their logs, and how to continue. Returns the exit code."""
+    """Prints the summary, failed trials with their logs, and how to continue. Returns the exit code.
+
+    test: the arguments of minrl that test the claims, if the sweep is a confirmation.
+    """
     sweep = rows[0].path.parent.name
     console.print(f"{sweep}: {count_states(rows)}", style="bold", highlight=False)
     final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
@@ -70,6 +74,9 @@ def print_end(
         console.print("next: read the logs, then run the same command again for the failed trials", highlight=False)
     elif left:
         console.print(f"{left} of {len(rows)} trials left: run the same command again to resume", highlight=False)
+    elif test is not None:
+        sync = [] if uri else [(f"sync {sweep}", "sends the results to MLflow")]
+        print_next([*sync, (test, "the verdicts")], runs_dir, uri, console)
     elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
         print_next(next_steps(rows, given, uri is not None, outcome), runs_dir, uri, console)
     return 1 if failed else 0
