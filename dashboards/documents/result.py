@@ -164,6 +164,8 @@ def _file(seen: Seen, shown: Shown) -> str | None:
     """The page's only sweep, as an argument of `minrl sweep`. None if there is none."""
     if len(shown.given) != 1 or len(shown.stored) != 1 or len(seen.sources) != 1 or is_imported(seen.sources[0]):
         return None
+    if "confirms" in (seen.sources[0].plan or {}):  # its file is that of the first sweep
+        return None
     noted = str((seen.sources[0].plan or {}).get("file", ""))
     if noted in shipped_specs():
         return noted

@@ -107,9 +107,9 @@ def _findings(
         sentences([each.ranked], names)[0] for each in columns if each.endpoint in others and not each.is_headline
     )
     if tested:
-        counts = Counter(each["verdict"] for each in tested)
-        shown = {each["verdict"]: each["shown"] for each in tested}
-        kinds = ", ".join(f"{counts[verdict]} {shown[verdict]}" for verdict in TESTED if counts[verdict])
+        ordered = sorted(tested, key=lambda each: TESTED.index(each["verdict"]))
+        counts = Counter(each["shown"].partition(",")[0] for each in ordered)
+        kinds = ", ".join(f"{count} {label}" for label, count in counts.items())
         yield f"Claims of papers, on these runs: {kinds}."
 
 
