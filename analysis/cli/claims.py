@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -148,4 +149,5 @@ def claims_command(
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
     first, *others = write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label)
-    typer.echo(f"{first} (also {', '.join(path.suffix for path in others)})", err=as_json)
+    short = f"{first} (also {', '.join(path.suffix for path in others)})"  # programs get a line for each file
+    typer.echo(short if sys.stdout.isatty() else "\n".join(map(str, (first, *others))), err=as_json)

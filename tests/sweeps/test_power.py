@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from analysis.claims.next_step import Plan
-from sweeps.power import _told
+from sweeps.power import _detected, _told
 
 Minrl = Callable[..., tuple[int, str]]
 
@@ -20,6 +20,10 @@ def test_the_range_covers_all_claims() -> None:
         "claim) with evaluation.final_k=32: about 1 h 00 min to 2 h 00 min at the speed of earlier runs"
     )
     assert "needs 27 seeds with evaluation.final_k=32: about 2 h 00 min at" in _told(plans[:1])
+
+
+def test_a_study_that_is_too_large_is_replaced_by_what_the_planned_one_detects() -> None:
+    assert _detected([0.05, 0.031], 10).startswith("10 seeds have 80% power for a difference of 0.031 to 0.050")
 
 
 @pytest.mark.long

@@ -49,26 +49,19 @@ def test_what_lacks_is_added_to_the_users_own_sweep(planted: Planted) -> None:
 
 
 def test_more_seeds_are_those_of_the_users_own_sweep(planted: Planted) -> None:
-    one = judged(planted, MINE, range(1), **OF)[2]
-    assert sentence(one).endswith(
-        "Too few runs to estimate the spread: add seeds, `minrl sweep mine.yaml --add-seeds 1-4`."
-    )
-    few = judged(planted, MINE, range(3), **OF)[2]
-    assert few.needed is not None
-    seeds = f"3-{few.needed[0] + 2}"
-    told = f"(`minrl sweep mine.yaml --add-seeds {seeds}`, then `minrl claims mine --only-seeds {seeds}`)"
-    assert f"new seeds, tested on their own, would decide it {told}" in sentence(few)
+    assert judged(planted, MINE, range(1), **OF)[2].more_seeds == "`minrl sweep mine.yaml --add-seeds 1-4`"
 
 
-def test_a_study_with_planned_looks_resumes_until_the_last_one(planted: Planted) -> None:
+def test_only_a_study_with_planned_looks_left_adds_seeds_to_tested_ones(planted: Planted) -> None:
     early, last = (judged(planted, {**MINE, "looks": [3, 5]}, range(n), **OF)[2] for n in (3, 5))
-    assert "would decide it (`minrl sweep mine.yaml --until-decided 2 --max-seeds 5`)" in sentence(early)
-    assert "`minrl sweep mine.yaml --add-seeds 5-" in sentence(last)
+    assert early.more_seeds == "`minrl sweep mine.yaml --until-decided 2 --max-seeds 5`"
+    assert (last.status, last.more_seeds) == (Status.undecided, None)
 
 
 def test_a_custom_claims_file_is_named_in_the_command(planted: Planted) -> None:
     mine = replace(FIRST, file=Path("my claims.yaml"))
-    assert "--claims 'my claims.yaml'`)" in sentence(judged(planted, MINE, range(3), mine, **OF)[2])
+    found = judged(planted, {**MINE, "looks": [3, 5]}, range(3), mine, **OF)[2]
+    assert "--claims 'my claims.yaml'`" in sentence(found)
 
 
 def test_runs_of_the_shipped_model_are_told_of_the_shipped_sweep(planted: Planted) -> None:

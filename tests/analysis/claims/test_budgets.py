@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.claims.budgets import budgets_table, changes
+from analysis.claims.budgets import at_other_budgets, changes
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.decision import Status
+from analysis.claims.decision import Status, label
 from analysis.claims.judge import judge
 from analysis.claims.sentences import sentence
 from analysis.compare.comparisons import Comparisons
@@ -89,10 +89,20 @@ def test_a_verdict_names_its_budget_and_those_that_change_it(runs: Runs) -> None
     assert steps.budgets == {XAxis.generated_tokens: Status.irrelevant}
     assert sentence(steps).endswith('At equal generated tokens, the verdict is "no relevant difference".')
     assert "late held-out accuracy at equal generated tokens: +0.0030" in sentence(tokens)
-    table = budgets_table([steps])
-    assert table is not None
-    assert [[*column.cells] for column in table.columns] == [["1"], ["supported"], ["no relevant difference"]]
-    assert budgets_table([tokens]) is None
+    assert at_other_budgets(tokens) == []
+
+
+def test_a_failed_equivalence_is_no_opposite_direction(runs: Runs) -> None:
+    """`dear` is better, as the paper's second test says. But it is better by far more than its first test allows."""
+    close = replace(BETTER, test=Kind.equivalence, direction=None)
+    [claim] = claims(close, BETTER).claims
+    of_paper = replace(claim, paper="a paper")
+    [verdict] = judge([runs], replace(claims(close), claims=(of_paper,)))
+    assert (verdict.status, verdict.label) == (Status.contradicted, "not equivalent")
+    assert label(Status.contradicted, of_paper, BETTER) == "opposite direction"
+    assert label(Status.contradicted, claim, close) == "contradicted"
+    [said] = at_other_budgets(replace(verdict, at_budgets={XAxis.samples: verdict}))
+    assert "dear is above grpo" in said
 
 
 def test_a_test_keeps_its_own_budget(runs: Runs) -> None:

@@ -17,7 +17,7 @@ from analysis.claims.catalogue import Claim
 from analysis.claims.decision import Status, decide
 from analysis.claims.judge import judge
 from analysis.claims.reading import load_claims
-from analysis.claims.sentences import interval, needed, p_value, sentence
+from analysis.claims.sentences import interval, p_value, sentence
 from analysis.claims.verdicts import Finding, Verdict
 from analysis.compare.estimator import Doubt
 from analysis.runs import Runs
@@ -226,8 +226,8 @@ def test_one_seed_decides_nothing_and_nothing_is_undefined(planted: Planted) -> 
     assert all(verdict.p == 1 for verdict in tested)
     for verdict in tested:  # what takes a spread to be known is not told
         assert all(math.isnan(finding.interval[0]) and interval(finding) == "-" for finding in verdict.findings)
-        assert sentence(verdict).endswith("Too few runs to estimate the spread: add seeds.")
-        assert needed(verdict) == "-"
+        assert sentence(verdict).endswith("Too few runs to estimate the spread. Add seeds for a first test.")
+        assert verdict.needed is None
 
 
 def test_what_is_undecided_is_told_how_many_units_would_decide(planted: Planted) -> None:
@@ -239,7 +239,7 @@ def test_what_is_undecided_is_told_how_many_units_would_decide(planted: Planted)
     assert found[0].needed == found[1].needed
     least, most = found[0].needed or (0, 0)
     assert 4 < least < most
-    assert f"; {least} to {most} new seeds, tested on their own, would decide it" in sentence(found[0])
+    assert f"{least} to {most}" not in sentence(found[0])  # only files have it
 
 
 def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> None:
@@ -268,7 +268,7 @@ def test_more_than_ten_thousand_units_are_no_advice(planted: Planted) -> None:
 
 def test_a_verdict_that_stands_needs_no_seeds(positive: dict[int, Verdict]) -> None:
     assert statuses(positive, [2, 6, 9]) == ["supported", "contradicted", "no relevant difference"]
-    assert {needed(positive[number]) for number in (2, 6, 9)} == {"-"}
+    assert {positive[number].needed for number in (2, 6, 9)} == {None}
     assert [p_value(p) for p in (0.00001, 0.0061, 0.0457, 0.454)] == ["<0.0001", "0.0061", "0.046", "0.45"]
 
 
@@ -279,7 +279,7 @@ def test_a_sentence_says_what_was_shown(planted: Planted) -> None:
     assert "RAFT++ is within 0.01 of RAFT in" in sentence(found[2])
     assert "Reinforce is below RAFT++ in late held-out accuracy" in sentence(found[4])
     assert ", more than the relevant 0.01" in sentence(found[4])
-    assert ", perhaps by less than the relevant 0.01" in sentence(found[3])
+    assert "; a gap above 0.01 is not shown" in sentence(found[3])
 
 
 def test_equal_runs_are_equivalent_and_nothing_else(planted: Planted) -> None:

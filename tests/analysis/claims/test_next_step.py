@@ -1,4 +1,4 @@
-"""The cheapest way to decide an undecided claim."""
+"""The size of a study that finds the relevant difference, and the steps that come before any such plan."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ import pytest
 from rich.console import Console
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from analysis.claims.chances import next_step
 from analysis.claims.cost import cost_of
 from analysis.claims.judge import judge
-from analysis.claims.next_step import _noise, with_next_steps
-from analysis.claims.sentences import corrected_p, next_step, sentence
+from analysis.claims.next_step import _noise, _plans, detectable, with_next_steps
+from analysis.claims.sentences import corrected_p, sentence
 from analysis.claims.terminal import overview
 from analysis.claims.verdicts import Verdict
 from analysis.compare.pairs import Differences
@@ -23,7 +24,7 @@ from analysis.measures.evaluation_time import SAMPLING
 from analysis.runs import Runs
 from analysis.runs.slices import of_seeds
 from analysis.statistics.components import Components
-from analysis.statistics.power import units_expected
+from analysis.statistics.power import power_t, units_expected
 from tests.analysis.conftest import SCORE
 from trainer import keys
 
@@ -61,40 +62,24 @@ def noisy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Widths, "of", of)
 
 
-def test_without_a_record_of_responses_it_is_new_seeds_alone(runs: Runs) -> None:
+def test_a_claim_that_needs_many_seeds_gets_no_command(runs: Runs) -> None:
     verdict = decided(runs)
-    measured = verdict.findings[0].measured
-    assert measured is not None
-    planned = units_expected(0.01, float(measured.found.sd), 5, verdict.level)
-    assert planned is not None
     assert verdict.needed is not None
-    assert verdict.needed[0] < planned < verdict.needed[1]
-    last, minutes = 5 + planned, round(planned * 2 * 57 / 60)
-    told = f"{minutes} min" if minutes < 120 else f"{round(minutes / 60)} h"
-    assert next_step(verdict) == (
-        f"next step, {planned} new seeds decide it with 80% probability: "
-        f"`minrl sweep ours.yaml --add-seeds 6-{last}` for about {told}, then `minrl claims ours --only-seeds 6-{last}`"
-    )
+    assert verdict.needed[0] > 40
+    assert (verdict.more_seeds, verdict.needed_if_reevaluated) == (None, None)
+    assert "already excluded" in next_step(verdict)
+    assert str(verdict.needed[0]) not in next_step(verdict)
 
 
 @pytest.mark.usefixtures("noisy")
 def test_fewer_seeds_are_enough_with_a_better_evaluation(runs: Runs) -> None:
     """60 of 64 parts of the noise go."""
     verdict = decided(runs)
-    measured = verdict.findings[0].measured
-    assert measured is not None
-    sd = float(measured.found.sd)
-    assert verdict.planned is not None
-    assert verdict.planned == units_expected(0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64)
-    last = 5 + verdict.planned
-    assert next_step(verdict).startswith(
-        f"next step, {verdict.planned} new seeds evaluated with 64 responses to each problem decide it with 80% "
-        f"probability: `minrl sweep ours.yaml --add-seeds 6-{last}` for about"
-    )
-    assert f"`minrl reevaluate ours`, then `minrl claims ours --only-seeds 6-{last}`" in next_step(verdict)
-    assert f"would decide it, or about {verdict.planned} evaluated with 64 responses to each problem (" in sentence(
-        verdict
-    )
+    sd = float(verdict.findings[0].pairs.values.std(ddof=1))
+    assert verdict.needed_if_reevaluated == units_expected(0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64)
+    assert "90% of the variance is evaluation noise" in next_step(verdict)
+    found = detectable(verdict, runs, cost_of(runs), 64, 10)
+    assert power_t(found, sd * (0.1 + 0.9 * 4 / 64) ** 0.5, 10, 0.025) == pytest.approx(0.8)
 
 
 @pytest.mark.usefixtures("noisy")
@@ -107,8 +92,9 @@ def test_the_cheapest_plan_depends_on_how_long_an_evaluation_takes(seconds: floa
     cost = cost_of(timed)
     assert (cost.training, cost.response) == pytest.approx((2 * 57, 2 * seconds / 4))
     verdict = decided(timed)
-    assert verdict.responses == responses
-    assert ("reevaluate ours --k" in next_step(verdict)) is (responses in (16, 256))
+    best = min(_plans(verdict, timed, cost))
+    assert best.responses == responses
+    assert verdict.needed_if_reevaluated == (best.units if responses else None)
 
 
 @pytest.mark.usefixtures("noisy")
@@ -135,13 +121,12 @@ def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: py
     verdict = decided(replace(runs, runs=runs.runs.assign(**settings)))
     found = _noise(verdict.findings[0], runs, 64, 192)
     assert (found.variance, found.left) == pytest.approx((0.9 * variance * 6, (0.6 / 32 + 0.3 / 2) / 0.9))
-    assert "evaluated with 64 responses to each of 192 problems" in next_step(verdict)
 
 
 @pytest.mark.usefixtures("noisy")
 def test_a_claims_file_that_names_the_late_accuracy_gains_nothing_from_it(runs: Runs) -> None:
     verdict = decided(runs, "score")
-    assert verdict.responses == 0
+    assert verdict.needed_if_reevaluated is None
     assert "reevaluate" not in next_step(verdict)
 
 
@@ -149,11 +134,11 @@ def test_two_seeds_are_no_spread_to_plan_from(runs: Runs) -> None:
     few = replace(runs, runs=runs.runs[runs.runs["seed"] < 2])
     verdict = decided(few)
     assert verdict.needed is None
-    assert next_step(verdict).startswith("next step, for a first test: `minrl sweep ours.yaml --add-seeds 2-5`")
+    assert verdict.more_seeds == "`minrl sweep ours.yaml --add-seeds 2-5` for about 8 min"
     console = Console(width=200, record=True)
     console.print(overview([verdict], 80))
     printed = console.export_text()
-    assert "claim 1, next step, for a first test:\n  minrl sweep ours.yaml --add-seeds 2-5" in printed
+    assert "for a first test:\n  minrl sweep ours.yaml --add-seeds 2-5" in printed
     assert "1 claim: 1 undecided" in printed
 
 
@@ -174,12 +159,11 @@ def with_planned_seeds(runs, seeds, variant="mine"):
 @pytest.mark.parametrize("done", [2, 6])
 def test_an_unfinished_sweep_is_finished_before_seeds_are_added(runs, done):
     verdict = decided(with_planned_seeds(of_seeds(runs, range(done)), range(done, 10)))
-    assert next_step(verdict) == "next step, finish the planned trials: `minrl sweep ours.yaml`"
+    assert verdict.outlook is None
     assert sentence(verdict).endswith("Finish the planned trials first: `minrl sweep ours.yaml`.")
     assert "add seeds" not in sentence(verdict)
-    assert "would decide" not in sentence(verdict)
 
 
 def test_trials_that_the_claim_does_not_use_need_not_be_finished(runs):
-    assert "--add-seeds 6-" in next_step(decided(with_planned_seeds(runs, range(6), variant="other")))
-    assert "--add-seeds" in next_step(decided(of_seeds(with_planned_seeds(runs, []), range(2, 6))))
+    assert decided(with_planned_seeds(runs, range(6), variant="other")).outlook
+    assert decided(of_seeds(with_planned_seeds(runs, []), range(2, 6))).outlook
