@@ -232,8 +232,8 @@ class Study:
         undecided, not tested), sentence (text). The next ones are those of the deciding test: comparison (text),
         effect, low, high (in unit), unit (text), n (pairs of runs), about (bases: these base models, or recipe: all
         that are trained the same way). Then p_corrected (corrected for all claims of the question, even if only some
-        are requested), p_holm (its former name), and units_needed and units_needed_at_most (to decide an undecided
-        claim; NA if 10,000 are not enough).
+        are requested), p_holm (its former name), units_needed and units_needed_at_most (to find the relevant
+        difference; NA above 10,000), label, shown, chance_3, chance_5, chance_10, seeds_advised and next_step.
 
         Raises `ConfigError` for an unknown claim, and for runs that differ in more settings than a claim names.
         """

@@ -116,7 +116,8 @@ def follow(
     Returns whether the first study has a wrong verdict, whether one of its joint intervals misses the truth, and
     whether any study has a wrong verdict.
     """
-    errors, missed = [], False
+    errors: list[bool] = []
+    missed = False
     for _ in range(1 + ROUNDS):
         drawn = [np.array([rng.normal(truth(test), sd, n) for test in claim.tests]) for claim in claims]
         tests = [

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import numpy as np
-import pandas as pd
 
 from analysis.claims.advice import Advice
 from analysis.claims.outlook import Undecided, at_last_look, outlooks
@@ -38,17 +37,19 @@ def undecided(verdict: Verdict) -> Undecided:
     """The estimates of a tested claim, with the correlation that its runs show."""
     measured = [each.measured for each in verdict.findings if each.measured]
     bases = 1 if verdict.is_about_recipe else max(1, min(len(each.pairs.by_base) for each in verdict.findings))
-    common = pd.concat([_residuals(each) for each in verdict.findings], axis=1, join="inner")
-    return Undecided(verdict.claim, [each.found for each in measured], correlation_of(common.to_numpy().T), bases)
+    residuals = [_residuals(each) for each in verdict.findings]
+    common = [unit for unit in residuals[0] if all(unit in each for each in residuals)]
+    values = np.array([[each[unit] for unit in common] for each in residuals])
+    return Undecided(verdict.claim, [each.found for each in measured], correlation_of(values), bases)
 
 
-def _residuals(finding: Finding) -> pd.Series[float]:
+def _residuals(finding: Finding) -> dict[tuple[str, int | None], float]:
     """The differences of the independent units, without the mean of their base model if the bases are fixed."""
-    pairs = finding.pairs
-    values = pd.Series(np.asarray(pairs.values), pd.MultiIndex.from_arrays([pairs.bases, pairs.seeds]), dtype=float)
+    pairs, means = finding.pairs, finding.pairs.by_base
     if finding.measured is not None and finding.measured.about is About.recipe:
-        return values.groupby(level=0).mean()
-    return values - values.groupby(level=0).transform("mean")
+        return {(base, None): mean for base, mean in means.items()}
+    units = zip(pairs.bases, pairs.seeds, pairs.values, strict=True)
+    return {(base, seed): value - means[base] for base, seed, value in units}
 
 
 def _has_outlook(verdict: Verdict) -> bool:

@@ -18,7 +18,7 @@ from analysis.claims.page import page
 from analysis.claims.sentences import sentence
 from analysis.claims.shown import headline, shown
 from analysis.claims.verdicts import Finding, Joint, Verdict
-from analysis.compare.accounts import carried, thin
+from analysis.compare.accounts import carried, collapsed, thin
 from analysis.compare.estimator import Doubt
 from analysis.runs.names import columns_of
 from analysis.statistics.forecast import MORE
@@ -153,7 +153,7 @@ def _record(finding: Finding) -> dict[str, Any]:
         "low": low,
         "high": high,
         "n": finding.n,
-        "by_base": json.dumps(finding.pairs.by_base),
+        "by_base": json.dumps(_by_base(finding)),
         "left_out": "; ".join(finding.pairs.lost),
         "over_few_steps": "; ".join(thin(finding.pairs.accounts)),
         "not_complete": "; ".join(carried(finding.pairs.accounts)),
@@ -164,6 +164,8 @@ def _record(finding: Finding) -> dict[str, Any]:
     said, spread = measured.evidence, measured.heterogeneity
     return told | {
         "about": str(measured.about),
+        "method": str(finding.pairs.method),
+        "collapsed": "; ".join(collapsed(finding.pairs.accounts)),
         "independent_units": measured.found.n,
         "sd": as_float(measured.found.sd) if measured.found.df else None,
         "p": as_float(said.holds),
@@ -174,6 +176,10 @@ def _record(finding: Finding) -> dict[str, Any]:
         "p_of_equal_bases": None if spread is None else spread.p,
         **_width(finding),
     }
+
+
+def _by_base(finding: Finding) -> dict[str, float]:
+    return {} if finding.pairs.cells is None else finding.pairs.by_base
 
 
 def _width(finding: Finding) -> dict[str, float | None]:
@@ -231,8 +237,9 @@ def _with_differences(finding: Finding) -> dict[str, Any]:
     units = [
         {"base": base, "seed": seed, "difference": float(value)}
         for base, seed, value in zip(pairs.bases, pairs.seeds, pairs.values, strict=True)
+        if pairs.cells is not None  # runs without pairs have no differences of their own
     ]
-    return _record(finding) | former_test_columns(finding) | {"by_base": pairs.by_base, "units": units}
+    return _record(finding) | former_test_columns(finding) | {"by_base": _by_base(finding), "units": units}
 
 
 def _plain(value: Any) -> Any:

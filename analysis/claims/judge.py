@@ -24,7 +24,7 @@ from analysis.claims.needed import units_to_decide
 from analysis.claims.reading import load_claims
 from analysis.claims.sensitivity import at_value, with_values
 from analysis.claims.verdicts import Finding, Verdict
-from analysis.compare.estimator import Doubt
+from analysis.compare.estimator import Doubt, Method
 from analysis.compare.pairs import Differences, Pairing
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
@@ -32,7 +32,7 @@ from analysis.runs.comparability import check_comparable, studied
 from analysis.runs.pool import pool
 from analysis.runs.slices import averaged_axes
 from analysis.runs.tuning import refuse_tuning, tuned_settings
-from analysis.statistics.means import ALPHA, About, as_float
+from analysis.statistics.means import ALPHA, LEAST, About, as_float
 from trainer import keys
 
 Measuring = Callable[[Comparison, Differences], Measured]
@@ -47,6 +47,7 @@ def judge(
     by_value: bool = False,
     only: Collection[int] | None = None,
     confirm: Collection[int] | None = None,
+    unpaired: bool = False,
 ) -> list[Verdict]:
     """A verdict on every claim, in the order of the claims file.
 
@@ -57,6 +58,7 @@ def judge(
     only: the ids of the claims to test. They are still corrected for all claims of their question.
     confirm: the ids of the claims that were chosen before these runs were trained; by default those in their plan. Only
     these are tested, and they are corrected only for each other.
+    unpaired: uses Welch's test with all runs, also if they form pairs.
 
     Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
     a warning.
@@ -74,7 +76,7 @@ def judge(
     check_comparable(pooled, allowed=["*"])
     measured = partial(measure, looks=looks_of(sources), about=about)
     verdicts_of = partial(_judge, advice=Advice(sources, catalogue), measured=measured, families=families)
-    pairing = Pairing(pooled, catalogue, accept=accept)
+    pairing = Pairing(pooled, catalogue, accept=accept, unpaired=unpaired)
     verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(pairing, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and pairing.subtraction.has_logged(budget):
@@ -88,7 +90,7 @@ def judge(
         ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
         return verdicts
-    harsh = verdicts_of(Pairing(pooled, catalogue, after_stop="zero", accept=accept), catalogue)
+    harsh = verdicts_of(Pairing(pooled, catalogue, after_stop="zero", accept=accept, unpaired=unpaired), catalogue)
     return [
         replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
         for verdict, other in zip(verdicts, harsh, strict=True)
@@ -170,9 +172,10 @@ def _doubt(findings: Sequence[Finding], status: Status, family: int) -> Doubt | 
 def _finding(test: Comparison, claim: Claim, pairing: Pairing, measured: Measuring) -> Finding:
     test = pairing.settled(test, claim.may_differ or ())
     pairs = pairing.differences(test, claim.may_differ or ())
-    if pairs.sparse is not None:
-        pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), missing=pairs.sparse)
-    if not len(pairs.values):
+    lacks_bases = pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST
+    if missing := pairs.sparse or ("the runs form no pairs, and have too few base models" if lacks_bases else None):
+        pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
+    if not pairs.n:
         return Finding(test, pairs, Status.not_tested)
     found = measured(test, pairs)
     return Finding(test, pairs, decide([[(test, found.found)]]).status(0), found)

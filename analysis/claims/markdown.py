@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from analysis.claims.chances import HEADING, cell
 from analysis.claims.decision import Status
-from analysis.claims.sentences import confirming, found, interval, number, p_value
+from analysis.claims.sentences import confirming, found, interval, number, p_value, unusual
 from analysis.claims.shown import progress
 from analysis.claims.verdicts import Finding, Verdict, all_of, heading
 from trainer.escapes import for_markdown
@@ -34,7 +34,7 @@ def prose(text: str) -> str:
 
 def _row(verdict: Verdict) -> str:
     tests = "<br>".join(_test(finding) for finding in verdict.findings if finding.n)
-    tests += f"<br>{for_markdown(verdict.marks)}" if tests and verdict.marks else ""
+    tests += "".join(f"<br>{for_markdown(each)}" for each in (verdict.marks, *unusual(verdict)) if tests and each)
     shown = ", ".join(filter(None, (f"**{verdict.label}**", progress(verdict))))
     cells = (
         verdict.claim.id,

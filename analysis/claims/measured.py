@@ -18,16 +18,20 @@ class Measured:
     """The result of one comparison: the estimate, what it applies to, and its uncorrected p-values.
 
     heterogeneity: how much the base models differ, if several of them have several seeds.
+    without_collapsed: the estimate without the collapsed runs, if there are any. It is never tested.
     """
 
     found: Checked
     about: About
     evidence: Evidence
     heterogeneity: Heterogeneity | None
+    without_collapsed: Checked | None = None
 
 
 def measure(test: Comparison, pairs: Differences, looks: Looks, about: About | None = None) -> Measured:
-    """Estimates the mean of at least one paired difference. `about` defaults to what the design of the runs allows."""
-    about = about or subject(pairs.bases)
+    """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
+    about = (about or subject(pairs.bases)) if pairs.samples is None else pairs.samples.about
     found = estimated(pairs, looks, about)
-    return Measured(found, about, evidence(test, found), heterogeneity(pairs.values, pairs.bases))
+    spread = heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
+    without = None if pairs.without is None else estimated(pairs.without, looks, about)
+    return Measured(found, about, evidence(test, found), spread, without)

@@ -76,12 +76,12 @@ def count_verdicts(verdicts: Sequence[Verdict]) -> str:
 
 
 PROTOCOL = (
-    "Effects are mean differences between runs of the same seed and base model. They apply to any base model trained "
-    "the same way if there are at least five, or one for each seed; otherwise to these base models only. A difference "
-    "below the one that matters, which the claims file defines, is no relevant difference. All tests of a claim must "
-    "hold. If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). The "
-    "interval and the two-sided p of a single test are not corrected for the number of claims. Joint intervals are: "
-    "those of one question hold together with 95%. Chance: that new seeds, tested on their own, give a verdict."
+    "Effects are mean differences between runs of the same seed and base model, unless a claim names Welch's test. "
+    "They apply to any base model trained the same way if there are at least five, or one for each seed; otherwise to "
+    "these base models only. The claims file defines which differences are relevant. All tests of a claim must hold. "
+    "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). The row of a "
+    "test is not corrected for the number of claims. Intervals in the summary are joint: those of one question hold "
+    "together with 95%. The last column is the chance that new seeds, tested on their own, give a verdict."
 )
 
 
@@ -93,7 +93,7 @@ def summary(verdicts: Sequence[Verdict]) -> str:
         f"<td class=n>{p_value(v.p)}</td><td class=n>{escape(cell(v))}</td></tr>"
         for v in verdicts
     ]
-    head = f"<tr><th class=n>#<th>claim<th>{heading(verdicts)}<th class=n>pairs<th class=n>corrected p"
+    head = f"<tr><th class=n>#<th>claim<th>{heading(verdicts)}<th class=n>n<th class=n>corrected p"
     head += f"<th class=c>{HEADING}</tr>"
     note = f"<p>{escape(confirming(verdicts))}</p>" if confirming(verdicts) else ""
     return f"{note}<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
@@ -151,7 +151,8 @@ def _row(finding: Finding) -> str:
     if not finding.n:
         return f"<tr><td>{words}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
     bases = [f"base {base}: {number(effect, finding, True)}" for base, effect in finding.pairs.by_base.items()]
-    remarks = [", ".join(bases) + (" (they differ)" if finding.bases_differ else "")] if len(bases) > 1 else []
+    has_bases = len(bases) > 1 and finding.pairs.samples is None
+    remarks = [", ".join(bases) + (" (they differ)" if finding.bases_differ else "")] if has_bases else []
     remarks += finding.pairs.notes
     tested = comparison.test is not Kind.description
     cells = [

@@ -12,7 +12,7 @@ from analysis.claims.decision import Status
 from analysis.claims.shown import shown
 from analysis.claims.verdicts import Finding, Verdict
 from analysis.measures.endpoints import STEPS
-from analysis.statistics.means import About
+from analysis.statistics.means import About, as_float
 from analysis.statistics.skewness import is_skewed
 
 FEW = 5  # with fewer pairs, a verdict mentions that it assumes normally distributed differences
@@ -125,12 +125,33 @@ def doubted(verdict: Verdict) -> str:
     return f"the verdict that the intervals suggest depends on {verdict.doubt}: {verdict.doubt.remedy}"
 
 
+def unusual(verdict: Verdict) -> list[str]:
+    """Sentences on a test without pairs, and on what collapsed runs change."""
+    found = ["Welch's test: the runs are not paired."] if any(each.is_welch for each in verdict.findings) else []
+    for finding in verdict.findings:
+        if finding.measured is not None and (without := finding.measured.without_collapsed) is not None:
+            sizes = [number(each, finding, signed=True) for each in (finding.effect, as_float(without.mean))]
+            words = f"{finding.comparison.pair} in {finding.comparison.measured.words}"
+            found.append(f"{words} is {sizes[0]} with the collapsed runs, and {sizes[1]} without.")
+    return found
+
+
+def method(verdicts: Sequence[Verdict]) -> str:
+    """``Paired t tests``: the tests behind these verdicts; "" if there are too few runs for any."""
+    tested = [each for verdict in verdicts if verdict.status is not Status.not_tested for each in verdict.findings]
+    kinds = {each.is_welch for each in tested if each.measured and each.measured.found.is_shown}
+    names = [name for is_welch, name in ((False, "Paired"), (True, "Welch's")) if is_welch in kinds]
+    return f"{' and '.join(names)} t tests" if names else ""
+
+
 def cautions(verdict: Verdict) -> list[str]:
     """What readers must know about the tests behind a verdict."""
     found = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
     deciding, decided = verdict.deciding, verdict.status not in (Status.undecided, Status.not_tested)
+    found += unusual(verdict)
     if decided and deciding.n < FEW:
-        found.append(f"With {deciding.n} pairs of runs, this relies on normally distributed differences.")
+        runs = "runs on one side" if deciding.is_welch else "pairs of runs"
+        found.append(f"With {deciding.n} {runs}, this relies on normally distributed differences.")
     skewed = [each for each in verdict.findings if is_skewed(each.pairs.values)]
     if decided and skewed:
         words = " and ".join(dict.fromkeys(each.comparison.measured.words for each in skewed))
@@ -139,7 +160,12 @@ def cautions(verdict: Verdict) -> list[str]:
 
 
 def units(finding: Finding) -> str:
-    """``5 seeds``, ``10 seeds on 2 base models``, or ``10 base models`` if each seed has its own."""
+    """``5 seeds``, ``10 seeds on 2 base models``, or ``10 base models`` if each seed has its own.
+
+    Without pairs, it is ``5 and 3 runs``.
+    """
+    if finding.pairs.samples is not None and finding.pairs.cells is None:
+        return "{} and {} runs".format(*finding.pairs.counts)
     several = len(finding.pairs.by_base)
     if several > 1 and several == finding.n:
         return f"{several} base models"

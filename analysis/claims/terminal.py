@@ -17,7 +17,18 @@ from analysis.claims.catalogue import Comparison
 from analysis.claims.cost import duration
 from analysis.claims.decision import Status
 from analysis.claims.outlook import Outlook
-from analysis.claims.sentences import cautions, confirming, corrected_p, doubted, interval, number, p_value, subject
+from analysis.claims.sentences import (
+    cautions,
+    confirming,
+    corrected_p,
+    doubted,
+    interval,
+    method,
+    number,
+    p_value,
+    subject,
+    unusual,
+)
 from analysis.claims.shown import headline, shown
 from analysis.claims.verdicts import Finding, Verdict, all_of, counted, heading
 from analysis.compare.accounts import merged
@@ -42,12 +53,11 @@ MARKS = {
 }
 NOTE = (
     "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). effect: mean "
-    "difference between paired runs, with its 95% interval. n: pairs of runs. "
+    "difference between runs, with its 95% interval. n: pairs of runs, or runs on the smaller side. "
     f"{' '.join(MARKS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
     "The row of a test is not corrected for the number of claims, and its p is two-sided. Intervals in sentences are "
     "joint: all of one question hold together with 95%."
 )
-OVERVIEW = "Intervals are corrected for all tests of a question. --details prints more."
 
 # Headings and widths of the columns after a test. The text before them gets the remaining width.
 _OF_TEST = (("holds if", 14), ("effect", 8), ("95% interval", 19), ("n", 3))
@@ -76,12 +86,18 @@ def overview(verdicts: Sequence[Verdict], width: int) -> Group:
     return Group(*parts, _counts(verdicts), *untested, *_next_steps(tested, width))
 
 
+def footer(verdicts: Sequence[Verdict]) -> str:
+    """The line below the `overview`."""
+    tests = method(verdicts)
+    return (f"{tests}, joint 95% intervals for each question. " if tests else "") + "--details prints more."
+
+
 def _marked(verdict: Verdict, columns: Columns) -> Iterator[RenderableType]:
     yield _claim_line(verdict, columns)
     yield from _shown(verdict)
     if told := "; ".join(filter(None, (verdict.marks, verdict.doubt and doubted(verdict)))):
         yield _note(told, "magenta")
-    yield from (_note(sentence, "magenta") for sentence in at_other_budgets(verdict))
+    yield from (_note(sentence, "magenta") for sentence in (*unusual(verdict), *at_other_budgets(verdict)))
 
 
 def _shown(verdict: Verdict) -> Iterator[RenderableType]:

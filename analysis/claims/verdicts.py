@@ -12,7 +12,7 @@ from analysis.claims.decision import Evidence, Status, decide, label
 from analysis.claims.measured import Measured, is_interim
 from analysis.claims.outlook import Outlook
 from analysis.compare.accounts import marks
-from analysis.compare.estimator import Checked, Doubt
+from analysis.compare.estimator import Checked, Doubt, Method
 from analysis.compare.pairs import Differences, no_run_of, place
 from analysis.compare.width import Width
 from analysis.measures.x_axis import XAxis
@@ -36,8 +36,12 @@ class Finding:
 
     @property
     def n(self) -> int:
-        """The number of pairs of runs."""
-        return len(self.pairs.values)
+        """The number of pairs of runs, or without pairs that of the runs on the smaller side."""
+        return self.pairs.n
+
+    @property
+    def is_welch(self) -> bool:
+        return self.pairs.method is Method.welch
 
     @property
     def effect(self) -> float:

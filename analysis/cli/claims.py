@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from analysis.cli.options import AsJson, Budget, OnlySeeds, warn_if_incomplete, with_seeds
+from analysis.cli.options import AsJson, Budget, OnlySeeds, Unpaired, warn_if_incomplete, with_seeds
 from analysis.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
 from analysis.measures.x_axis import XAxis
 from trainer.cli.options import RunsDir, TrackingUri
@@ -67,6 +67,7 @@ def claims_command(
             show_default=False,
         ),
     ] = None,
+    unpaired: Unpaired = False,
     accept_differences: Annotated[
         bool,
         typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
@@ -114,7 +115,7 @@ def claims_command(
     from analysis.claims.next_step import with_next_steps
     from analysis.claims.reading import find_claims, load_claims
     from analysis.claims.sensitivity import values_tables
-    from analysis.claims.terminal import NOTE, OVERVIEW, overview, terminal_table
+    from analysis.claims.terminal import NOTE, footer, overview, terminal_table
     from analysis.measures.endpoints import KEY_PATTERNS
     from analysis.measures.spent import SPENT
     from analysis.statistics.means import About
@@ -130,7 +131,9 @@ def claims_command(
     catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
     chosen, scope = with_seeds(found, only_seeds), None if about is None else About(about)
     ids = None if confirm is None else claim_ids(confirm, "--confirm")
-    judged = judge(chosen, catalogue, accept_differences, scope, COMPARED, by_value=True, confirm=ids)
+    judged = judge(
+        chosen, catalogue, accept_differences, scope, COMPARED, by_value=True, confirm=ids, unpaired=unpaired
+    )
     options = (f" --about {about}" if about else "") + (" --accept-differences" if accept_differences else "")
     verdicts = with_next_steps(judged, chosen, catalogue, options)
     if as_json:
@@ -145,7 +148,7 @@ def claims_command(
         console.print((terminal_table if details else overview)(here, console.width), "", crop=False)
         for table in values_tables(verdicts, catalogue):
             console.print(table, "", sep="\n", highlight=False)
-        console.print(NOTE if details else OVERVIEW, style="dim", highlight=False)
+        console.print(NOTE if details else footer(verdicts), style="dim", highlight=False)
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
     first, *others = write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label)

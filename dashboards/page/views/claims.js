@@ -19,7 +19,7 @@ export async function show(place) {
     const order = (row) => (DECIDED.includes(row.verdict) ? 0 : row.verdict !== "undecided" ? 2 : row.shown === row.verdict ? 1 : 0.5);
     const tested = rows.filter((row) => order(row) < 2).sort((one, other) => order(one) - order(other));
     const untested = rows.filter((row) => order(row) === 2);
-    const head = ["claim", heading, "difference", "95% interval", "corrected p", "pairs"];
+    const head = ["claim", heading, "difference", "95% interval", "corrected p", "n"];
     refill(
       place,
       h("div", { class: "controls" }, pick),

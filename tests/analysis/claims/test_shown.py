@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ from analysis.claims.judge import judge
 from analysis.claims.markdown import markdown
 from analysis.claims.next_step import with_next_steps
 from analysis.claims.page import page
+from analysis.claims.sentences import sentence
 from analysis.claims.shown import progress, shown
 from analysis.claims.verdicts import Verdict
 from analysis.runs import Runs
@@ -173,3 +175,33 @@ def test_a_confirmation_does_not_help_other_claims_or_pooled_runs(
     assert judge(both, claims)[0].family == 9
     assert "another file" in caplog.text
     assert "test it alone" in caplog.text
+
+
+def test_runs_with_other_seeds_get_welchs_test(planted: Planted) -> None:
+    sides = [planted({"mine": {SCORE: 0.1}}, range(10, 14), sweep="a"), planted({"grpo": {}}, range(6), sweep="b")]
+    values = [each.metrics.query("key == @SCORE and step == 20")["value"] for each in sides]
+    [verdict] = judge(sides, catalogue((BETTER,)), confirm=[1])
+    assert verdict.status is Status.supported
+    assert verdict.p == pytest.approx(scipy.stats.ttest_ind(*values, equal_var=False).pvalue)
+    assert "Welch" in markdown([verdict])
+    [test] = json.loads(as_json([verdict]))[0]["tests"]
+    assert (test["method"], test["n"], test["units"]) == ("welch", 4, [])
+
+
+def test_paired_runs_get_it_on_request(planted: Planted) -> None:
+    runs, claims = study(planted, 3.0), catalogue((BETTER, TRAINS))
+    verdict = with_next_steps(judge([runs], claims, unpaired=True), [runs], claims)[0]
+    assert verdict.deciding.is_welch
+    assert verdict.outlook is not None
+    assert not judge([runs], claims)[0].deciding.is_welch
+
+
+def test_collapsed_runs_are_named_with_the_difference_without_them(planted: Planted) -> None:
+    runs = planted({"grpo": {}, "mine": {SCORE: 0.05}}, range(5), noise=0.001)
+    points = runs.metrics
+    falls = (points["variant"] == "mine") & (points["seed"] == 2) & (points["step"] > 10)
+    [verdict] = judged(replace(runs, metrics=points.assign(value=points["value"].mask(falls, 0.01))), (BETTER,))
+    assert "1 of 5 collapsed" in verdict.marks
+    assert verdict.deciding.effect < 0
+    [without] = re.findall(r"\+([\d.]+) without", sentence(verdict))
+    assert float(without) == pytest.approx(0.05, abs=0.003)
