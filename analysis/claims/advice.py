@@ -70,7 +70,11 @@ class Advice:
         if places:
             text += f" {'and' if lacking else 'with'} {', '.join(dict.fromkeys(places))} among its axes"
         plural = "s" if len(claim.sweeps) > 1 else ""
-        return text + (f" (as in the built-in sweep{plural} {' and '.join(claim.sweeps)})" if lacking or places else "")
+        return text + (
+            f" (as in the built-in sweep{plural} {' and '.join(claim.sweeps)})"
+            if (lacking or places) and claim.sweeps
+            else ""
+        )
 
     def more_seeds(self, verdict: Verdict) -> str | None:
         """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.

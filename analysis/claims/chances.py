@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from analysis.claims.cost import about
+from analysis.claims.cost import about, duration
 from analysis.claims.verdicts import Verdict
 from analysis.statistics.forecast import MORE
 
@@ -29,8 +29,10 @@ def next_step(verdict: Verdict) -> str:
         more = f"{seeds} more {units(verdict)}{about(outlook.seconds * max(outlook.chances))}"
         return f"At the last planned look, after {more}, the chance of a verdict is {chances}{run}"
     said = f"With {seeds} new {units(verdict)}, the chance of a verdict is {chances}."
+    if round(outlook.seconds * min(outlook.chances) / 60):
+        said += f" They take about {listed((duration(outlook.seconds * more) for more in outlook.chances), 'or')}."
     if outlook.seeds is None:
-        return f"{said} Differences outside the joint intervals are already excluded.{_noise(verdict)}"
+        return f"{said} Differences outside the intervals are already excluded.{_noise(verdict)}"
     return f"{said} {confirmation(verdict)}{run}"
 
 

@@ -28,8 +28,8 @@ def markdown(verdicts: Sequence[Verdict]) -> str:
 
 def prose(text: str) -> str:
     """A sentence as Markdown, with commands as code."""
-    parts = re.split("(`minrl [^`\n]+`)", text)
-    return "".join(part if place % 2 else for_markdown(part) for place, part in enumerate(parts))
+    parts = re.split("(`minrl [^`\n]+`[.,]?)", text)
+    return " ".join(filter(None, (part if place % 2 else for_markdown(part) for place, part in enumerate(parts))))
 
 
 def _row(verdict: Verdict) -> str:
