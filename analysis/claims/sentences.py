@@ -39,7 +39,7 @@ def found(verdict: Verdict) -> str:
         weakest = "weakest" if verdict.status in (Status.supported, Status.undecided) else "clearest"
         which = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
         parts = [f"{which}{fact(deciding)}."]
-    parts += filter(None, [next_step(verdict)])
+    parts += filter(None, [confirming([verdict]), next_step(verdict)])
     parts += [f"Runs: {verdict.marks}."] if verdict.marks else []
     parts += cautions(verdict)
     differing = deciding.bases_differ

@@ -34,5 +34,6 @@ export async function show(place) {
 function line(row) {
   const badge = h("span", { class: `verdict ${row.verdict.replaceAll(" ", "-")}` }, row.shown);
   const interval = row.low === null ? "–" : `${signed(row.low)} to ${signed(row.high)}`;
-  return [row.statement, badge, prose(row.sentence), interval, chance(row.low === null ? null : row.p), String(row.n)];
+  const said = h("div", {}, prose(row.sentence.replace(row.next_step, "")), row.next_step ? h("div", { class: "faint" }, prose(row.next_step)) : "");
+  return [`${row.claim}. ${row.statement}`, badge, said, interval, chance(row.low === null ? null : row.p), String(row.n)];
 }
