@@ -2,7 +2,7 @@
 
     python -m benchmarks.chances [--studies 2000] [--splits 20] [ARCHIVE...]
 
-Prints three tables in Markdown. It takes about ten minutes. Predictions and verdicts come from the functions that the
+Prints three tables in Markdown. It takes about 13 minutes. Predictions and verdicts come from the functions that the
 command uses.
 
 1. Predicted and realised chances on normal data. A first study has five or ten seeds and one to three correlated tests.
