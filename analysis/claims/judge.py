@@ -18,12 +18,13 @@ from analysis.claims.advice import Advice
 from analysis.claims.budgets import with_budget
 from analysis.claims.catalogue import Catalogue, Claim, Comparison
 from analysis.claims.decision import Decision, Status, decide
+from analysis.claims.declared import confirmed
 from analysis.claims.measured import Measured, looks_of, measure
 from analysis.claims.needed import units_to_decide
 from analysis.claims.reading import load_claims
 from analysis.claims.sensitivity import at_value, with_values
 from analysis.claims.verdicts import Finding, Verdict
-from analysis.compare.estimator import Doubt
+from analysis.compare.estimator import Doubt, Method
 from analysis.compare.pairs import Differences, Pairing
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
@@ -31,7 +32,7 @@ from analysis.runs.comparability import check_comparable, studied
 from analysis.runs.pool import pool
 from analysis.runs.slices import averaged_axes
 from analysis.runs.tuning import refuse_tuning, tuned_settings
-from analysis.statistics.means import ALPHA, About, as_float
+from analysis.statistics.means import ALPHA, LEAST, About, as_float
 from trainer import keys
 
 Measuring = Callable[[Comparison, Differences], Measured]
@@ -45,6 +46,8 @@ def judge(
     budgets: Sequence[XAxis] = (),
     by_value: bool = False,
     only: Collection[int] | None = None,
+    confirm: Collection[int] | None = None,
+    unpaired: bool = False,
 ) -> list[Verdict]:
     """A verdict on every claim, in the order of the claims file.
 
@@ -53,6 +56,9 @@ def judge(
     budgets: also finds the verdicts that change at these budgets, if the runs have logged them.
     by_value: also finds the verdicts at each value of the axes.
     only: the ids of the claims to test. They are still corrected for all claims of their question.
+    confirm: the ids of the claims that were chosen before these runs were trained; by default those in their plan. Only
+    these are tested, and they are corrected only for each other.
+    unpaired: uses Welch's test with all runs, also if they form pairs.
 
     Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
     a warning.
@@ -60,6 +66,8 @@ def judge(
     pooled = pool(sources, accept)
     tuned = tuned_settings(sources)
     catalogue = (catalogue or load_claims()).allowing(studied(sources), tuned)
+    if confirms := confirmed(sources, catalogue, confirm):
+        catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
     families = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
@@ -68,8 +76,8 @@ def judge(
     check_comparable(pooled, allowed=["*"])
     measured = partial(measure, looks=looks_of(sources), about=about)
     verdicts_of = partial(_judge, advice=Advice(sources, catalogue), measured=measured, families=families)
-    pairing = Pairing(pooled, catalogue, accept=accept)
-    verdicts = [replace(each, tuned=tuned) for each in verdicts_of(pairing, catalogue)]
+    pairing = Pairing(pooled, catalogue, accept=accept, unpaired=unpaired)
+    verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(pairing, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and pairing.subtraction.has_logged(budget):
             others = verdicts_of(pairing, catalogue.at_budget(budget))
@@ -82,7 +90,7 @@ def judge(
         ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
         return verdicts
-    harsh = verdicts_of(Pairing(pooled, catalogue, after_stop="zero", accept=accept), catalogue)
+    harsh = verdicts_of(Pairing(pooled, catalogue, after_stop="zero", accept=accept, unpaired=unpaired), catalogue)
     return [
         replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
         for verdict, other in zip(verdicts, harsh, strict=True)
@@ -119,7 +127,6 @@ def _verdict(
 ) -> Verdict:
     """judged: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
     pairs = [finding.pairs for finding in findings]
-    looked = all(finding.measured is not None and finding.measured.found.is_shown for finding in findings)
     status, p, p_opposite, level, needed, doubt = Status.not_tested, math.nan, math.nan, math.nan, None, None
     if judged is not None:
         decision, row = judged
@@ -128,8 +135,7 @@ def _verdict(
         doubt = _doubt(findings, status, family)
         needed = units_to_decide(findings, level) if status is Status.undecided and doubt is None else None
         p_opposite = _opposite(findings, level)
-    is_open = status is Status.undecided and doubt is None  # more seeds do not remove a doubt
-    return Verdict(
+    verdict = Verdict(
         claim=claim,
         status=status,
         findings=tuple(findings),
@@ -141,13 +147,15 @@ def _verdict(
         sweeps=tuple(dict.fromkeys(pairing.table["sweep"].astype(str))),
         kinds=pairing.kinds(claim.roles),
         to_run=advice.runs_for(claim, pairs),
-        more_seeds=advice.more_seeds(claim, pairs, needed, looked) if is_open else None,
+        more_seeds=None,
         p_opposite=p_opposite,
         family=family,
         level=level,
-        unfinished=is_open and advice.is_unfinished(claim, pairs),
         doubt=doubt,
     )
+    if not verdict.is_open:
+        return verdict
+    return replace(verdict, more_seeds=advice.more_seeds(verdict), unfinished=advice.is_unfinished(verdict))
 
 
 def _doubt(findings: Sequence[Finding], status: Status, family: int) -> Doubt | None:
@@ -164,9 +172,10 @@ def _doubt(findings: Sequence[Finding], status: Status, family: int) -> Doubt | 
 def _finding(test: Comparison, claim: Claim, pairing: Pairing, measured: Measuring) -> Finding:
     test = pairing.settled(test, claim.may_differ or ())
     pairs = pairing.differences(test, claim.may_differ or ())
-    if pairs.sparse is not None:
-        pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), missing=pairs.sparse)
-    if not len(pairs.values):
+    lacks_bases = pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST
+    if missing := pairs.sparse or ("the runs form no pairs, and have too few base models" if lacks_bases else None):
+        pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
+    if not pairs.n:
         return Finding(test, pairs, Status.not_tested)
     found = measured(test, pairs)
     return Finding(test, pairs, decide([[(test, found.found)]]).status(0), found)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from analysis.cli.options import AsJson, Budget, OnlySeeds, warn_if_incomplete, with_seeds
+from analysis.cli.options import AsJson, Budget, OnlySeeds, Unpaired, warn_if_incomplete, with_seeds
 from analysis.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
 from analysis.measures.x_axis import XAxis
 from trainer.cli.options import RunsDir, TrackingUri
@@ -57,6 +58,16 @@ def claims_command(
     ] = None,
     budget: Budget = XAxis.step,
     only_seeds: OnlySeeds = None,
+    confirm: Annotated[
+        str | None,
+        typer.Option(
+            metavar="CLAIMS",
+            help="Test only these claims, e.g. 3,6, without correction for the others. Valid only if you chose them "
+            "before you trained these runs.",
+            show_default=False,
+        ),
+    ] = None,
+    unpaired: Unpaired = False,
     accept_differences: Annotated[
         bool,
         typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
@@ -96,14 +107,15 @@ def claims_command(
         return
     if not sweeps:
         raise ConfigError("name the sweeps to test, as in `minrl claims quickstart`")
-    from analysis.claims.budgets import COMPARED, budgets_table
+    from analysis.claims.budgets import COMPARED
+    from analysis.claims.declared import claim_ids
     from analysis.claims.files import as_json as verdicts_as_json
     from analysis.claims.files import write
     from analysis.claims.judge import judge
     from analysis.claims.next_step import with_next_steps
     from analysis.claims.reading import find_claims, load_claims
     from analysis.claims.sensitivity import values_tables
-    from analysis.claims.terminal import NOTE, OVERVIEW, overview, terminal_table
+    from analysis.claims.terminal import NOTE, footer, overview, terminal_table
     from analysis.measures.endpoints import KEY_PATTERNS
     from analysis.measures.spent import SPENT
     from analysis.statistics.means import About
@@ -118,8 +130,12 @@ def claims_command(
     # The default file depends on the sweep's name, which an archive or a sweep file contains.
     catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
     chosen, scope = with_seeds(found, only_seeds), None if about is None else About(about)
-    judged = judge(chosen, catalogue, accept_differences, scope, COMPARED, by_value=True)
-    verdicts = with_next_steps(judged, chosen, catalogue)
+    ids = None if confirm is None else claim_ids(confirm, "--confirm")
+    judged = judge(
+        chosen, catalogue, accept_differences, scope, COMPARED, by_value=True, confirm=ids, unpaired=unpaired
+    )
+    options = (f" --about {about}" if about else "") + (" --accept-differences" if accept_differences else "")
+    verdicts = with_next_steps(judged, chosen, catalogue, options)
     if as_json:
         typer.echo(verdicts_as_json(verdicts), nl=False)
     else:
@@ -130,12 +146,11 @@ def claims_command(
             for each in verdicts
         ]
         console.print((terminal_table if details else overview)(here, console.width), "", crop=False)
-        if (changed := budgets_table(verdicts)) is not None:
-            console.print("Verdicts that change with the budget (--budget):", changed, "", sep="\n", highlight=False)
         for table in values_tables(verdicts, catalogue):
             console.print(table, "", sep="\n", highlight=False)
-        console.print(NOTE if details else OVERVIEW, style="dim", highlight=False)
+        console.print(NOTE if details else footer(verdicts), style="dim", highlight=False)
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
-    for path in write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label):
-        typer.echo(str(path), err=as_json)
+    first, *others = write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label)
+    short = f"{first} (also {', '.join(path.suffix for path in others)})"  # programs get a line for each file
+    typer.echo(short if sys.stdout.isatty() else "\n".join(map(str, (first, *others))), err=as_json)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pandas as pd
 
-from analysis.claims.decision import OF_PAPERS
 from analysis.claims.reading import of_other_papers
 from analysis.claims.verdicts import heading_for
 from analysis.runs.names import described
@@ -14,14 +14,18 @@ from dashboards.documents.shown import Seen, Shown
 from trainer.commands import with_commands
 from trainer.errors import ConfigError, nearest
 
-COLUMNS = ["claim", "statement", "verdict", "sentence", "comparison", "unit", "effect", "low", "high", "p_holm", "n"]
+COLUMNS = [
+    *("claim", "statement", "verdict", "label", "sentence", "next_step"),
+    *("comparison", "unit", "effect", "low", "high", "p_holm", "n"),
+]
 
 
 def claims(shown: Shown, file: str | None = None) -> dict[str, Any]:
     """The verdict on each claim.
 
-    rows: claim, statement, verdict, shown (the verdict for readers), sentence, comparison, unit (text), effect, low,
-    high, p (None if there is none), n. heading: of the verdicts. files: the names of other built-in claims.
+    rows: claim, statement, verdict, shown (the verdict for readers), sentence, next_step (a part of it),
+    comparison, unit (text), effect, low, high, p (None if there is none), n. heading: of the verdicts.
+    files: the names of other built-in claims.
 
     `file` must be one of these names and not a path, because a claims file may contain code. By default the claims are
     those of the sweep, or of arXiv 2504.11343.
@@ -30,19 +34,24 @@ def claims(shown: Shown, file: str | None = None) -> dict[str, Any]:
         raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, [*of_other_papers()])}")
     seen = shown.seen()
     rows = judged(seen, file)
-    if not shown.sent:
-        rows = [{**row, "sentence": with_commands(row["sentence"], shown.runs_dir, shown.tracking_uri)} for row in rows]
+    rows = [row | {name: _for_reader(row[name], shown, seen) for name in ("sentence", "next_step")} for row in rows]
     return {"rows": rows, "heading": heading_for(described(seen.runs.runs)), "files": [*of_other_papers()]}
+
+
+def _for_reader(text: str, shown: Shown, seen: Seen) -> str:
+    """Commands that work on this machine. A page that is sent to others names archives without their folders."""
+    if not shown.sent:
+        return with_commands(text, shown.runs_dir, shown.tracking_uri)
+    for path in (Path(source.source) for source in seen.sources if source.source):
+        text = text.replace(f"{path}:", f"{path.name}:")
+    return text
 
 
 def judged(seen: Seen, file: str | None = None) -> list[dict[str, Any]]:
     """The rows of `claims`."""
     table = seen.study.verdicts(claims=file, accept_differences=seen.accept_differences)
-    rows = table[COLUMNS].rename(columns={"p_holm": "p"}).to_dict("records")
-    plain: list[dict[str, Any]] = [
-        {str(key): None if pd.isna(value) else _plain(value) for key, value in row.items()} for row in rows
-    ]
-    return [{**row, "shown": OF_PAPERS.get(row["verdict"], row["verdict"])} for row in plain]
+    rows = table[COLUMNS].rename(columns={"p_holm": "p", "label": "shown"}).to_dict("records")
+    return [{str(key): None if pd.isna(value) else _plain(value) for key, value in row.items()} for row in rows]
 
 
 def _plain(value: Any) -> Any:
