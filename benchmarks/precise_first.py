@@ -18,13 +18,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from analysis.claims.catalogue import Comparison, Direction, Kind
-from analysis.claims.cost import Cost
 from analysis.claims.decision import Status
 from analysis.claims.measured import measure
 from analysis.claims.needed import units_for_noise
 from analysis.claims.precision import fastest
 from analysis.claims.verdicts import Finding
 from analysis.compare.pairs import Differences
+from analysis.measures.cost import Cost
 from analysis.measures.evaluations import Drawn, by_problem
 from analysis.statistics.means import ALPHA, Array, estimate
 from benchmarks.calibration import LOOKS, Rate, wrong

@@ -11,12 +11,12 @@ from pathlib import Path
 from shlex import quote
 
 from analysis.claims.catalogue import Catalogue, Claim
-from analysis.claims.cost import Cost, about, cost_of, later_evaluation
 from analysis.claims.declared import confirmation_name, declared_in
 from analysis.claims.reading import claims_option
 from analysis.claims.verdicts import Verdict
 from analysis.compare.pairs import Differences, has_value
 from analysis.compare.width import RESPONSES
+from analysis.measures.cost import Cost, about, cost_of, later_evaluation
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs, is_custom, is_imported
 from analysis.runs.archive import BUILT_IN, ENDING

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from analysis.claims.cost import about, duration
 from analysis.claims.verdicts import Verdict
+from analysis.measures.cost import about, duration
+from analysis.measures.numbers import percent as percent
 from analysis.statistics.forecast import MORE
 
 HEADING = f"chance with {', '.join(map(str, MORE))} new seeds"
@@ -64,11 +65,6 @@ def cell(verdict: Verdict) -> str:
 def units(verdict: Verdict) -> str:
     """What must be added: seeds, unless the verdict is about base models that each have several."""
     return "base models" if verdict.needs_new_bases else "seeds"
-
-
-def percent(chance: float) -> str:
-    """A chance in whole percent. A simulation cannot show 0 or 100."""
-    return "<1%" if chance < 0.005 else ">99%" if chance >= 0.995 else f"{chance:.0%}"
 
 
 def claims(ids: Sequence[int]) -> str:

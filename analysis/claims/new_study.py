@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from analysis.claims.catalogue import Catalogue
-from analysis.claims.cost import cost_of
 from analysis.claims.decision import Status
 from analysis.claims.judge import judge
 from analysis.claims.next_step import Plan, detectable, plan_with, with_widths
 from analysis.claims.verdicts import Verdict
 from analysis.compare.width import Widths
+from analysis.measures.cost import cost_of
 from analysis.measures.ends import END
 from analysis.runs import Runs
 

@@ -20,10 +20,10 @@ from scipy.optimize import brentq
 from analysis.claims.advice import Advice
 from analysis.claims.catalogue import Catalogue
 from analysis.claims.confirmation import with_outlooks
-from analysis.claims.cost import Cost
 from analysis.claims.needed import Noise, units_to_plan
 from analysis.claims.verdicts import Finding, Verdict
 from analysis.compare.width import RESPONSES, Widths
+from analysis.measures.cost import Cost
 from analysis.measures.ends import END
 from analysis.runs import Runs, is_custom
 from analysis.statistics.means import as_float

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from analysis.claims.cost import Cost, cost_of
 from analysis.claims.needed import units_for_noise
 from analysis.claims.next_step import OFFERED, REEVALUATED
 from analysis.claims.verdicts import Verdict
 from analysis.compare.width import Widths
+from analysis.measures.cost import Cost, cost_of
 from analysis.runs import Runs, is_custom
 
 

@@ -14,7 +14,6 @@ from rich.text import Text
 from analysis.claims import chances
 from analysis.claims.budgets import at_other_budgets
 from analysis.claims.catalogue import Comparison
-from analysis.claims.cost import duration
 from analysis.claims.decision import Status
 from analysis.claims.outlook import Outlook
 from analysis.claims.sentences import (
@@ -32,6 +31,7 @@ from analysis.claims.sentences import (
 from analysis.claims.shown import headline, shown
 from analysis.claims.verdicts import Finding, Verdict, all_of, counted, heading
 from analysis.compare.accounts import merged
+from analysis.measures.cost import duration
 from analysis.runs.replicates import seed_range
 from trainer.values import plural
 

@@ -15,6 +15,8 @@ from analysis.compare.estimator import Method, is_interim
 from analysis.compare.methods import not_excluded
 from analysis.compare.ranking import Ranked
 from analysis.measures.conditions import FAILED, Condition
+from analysis.measures.cost import duration
+from analysis.measures.numbers import percent
 from analysis.statistics.forecast import MORE, WORTH, new_studies
 from analysis.statistics.means import ALPHA, LEAST, Estimate
 from trainer.values import plural
@@ -70,13 +72,9 @@ def has_star(found: Estimate) -> NDArray[np.bool_]:
 def as_text(found: Sequence[Chance]) -> str:
     """``3 seeds 21% (2 h), 5 seeds 38% (3 h), 10 seeds 57% (6 h)``."""
     return ", ".join(
-        f"{each.seeds} seeds {min(each.chance, 0.99):.0%}" + (f" ({_time(each.seconds)})" if each.seconds else "")
+        f"{each.seeds} seeds {percent(each.chance)}" + (f" ({duration(each.seconds)})" if each.seconds else "")
         for each in found
     )
-
-
-def _time(seconds: float) -> str:
-    return f"{max(1, round(seconds / 60))} min" if seconds < 7200 else f"{round(seconds / 3600)} h"
 
 
 def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:

@@ -8,8 +8,6 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
-import pandas as pd
-
 from analysis.compare.difference import PairedDifference, paired_difference
 from analysis.compare.estimator import Differences, Method, looks_of
 from analysis.compare.over_problems import ByProblem
@@ -18,19 +16,19 @@ from analysis.compare.request import Comparison, Kind
 from analysis.compare.width import Width, Widths
 from analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
 from analysis.measures.budget import check_budget
+from analysis.measures.cost import cost_of
 from analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
 from analysis.measures.ends import END
 from analysis.measures.headlines import headlines, is_accuracy, meaning
 from analysis.measures.lookup import look_up
 from analysis.measures.metric_words import WORDS, imported_names, is_logged
 from analysis.measures.numbers import TINY, scale_of
-from analysis.measures.spent import spending
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs, is_imported, slices
 from analysis.runs.comparability import studied
 from analysis.runs.pool import pool
 from analysis.runs.tuning import refuse_tuning
-from analysis.runs.untrained import is_untrained, with_untrained
+from analysis.runs.untrained import UNTRAINED, with_untrained
 from trainer.errors import ConfigError, nearest
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare"]
@@ -110,6 +108,7 @@ class Comparisons:
         self._varied = studied(sources)
         self._widths = Widths(sources)
         self._by_problem = ByProblem(sources, self._pairing.subtraction)
+        self._seconds: dict[str, float] = {}
         self._looked_up: dict[str, str] = {}
         self._known: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
 
@@ -236,15 +235,12 @@ class Comparisons:
         return float(self._pairing.values(variant, self.measured(self.endpoint(endpoint))).std())
 
     def seconds(self, *variants: str) -> float | None:
-        """The mean training time of one seed of these variants together; None if it is not logged."""
-        by_run, table = self._seconds, self.runs.runs[~is_untrained(pd.Index(self.runs.runs["run_id"]))]
-        own = table[table["variant"].isin(variants)]
-        means = by_run.reindex(own["run_id"]).groupby(own["point"].to_numpy()).mean()
-        return float(means.sum()) if len(means) and means.notna().all() else None
-
-    @cached_property
-    def _seconds(self) -> pd.Series[float]:
-        return spending(self.runs, XAxis.wall_time).max().astype(float)
+        """The time of one more seed of these variants together; None if it is not known for all of them."""
+        for name in {*variants} - {*self._seconds}:
+            own = [each for each in self.sources if name in {*each.runs["variant"]}]
+            self._seconds[name] = cost_of(own[0], [name], {*self.runs.runs["run_id"]}).training if own else 0.0
+        trained = [name for name in variants if name != UNTRAINED]
+        return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 
     def noise(self, of: Collection[str], against: str) -> str | None:
         """How much a more precise evaluation would narrow the intervals of held-out accuracy.

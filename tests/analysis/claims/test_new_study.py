@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
-from analysis.claims.cost import Cost
 from analysis.claims.new_study import plans_for_new_study
 from analysis.compare.pairs import Differences
 from analysis.compare.width import Width, Widths
+from analysis.measures.cost import Cost
 from analysis.runs import Runs
 from analysis.statistics.components import Components
 from analysis.statistics.power import units_expected

@@ -12,7 +12,6 @@ from rich.console import Console
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
 from analysis.claims.chances import next_step
-from analysis.claims.cost import cost_of
 from analysis.claims.judge import judge
 from analysis.claims.next_step import _noise, _plans, detectable, with_next_steps
 from analysis.claims.sentences import corrected_p, sentence
@@ -20,6 +19,7 @@ from analysis.claims.terminal import overview
 from analysis.claims.verdicts import Verdict
 from analysis.compare.pairs import Differences
 from analysis.compare.width import Width, Widths
+from analysis.measures.cost import cost_of
 from analysis.measures.evaluation_time import SAMPLING
 from analysis.runs import Runs
 from analysis.runs.slices import of_seeds

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
-from analysis.claims.cost import Cost
 from analysis.claims.judge import judge
 from analysis.claims.needed import units_for_noise
 from analysis.claims.precision import fastest, responses_before_test
 from analysis.compare.width import Sampled, Widths
+from analysis.measures.cost import Cost
 from analysis.runs import Runs
 from tests.analysis.conftest import SCORE
 

@@ -9,6 +9,7 @@ import pandas as pd
 
 from analysis.measures.endpoints import FINAL
 from analysis.measures.evaluation_time import heldout_problems, problems_to_ask, response_seconds
+from analysis.measures.spent import by_step
 from analysis.runs import Runs, is_custom
 from trainer import keys
 
@@ -25,10 +26,10 @@ class Cost:
     problems: float = 0.0
 
 
-def cost_of(source: Runs, variants: Collection[str] | None = None) -> Cost:
+def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> Cost:
     """At the sweep's pace: with as many trials at a time as it had, and without its pauses.
 
-    variants: counts only their trials; by default all.
+    variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
     """
     steps = source.metrics[source.metrics["key"] == keys.REWARD_ACCURACY]  # an evaluation may be days later
     times = steps.groupby("run_id", observed=True)["timestamp"].agg(["min", "max"]).sort_values("min")
@@ -38,11 +39,14 @@ def cost_of(source: Runs, variants: Collection[str] | None = None) -> Cost:
         until = max(until, end)
     spans = (times["max"] - times["min"]).dt.total_seconds()
     alone = float(spans.sum())
-    if not alone:
-        return Cost()
     runs = source.runs if variants is None else source.runs[source.runs["variant"].isin(variants)]
+    runs = chosen if len(chosen := runs[runs["run_id"].isin(among)]) else runs
     seeds = runs["seed"].nunique()
-    training = float(spans[spans.index.isin(runs["run_id"])].sum()) / seeds * busy / alone
+    if not alone:  # imported runs have no timestamps, but may have logged their time
+        logged = by_step(source, keys.PERF_WALL_TIME).max().reindex(runs["run_id"]).astype(float)
+        return Cost(float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0)
+    by_point = spans.reindex(runs["run_id"]).groupby(runs["point"].to_numpy()).sum()
+    training = float((by_point / runs.groupby("point")["seed"].nunique()).sum()) * busy / alone
     problems = heldout_problems(source)
     response = response_seconds(source) * problems * len(runs) / seeds * busy / alone
     return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
