@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from sweeps.external import plan as external
+from sweeps.external.named_files import named_files
 from sweeps.external.spec import setting
 from sweeps.spec import SPECS_DIR, Scalar, SweepSpec
 from sweeps.spec_values import MOST_TRIALS
@@ -38,11 +39,15 @@ PLAN_COPY = ".plan.json"
 
 @dataclass(frozen=True)
 class Trial:
-    """A trial of a sweep: its identity, its complete configuration, and the id of the model that it starts from."""
+    """A trial of a sweep: its identity, its complete configuration, and the id of the model that it starts from.
+
+    former_id: of a custom trainer's trial in releases whose ids did not cover its label and named files.
+    """
 
     identity: TrialIdentity
     config: TrialConfig
     base: str
+    former_id: str | None = None
 
     @property
     def directory(self) -> str:
@@ -141,7 +146,7 @@ def _external_points(
             at = dict(zip(spec.axes, values, strict=True))
             settings = [*spec.overrides, *own, *(setting(key, passed) for key, (passed, _) in at.items())]
             try:
-                configs = external.configs(program, settings, {}, reserved, seeds)
+                configs = external.configs(program, settings, {}, reserved, seeds, spec.stop)
                 for resumes in (False, True):  # rejects values that cannot be passed
                     external.command_of(configs[seeds[0]], variant, folder, resumes)
             except ConfigError as error:
@@ -164,8 +169,13 @@ def _trial(spec: SweepSpec, point: _Point, seed: int) -> Trial:
     config = point.configs[seed]
     settings = flatten(config)
     axes = {key: settings.get(key, value) for key, value in point.axes.items()}
-    ids = ids_of(config if spec.program is None else external.identified(config, point.settings))
-    return Trial(TrialIdentity(spec.name, point.variant, config.seed, ids.trial, axes), config, ids.base)
+    if spec.program is None:
+        ids, former = ids_of(config), None
+    else:
+        plain = external.identified(config, point.settings)
+        ids = ids_of(external.with_inputs(plain, point.variant, named_files(config, point.variant)))
+        former = ids_of(plain).trial
+    return Trial(TrialIdentity(spec.name, point.variant, config.seed, ids.trial, axes), config, ids.base, former)
 
 
 def bases_of(trials: Iterable[Trial]) -> dict[str, TrialConfig]:

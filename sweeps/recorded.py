@@ -9,19 +9,22 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from sweeps.external.named_files import NAMED, has_read, named_files
 from sweeps.plan import Trial, expand, read_plan
 from sweeps.spec import SweepSpec
 from trainer.config import TrialConfig, is_trained_first
 from trainer.config.compose import from_dict, key_of, to_dict
+from trainer.config.program import fields_of
 from trainer.errors import ConfigError, DamagedError
 from trainer.record.base import kept_base
 from trainer.record.continuing import begun_with, earlier_defaults, same_experiment, with_changes, with_defaults
-from trainer.record.directory import TrialRecord
-from trainer.record.identity import ids_of, trial_id
+from trainer.record.directory import PROGRAM, TrialRecord
+from trainer.record.identity import ids_of, program_code, trial_id
 from trainer.record.results import VERSIONS, computed_otherwise
 
 
@@ -39,7 +42,7 @@ class Began:
 def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> list[Trial]:
     """Gives the trials the settings and ids from earlier submissions of the sweep."""
     if spec.program is not None:  # releases of minrl do not change the settings of other trainers
-        return list(trials)
+        return [_as_begun(trial, sweep_dir) for trial in trials]
     plan = read_plan(sweep_dir)
     began = _began(plan, sweep_dir) if plan else {}
     if plan is None or not began:
@@ -56,6 +59,31 @@ def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> 
         for point, trial in firsts.items():
             resumed[point] = resumed[point] or Began(with_defaults(trial.config, defaults, _named(spec, trial)), {})
     return [_continued(trial, resumed[_point_of(trial)]) for trial in trials]
+
+
+def _as_begun(trial: Trial, sweep_dir: Path) -> Trial:
+    """A custom trainer's trial with the id under which it has begun, if that had the same command, values and files."""
+    if trial.former_id in (None, trial.identity.trial_id) or (sweep_dir / trial.directory).exists():
+        return trial
+    for folder in sorted(sweep_dir.glob(f"{trial.directory.rpartition('-')[0]}-{'?' * 8}")):
+        record = TrialRecord(folder)
+        with suppress(DamagedError, FileNotFoundError):  # `minrl doctor` reports this
+            identity = replace(trial.identity, trial_id=record.identity().trial_id)
+            if identity.folder == folder.name and _is_same(trial, record):
+                return replace(trial, identity=identity)
+    return trial
+
+
+def _is_same(trial: Trial, record: TrialRecord) -> bool:
+    environment, config, then = record.environment(), trial.config, record.config()
+    program = environment.get(PROGRAM) or {}
+    if (then.trainer.stop_at, then.trainer.stop_below) != (config.trainer.stop_at, config.trainer.stop_below):
+        return False
+    if NAMED not in program:  # an earlier release, which may have taken the result of another label
+        is_doubtful = "taken_from" in environment and "variant" in fields_of(config.program.command or "")
+        return record.identity().trial_id == trial.former_id and not is_doubtful
+    is_alike = then.program.values == config.program.values and program_code(config.program).items() <= program.items()
+    return is_alike and has_read(program, named_files(config, trial.identity.variant))
 
 
 def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, rerun_changed: bool) -> list[Trial]:

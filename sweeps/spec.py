@@ -69,6 +69,8 @@ KEYS = {  # key: example and description
         "trl",
         "Logs of your trainer: `trl`, `verl`, `mlflow`, `tensorboard`, `wandb`, `jsonl` or `{jsonl: PATH}`.",
     ),
+    "time_limit": ("12 h", "Stops your trainer after this time, and fails its trial."),
+    "silence": ("30 min", "Restarts your trainer if it prints and logs nothing for this time."),
     "tuned": (
         "{over: {optim.lr_scale: [0.333, 1, 3]}, seeds: [1000, 1001]}",
         "Written by `minrl tune`: the values and seeds that it tried, and their cost.",

@@ -1,45 +1,168 @@
-"""Runs a shell command, and ends all of its processes if the process that started this one is gone.
+"""Runs a shell command, and owns all of its processes: none outlives it, or the process that started this one.
 
-    python guard.py COMMAND
+    python guard.py COMMAND [LOCK [TEMPORARY_FOLDER]]
 
-The command may run as long as standard input is open. A line on it asks the command to stop, without a time limit. If
-standard input closes, the parent process is gone, and the command has limited time to stop. Only the standard library
-is imported, because each trial starts one of these processes.
+Standard input controls it. A line sends SIGTERM to all processes, which may then take any time. If it closes after
+that, they are killed at once. If it closes without a line, the parent is gone: they get SIGTERM and `PATIENCE_S`.
+
+The file LOCK is locked while any of these processes runs, so that the next attempt of a trial waits for this one.
+
+The guard has two processes. Ray kills the children of its workers, and a user may kill either: the other then ends the
+command. Both adopt orphans, so a process that leaves its session stays their descendant. Only the standard library is
+imported, because each trial starts a guard.
 """
 
 from __future__ import annotations
 
+import ctypes
+import fcntl
 import os
+import select
+import shutil
 import signal
-import subprocess
 import sys
-import threading
 import time
 from contextlib import suppress
+from pathlib import Path
 
-PATIENCE_S = 30.0  # time to write a checkpoint if the parent process is gone
+PATIENCE_S = 30.0  # time to write a checkpoint if the parent is gone
+LEFTOVERS_S = 5.0  # time for processes that are left when the command has ended
+POLL_S = 0.05
+_SET_CHILD_SUBREAPER = 36
+_REQUESTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+# These end when their input does. Without them, a trainer would die of a broken pipe while it saves its checkpoint.
+_FILTERS = {"tee", "cat", "ts", "grep", "sed", "awk", "mawk", "gawk", "tr", "cut"}
 
 
-def main() -> int:
-    process = subprocess.Popen(["/bin/sh", "-c", sys.argv[1]], stdin=subprocess.DEVNULL, start_new_session=True)
-    threading.Thread(target=_end_with_parent, args=(process.pid,), daemon=True).start()
-    code = process.wait()
-    _send(process.pid, signal.SIGKILL)  # processes that the command left running
+def shell(command: str) -> list[str]:
+    """The arguments of a shell in which a failure anywhere fails the command.
+
+    It is bash if there is one, because dash has no `source`, and often no pipefail. Braces are expanded only if /bin/sh
+    would expand them.
+    """
+    bash = shutil.which("bash")
+    if bash is None:
+        return ["/bin/sh", "-ec", f"if (set -o pipefail) 2> /dev/null; then set -o pipefail; fi; {command}"]
+    braces = [] if Path("/bin/sh").resolve().name == "bash" else ["+B"]
+    return [bash, "--posix", *braces, "-e", "-o", "pipefail", "-c", command]
+
+
+def main(command: str, lock: str | None = None, temporary: str | None = None) -> int:
+    for request in _REQUESTS:  # they are for minrl, which passes them on through standard input
+        signal.signal(request, signal.SIG_IGN)
+    if lock is not None and not _has_locked(lock):
+        return 128 + signal.SIGTERM
+    _adopt_orphans()
+    if inner := os.fork():
+        code = _exit_code(os.waitpid(inner, 0)[1])
+    else:
+        os.setsid()
+        _adopt_orphans()
+        code = _watch(command)
+    _kill_all()
+    if temporary is not None:
+        shutil.rmtree(temporary, ignore_errors=True)
+    return code
+
+
+def _has_locked(file: str) -> bool:
+    """Waits for the lock, which stays until both processes of the guard have ended. False after a request to stop."""
+    descriptor = os.open(file, os.O_CREAT | os.O_WRONLY, 0o666)
+    while True:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            if select.select([0], [], [], POLL_S)[0]:
+                return False
+            continue
+        except OSError:  # the file system has no locks
+            pass
+        return True
+
+
+def _adopt_orphans() -> None:
+    ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def _watch(command: str) -> int:
+    """Runs the command until all of its processes have ended, or their time is over. Returns the shell's exit code."""
+    arguments, empty = shell(command), [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
+    # Blocked and ignored signals are inherited, and Ray's workers have both.
+    usual = (*_REQUESTS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
+    first = os.posix_spawn(
+        arguments[0], arguments, os.environ, file_actions=empty, setsigmask=(), setsigdef=usual, setsid=True
+    )
+    code, deadline, is_asked, inputs = None, float("inf"), False, [0]
+    while time.monotonic() < deadline:
+        try:
+            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+                code = _exit_code(ended[1]) if ended[0] == first else code
+        except ChildProcessError:  # no process is left
+            break
+        if code is not None and not is_asked:
+            is_asked, deadline = True, time.monotonic() + LEFTOVERS_S
+            _terminate()
+        if select.select(inputs, [], [], POLL_S)[0]:
+            if not os.read(0, 16):
+                inputs, deadline = [], min(deadline, time.monotonic() + (0 if is_asked else PATIENCE_S))
+            if not is_asked:
+                is_asked = True
+                _terminate()
+    return 128 + signal.SIGKILL if code is None else code
+
+
+def _terminate() -> None:
+    """Sends SIGTERM once to each process. They are paused meanwhile, so that none starts another that is missed."""
+    paused: set[int] = set()
+    while new := _descendants() - paused:
+        _send(new, signal.SIGSTOP)
+        paused |= new
+    _send({pid for pid in paused if not _is_filter(pid)}, signal.SIGTERM)
+    _send(paused, signal.SIGCONT)
+
+
+def _is_filter(pid: int) -> bool:
+    with suppress(OSError):
+        is_piped = os.readlink(f"/proc/{pid}/fd/0").startswith("pipe:")
+        return is_piped and Path(f"/proc/{pid}/comm").read_text(errors="replace").strip() in _FILTERS
+    return False
+
+
+def _kill_all() -> None:
+    """Returns when no process is left, or after `PATIENCE_S`: one may be stuck in a driver, or have another user."""
+    deadline = time.monotonic() + PATIENCE_S
+    while time.monotonic() < deadline:
+        try:
+            while os.waitpid(-1, os.WNOHANG)[0]:
+                pass
+        except ChildProcessError:
+            return
+        _send(_descendants(), signal.SIGKILL)
+        time.sleep(POLL_S / 5)
+
+
+def _descendants() -> set[int]:
+    children: dict[int, list[int]] = {}
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(OSError, IndexError):  # it has ended meanwhile
+            parent = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()[1]
+            children.setdefault(int(parent), []).append(int(name))
+    found = children.pop(os.getpid(), [])
+    for pid in found:
+        found += children.pop(pid, [])
+    return set(found)
+
+
+def _send(pids: set[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, number)
+
+
+def _exit_code(status: int) -> int:
+    code = os.waitstatus_to_exitcode(status)
     return code if code >= 0 else 128 - code
 
 
-def _end_with_parent(group: int) -> None:
-    asked = os.read(sys.stdin.fileno(), 16)  # `sys.stdin` has a lock, which would block the exit of this process
-    _send(group, signal.SIGTERM)
-    if not asked or not os.read(sys.stdin.fileno(), 16):
-        time.sleep(PATIENCE_S)
-        _send(group, signal.SIGKILL)
-
-
-def _send(group: int, number: signal.Signals) -> None:
-    with suppress(ProcessLookupError):
-        os.killpg(group, number)
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(*sys.argv[1:]))

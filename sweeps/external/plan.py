@@ -10,14 +10,16 @@ from dataclasses import replace
 from pathlib import Path
 
 from sweeps.external.spec import NumberSetting, setting, with_values
+from sweeps.spec_values import StopRules
 from trainer.config import ProgramConfig, TrialConfig
 from trainer.config.compose import compose
-from trainer.config.program import filled, placeholders
+from trainer.config.program import fields_of, filled, placeholders
 from trainer.config.shell import Place, Quotes
 from trainer.values import Unquoted, kept_as_text, only_spelling, scalar, written
 
 MODEL = "external"  # placeholder for a model that minrl neither creates nor reads
 OUTPUT = "output"  # {dir}: the folder within the trial's folder for the command's files
+USUAL_PORT = 29500  # for {port} in commands that are only shown
 UNCHANGED = "passed unchanged"  # among the values of an id; no setting can have this name
 
 Scalar = str | int | float | bool | None
@@ -34,6 +36,7 @@ def configs(
     axes: Mapping[str, object],
     reserved: Iterable[str],
     seeds: Iterable[int],
+    stop: StopRules | None = None,
 ) -> dict[int, TrialConfig]:
     """The configuration for each seed.
 
@@ -44,15 +47,17 @@ def configs(
     given = dict(each.partition("=")[::2] for each in (*settings, *(setting(*item) for item in axes.items())))
     values = with_values(program, given)
     common = compose([f"model.path={MODEL}", *reserved])
-    common = replace(common, program=values, trainer=replace(common.trainer, steps=0))
+    rules = stop or StopRules()
+    trainer = replace(common.trainer, steps=0, stop_at=dict(rules.at_least), stop_below=dict(rules.below))
+    common = replace(common, program=values, trainer=trainer)
     return {seed: replace(common, seed=seed) for seed in seeds}
 
 
-def command_of(config: TrialConfig, variant: str, path: Path, resumes: bool = False) -> str:
+def command_of(config: TrialConfig, variant: str, path: Path, resumes: bool = False, port: int = USUAL_PORT) -> str:
     """What the shell runs for the trial in the folder `path`. Raises `ConfigError` like `filled`."""
     names = {"seed": str(config.seed), "dir": str(path / OUTPUT), "variant": variant}
     command = config.program.resume if resumes else config.program.command
-    return filled(command or "", {**config.program.values, **names})
+    return filled(command or "", {"port": str(port), **config.program.values, **names})
 
 
 def axis(values: Sequence[Scalar]) -> list[tuple[Scalar, Scalar]]:
@@ -88,10 +93,19 @@ def identified(config: TrialConfig, settings: Iterable[str]) -> TrialConfig:
     for name, last in {each.partition("=")[0]: each for each in settings}.items():
         if isinstance(last, NumberSetting):
             values[name] = written(values[name])
-    known = {**values, "seed": str(config.seed), "variant": "a", "dir": "/"}
+    known = {"port": "0", **values, "seed": str(config.seed), "variant": "a", "dir": "/"}
     if not all(_arrived(each.place, known[each.name]) for each in placeholders(program.command or "")):
         values[UNCHANGED] = ""
     return replace(config, program=replace(program, values=values))
+
+
+def with_inputs(config: TrialConfig, variant: str, files: Mapping[str, str]) -> TrialConfig:
+    """Adds to an `identified` configuration what else decides the result: the label if it is used, files, and rules."""
+    rules = {"stop at": config.trainer.stop_at, "stop below": config.trainer.stop_below}
+    more = {f"file {name}": found for name, found in files.items()}
+    more |= {f"{kind} {key}": repr(bound) for kind, each in rules.items() for key, bound in each.items()}
+    more |= {"its label": variant} if "variant" in fields_of(config.program.command or "") else {}
+    return replace(config, program=replace(config.program, values={**config.program.values, **more}))
 
 
 def _arrived(place: Place, value: str) -> bool:

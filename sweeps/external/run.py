@@ -7,32 +7,43 @@ import os
 import shutil
 import signal
 import socket
-import subprocess
-import sys
 import time
-from collections.abc import Callable, Generator, Mapping
-from dataclasses import replace
+from collections.abc import Callable, Generator
 from pathlib import Path
 
 from sweeps.external.logs import Logs
-from sweeps.external.plan import OUTPUT, command_of
+from sweeps.external.named_files import NAMED, named_files, note_written
+from sweeps.external.plan import OUTPUT
+from sweeps.external.process import Command, started, wait_for_earlier
+from sweeps.external.recording import Recording
 from trainer.config import TrialConfig
+from trainer.ending import End, end_of
 from trainer.errors import ConfigError, RankDiedError
-from trainer.record.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
+from trainer.record.directory import MIRROR, PROGRAM, State, Status, TrialIdentity, TrialRecord
 from trainer.record.environment import environment
 from trainer.record.identity import program_code
 from trainer.record.owner import heartbeat, owned
-from trainer.record.stop_request import requested_stop
 from trainer.record.sums import write_sums
 from trainer.tracking.background import BackgroundMirror
+from trainer.tracking.mirror import Mirror
 from trainer.tracking.store import Tracking
 
-GUARD = Path(__file__).with_name("guard.py")
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
+PATIENCE_S = 30.0  # for a command that must end for good, if the sweep has no `grace`
 KILLED = 128 + signal.SIGKILL
+ABANDONED = "abandoned"  # keeps the files of an attempt that could not be resumed
+_OF_AN_ATTEMPT = (OUTPUT, "metrics.jsonl")
 
 log = logging.getLogger(__name__)
+
+
+class CommandError(RuntimeError):
+    """The command has failed. has_trained: whether it has logged anything new before."""
+
+    def __init__(self, text: str, has_trained: bool) -> None:
+        super().__init__(text)
+        self.has_trained = has_trained
 
 
 def run_external(
@@ -40,8 +51,9 @@ def run_external(
 ) -> Generator[Status, None, None]:
     """Runs a trial's command until it ends, and yields the trial's status repeatedly.
 
-    All output goes to `printed`. An interrupted trial continues with the command `resume`, or starts again if there is
-    none. Closing the generator sends SIGTERM, and waits until the command has ended.
+    All output goes to `printed`. An interrupted trial continues with the command `resume`. It starts again if there is
+    none, or if that fails before it has logged anything. Closing the generator sends SIGTERM, and waits until the
+    command has ended.
     """
     with owned(path):
         record = TrialRecord(path)
@@ -49,93 +61,126 @@ def run_external(
         if status is not None and status.state.final:
             yield status
             return
-        resumes = config.program.resume is not None and status is not None and any((path / OUTPUT).glob("*"))
-        if not resumes:
-            for name in (OUTPUT, "metrics.jsonl", MIRROR, "status.json"):
-                _remove(path / name)
         if not record.exists:
-            record.create(config, identity, {**environment(), PROGRAM: program_code(config.program)})
-        run = _Run(config, record, printed, tracking, resumes)
+            program = {**program_code(config.program), NAMED: named_files(config, identity.variant)}
+            record.create(config, identity, {**environment(), PROGRAM: program})
         with heartbeat(path) as note:
-            yield from run.steps(note)
+            wait_for_earlier(path)
+            if config.program.resume is None or status is None or not any((path / OUTPUT).glob("*")):
+                for name in (*_OF_AN_ATTEMPT, MIRROR, "status.json"):
+                    _remove(path / name)
+                yield from _Attempt(config, record, printed, tracking, resumes=False).steps(note)
+                return
+            try:
+                yield from _Attempt(config, record, printed, tracking, resumes=True).steps(note)
+            except CommandError as error:
+                if error.has_trained:
+                    raise
+                log.warning("could not resume (%s): starts again, and keeps its files in %s", error, ABANDONED)
+                yield from _again(config, record, printed, tracking, note)
 
 
-class _Run:
+def _again(
+    config: TrialConfig, record: TrialRecord, printed: Path, tracking: Tracking | None, note: Callable[[str], None]
+) -> Generator[Status, None, None]:
+    """Starts from the beginning. If this fails at once too, the checkpoints were not the cause, and are put back."""
+    path, kept = record.path, record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
+    kept.mkdir(parents=True, exist_ok=True)
+    _move(path, kept)
+    _remove(path / MIRROR)
+    try:
+        yield from _Attempt(config, record, printed, tracking, resumes=False).steps(note)
+    except CommandError as error:
+        if not error.has_trained:
+            _move(kept, path)
+            kept.rmdir()
+        raise
+
+
+class _Attempt:
+    """One start of the command."""
+
     def __init__(
         self, config: TrialConfig, record: TrialRecord, printed: Path, tracking: Tracking | None, resumes: bool
     ) -> None:
-        self._program, self._record, self._printed = config.program, record, printed
-        self._output = record.path / OUTPUT
-        self._output.mkdir(exist_ok=True)
-        self._command = command_of(config, record.identity().variant, record.path, resumes)
-        self._logs = Logs(config.program.metrics, self._output, printed)
-        self._lines = {line.step: line for line in record.repair_metrics()}
+        self._config, self._program, self._record, self._printed = config, config.program, record, printed
+        self._tracking, self._resumes, self._variant = tracking, resumes, record.identity().variant
+        (record.path / OUTPUT).mkdir(exist_ok=True)
+        self._logs = Logs(config.program.metrics, record.path / OUTPUT, printed, resumes)
+        self._recording = Recording(record)
         self._mirror = BackgroundMirror(tracking, record) if tracking else None
-        self._started_at = time.time()
-        self._newest = {key: value for line in self._lines.values() for key, value in line.metrics.items()}
+        self._started_at, self._has_trained = time.time(), False
+        self._ending: End | None = None  # what a rule of `stop` asks for
+        if resumes:
+            self._take(whole=True)  # what an attempt has logged after minrl was killed
+            self._has_trained = False
+        self._heard = 0, time.monotonic()  # the size of the output, and when it last grew
 
     def steps(self, note: Callable[[str], None]) -> Generator[Status, None, None]:
         """Yields until the command has ended. Raises an error if it failed."""
-        log.info("runs in %s: %s", self._program.folder, self._command)
         note("running its command")
         yield self._status(State.running)
-        process = self._start()
+        files = named_files(self._config, self._variant)
         try:
-            read_at = 0.0
-            while process.poll() is None:
-                if (reason := requested_stop(self._record.path)) is not None:
-                    self._stop(process)
-                    self._take(finished=False)
-                    yield self._end(State.stopped, reason)
-                    return
-                if time.monotonic() >= read_at:
-                    begun = time.monotonic()
-                    if self._take(finished=False):
-                        yield self._status(State.running)
-                    read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - begun))
-                time.sleep(POLL_S)
-                yield self._status(State.running, kept=False)
-            yield self._finish(process.returncode)
+            with started(self._config, self._variant, self._record.path, self._resumes) as command:
+                log.info("runs in %s: %s", self._program.folder, command.text)
+                try:
+                    end = yield from self._follow(command)
+                except GeneratorExit:
+                    command.stop(self._program.grace)
+                    raise
         except GeneratorExit:
-            self._stop(process)
-            self._take(finished=False)
-            self._end(State.interrupted, None)
+            self._take(whole=True)
+            self._end(End(State.interrupted, ""))
             raise
         except Exception as error:
-            self._end(State.failed, str(error).splitlines()[0])
+            self._end(End(State.failed, str(error).splitlines()[0]))
             raise
         finally:
-            assert process.stdin is not None
-            process.stdin.close()  # the guard ends remaining processes
+            note_written(self._record, files, named_files(self._config, self._variant))
+        yield self._end(end)
 
-    def _start(self) -> subprocess.Popen[bytes]:
-        """Starts the command. If no other environment is active, `python` is that of minrl's environment.
+    def _follow(self, command: Command) -> Generator[Status, None, End]:
+        read_at, begun = 0.0, time.monotonic()
+        while (code := command.wait(POLL_S)) is None:
+            is_new = False
+            if (reading := time.monotonic()) >= read_at:
+                is_new = self._take(whole=False)
+                read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - reading))
+            end = self._ending or end_of({}, self._config.trainer, self._record.path)
+            if (error := self._overdue(begun, is_new)) or end:
+                command.stop(self._program.grace or PATIENCE_S)
+                self._take(whole=True)
+                if end is not None:
+                    return end
+                assert error is not None
+                raise error
+            yield self._status(State.running, kept=is_new)
+        return self._finish(code)
 
-        A trainer that uses Ray starts its own: on the sweep's Ray it would wait for the GPUs that its trial has
-        reserved.
-        """
-        logs = {"VERL_FILE_LOGGER_ROOT": str(self._output), "TENSORBOARD_DIR": str(self._output / "tensorboard")}
-        variables = {**os.environ, **logs, "RAY_ADDRESS": "local"}
-        if not variables.keys() & {"VIRTUAL_ENV", "CONDA_PREFIX"}:
-            variables["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), variables.get("PATH", "")])
-        command = [sys.executable, str(GUARD), self._command]
-        return subprocess.Popen(command, cwd=self._program.folder, env=variables, stdin=subprocess.PIPE)
+    def _overdue(self, begun: float, has_logged: bool) -> Exception | None:
+        """The error of a command that takes too long. One that hangs may succeed in another attempt."""
+        limit, silence, now = self._program.time_limit, self._program.silence, time.monotonic()
+        if (size := self._printed.stat().st_size) != self._heard[0] or has_logged:
+            self._heard = size, now
+        if limit is not None and now - begun > limit:
+            return TimeoutError(f"the command was stopped after its time_limit of {limit:g} s")
+        if silence is not None and now - self._heard[1] > silence:
+            return RankDiedError(f"the command was stopped, because it printed and logged nothing for {silence:g} s")
+        return None
 
-    def _stop(self, process: subprocess.Popen[bytes]) -> None:
-        if process.poll() is None:
-            assert process.stdin is not None
-            process.stdin.write(b"stop\n")
-            process.stdin.flush()
-            process.wait()
-
-    def _finish(self, code: int) -> Status:
+    def _finish(self, code: int) -> End:
+        self._take(whole=True, required=not code)
+        if self._logs.not_finite is not None:
+            return End(State.diverged, self._logs.not_finite)
         if code == KILLED:  # for example because of too little memory; another attempt may have more
             raise RankDiedError("the command was killed")
         if code:
-            raise RuntimeError(f"the command ended with exit code {code}: {self._last_line()}")
-        self._take(finished=True)
-        write_sums(self._record.path, self._record.kept_files())
-        return self._end(State.done, None)
+            raise CommandError(f"the command ended with exit code {code}: {self._last_line()}", self._has_trained)
+        rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
+        if unknown := rules - {*self._logs.with_own_names(self._recording.newest)}:
+            log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
+        return End(State.done, "")
 
     def _last_line(self) -> str:
         with open(self._printed, "rb") as file:
@@ -143,58 +188,53 @@ class _Run:
             lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
         return lines[-1].strip() if lines else "it printed nothing"
 
-    # --- metrics ------------------------------------------------------------------------------------------------------
+    def _take(self, whole: bool, required: bool = False) -> bool:
+        """Records the logs, and returns whether anything has changed. required: it is an error if there are none.
 
-    def _take(self, finished: bool) -> bool:
-        """Records new metrics, and returns whether there were any.
-
-        While the command runs, the last step is left out, because more of its metrics may follow.
+        whole: also the last step. While the command runs, more of its metrics may follow.
         """
         try:
             logged = self._logs.read()
         except ConfigError as error:
-            if finished:
+            if required:
                 raise ConfigError(f"the command ended, and minrl found no metrics of it: {error}") from error
             return False
-        steps = range(max(logged, default=0) + finished)
-        new = [line for step in steps if (line := self._line(step, logged.get(step, {}))) is not None]
+        if not whole and (last := max(logged, default=0)) > self._recording.step:
+            del logged[last]
+        new = self._recording.take(logged)
         for line in new:
-            self._lines[line.step] = line
-            self._newest |= line.metrics
+            metrics = self._logs.with_own_names(line.metrics)
+            self._ending = self._ending or end_of(metrics, self._config.trainer, self._record.path)
             if self._mirror is not None:
                 self._mirror.log(line)
-        if finished:
-            self._record.replace_metrics(self._lines[step] for step in sorted(self._lines))
+        self._has_trained = self._has_trained or bool(new)
         return bool(new)
 
-    def _line(self, step: int, metrics: Mapping[str, float]) -> MetricLine | None:
-        """The step's line if it has anything new. Steps without metrics need a line too: gaps would count as
-        corruption.
-        """
-        before = self._lines.get(step)
-        if before is None:
-            return self._record.append_metrics(step, metrics)
-        if metrics.keys() <= before.metrics.keys():
-            return None
-        return replace(before, metrics={**before.metrics, **metrics})
-
-    # --- the record ---------------------------------------------------------------------------------------------------
-
-    def _end(self, state: State, reason: str | None) -> Status:
-        if self._mirror is not None:
+    def _end(self, end: End) -> Status:
+        state, reason = end.state, end.reason or None
+        if state is State.done:
+            write_sums(self._record.path, self._record.kept_files())
+        if self._mirror is not None and self._tracking is not None:
             self._mirror.finish(state, reason)
+            if self._resumes and state.final:  # MLflow cannot remove the points of abandoned steps: a new run has none
+                _remove(self._record.path / MIRROR)
+                Mirror(self._tracking, self._record).finish(state, reason)
         return self._status(state, reason)
 
     def _status(self, state: State, reason: str | None = None, kept: bool = True) -> Status:
-        step = max(self._lines, default=0)
-        steps = step if state is State.done else self._logs.steps
-        now = time.time()
-        status = Status(
-            state, step, steps, self._started_at, now, os.getpid(), socket.gethostname(), reason, metrics=self._newest
-        )
+        step, now, host = self._recording.step, time.time(), socket.gethostname()
+        steps = step if state is State.done and reason is None else self._logs.steps
+        status = Status(state, step, steps, self._started_at, now, os.getpid(), host, reason, self._recording.newest)
         if kept:
             self._record.write_status(status)
         return status
+
+
+def _move(source: Path, target: Path) -> None:
+    for name in _OF_AN_ATTEMPT:
+        _remove(target / name)
+        if (source / name).exists():
+            (source / name).rename(target / name)
 
 
 def _remove(path: Path) -> None:

@@ -1,24 +1,28 @@
-"""Checks a sweep file's keys for custom trainers: `command`, `resume` and `metrics`. Needs neither Ray nor torch."""
+"""Checks a sweep file's keys for custom trainers: `command` and those that need it. Needs neither Ray nor torch."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from trainer.config.program import OWN_FIELDS, ProgramConfig, check_fields, fields_of
+from sweeps.spec_values import duration
+from trainer.config.program import OWN_FIELDS, ProgramConfig, as_list, check_fields, fields_of
 from trainer.errors import ConfigError, nearest
 from trainer.values import Unquoted, only_spelling, scalar, written
 
 LOGS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
-OF_MINRL = ("scale", "stop")  # keys that only apply to minrl's trainer
+OF_A_COMMAND = ("resume", "metrics", "time_limit", "silence")
+OF_MINRL = ("scale",)  # keys that only apply to minrl's trainer
 EXAMPLE = "e.g. variants: {grpo: {loss_type: grpo}}"
 
 
 def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None:
     """The command in a sweep file in `folder`; None if minrl trains."""
     if "command" not in content:
-        for key in ("resume", "metrics"):
+        for key in OF_A_COMMAND:
             if key in content:
                 raise ConfigError(f"{key} needs the key command, which names your trainer")
         return None
@@ -38,6 +42,10 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
         resume=content.get("resume"),
         metrics=_logs(content.get("metrics")),
         folder=str(folder.resolve()),
+        grace=duration(content.get("grace"), "grace"),
+        time_limit=duration(content.get("time_limit"), "time_limit"),
+        silence=duration(content.get("silence"), "silence"),
+        hides_gpus=isinstance(content.get("resources"), dict) and content["resources"].get("gpus") == 0,
     )
 
 
@@ -49,6 +57,10 @@ def with_settings(content: Mapping[str, Any]) -> dict[str, Any]:
     variants, axes = content["variants"], _or_none(content.get("axes"))
     if isinstance(variants, dict):
         variants = {label: _settings(given, f"variants.{label}") for label, given in variants.items()}
+    if isinstance(axes, dict):
+        axes = {
+            key: [_value(it, f"axes.{key}") for it in of] if isinstance(of, list) else of for key, of in axes.items()
+        }
     return {"variants": variants, "overrides": _settings(content.get("overrides"), "overrides"), "axes": axes}
 
 
@@ -72,7 +84,7 @@ def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramC
             raise ConfigError(f"the command does not use {name}{nearest(name, sorted(used))}: add {{{name}}} to it")
     for command in (program.command, program.resume):
         check_fields(command or "", settings)
-    return ProgramConfig(program.command, program.resume, program.metrics, program.folder, dict(settings))
+    return replace(program, values=dict(settings))
 
 
 def _or_none(given: Any) -> Any:
@@ -84,9 +96,28 @@ def _settings(given: Any, where: str) -> list[Any]:
         return []
     if isinstance(given, list):  # a number in it is no setting
         return [scalar(each) if isinstance(each, Unquoted) else each for each in given]
-    if not isinstance(given, dict) or not all(isinstance(value, str | int | float) for value in given.values()):
+    if not isinstance(given, dict):
         raise ConfigError(f"{where} must map the command's settings to values, {EXAMPLE}, not {given!r}")
-    return [setting(name, value) for name, value in given.items()]
+    return [setting(name, _value(value, f"{where}.{name}")) for name, value in given.items()]
+
+
+def _value(given: Any, where: str) -> Any:
+    """A list becomes several arguments, and a mapping one argument in JSON."""
+    if isinstance(given, dict):
+        return json.dumps(_typed(given), ensure_ascii=False, default=str)
+    if not isinstance(given, list):
+        return given
+    if any(isinstance(each, list) for each in given):
+        raise ConfigError(f"{where} has a list inside a list: write the inner one in quotes")
+    return as_list(str(_value(each, where)) for each in given)
+
+
+def _typed(given: Any) -> Any:
+    if isinstance(given, dict):
+        return {str(key): _typed(value) for key, value in given.items()}
+    if isinstance(given, list):
+        return [*map(_typed, given)]
+    return scalar(given) if isinstance(given, Unquoted) else given
 
 
 def _logs(given: Any) -> str | None:

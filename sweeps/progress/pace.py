@@ -53,7 +53,11 @@ def time_left(rows: Sequence[Row], at_a_time: int, since: float = 0.0) -> float 
     """
     pace = _pace(rows, since)
     left = sorted((row for row in rows if row.standing not in ENDED), key=lambda row: -row.step)
-    return None if pace is None else in_turn((pace * (row.steps - row.step) for row in left), at_a_time)
+    # A custom trainer may not tell its number of steps in advance.
+    usual = max((row.step for row in rows if row.standing is Standing.done), default=0)
+    if pace is None or not all(row.steps or usual for row in left):
+        return None
+    return in_turn((pace * max(0, (row.steps or usual) - row.step) for row in left), at_a_time)
 
 
 def in_turn(seconds: Iterable[float], at_a_time: int) -> float:

@@ -12,6 +12,7 @@ from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
+from sweeps.external.plan import OUTPUT
 from sweeps.progress.late import SHOWN
 from sweeps.progress.ledger import ENDED, Row, Standing
 from sweeps.progress.matrix import matrix, metric, share_done
@@ -200,6 +201,7 @@ def _ended_line(row: Row) -> str:
     held_out = metric(held_out_accuracy(row.metrics))
     accuracy = f"held-out accuracy {held_out}" if held_out else f"training accuracy {trained}"
     known = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
-    numbers = [accuracy, *(f"{name} {value}" for name, value in known.items() if value), *cut_off(row.metrics)]
+    advice = cut_off(row.metrics, is_own=not (row.path / OUTPUT).is_dir())
+    numbers = [accuracy, *(f"{name} {value}" for name, value in known.items() if value), *advice]
     found = ", ".join(numbers) if trained or held_out else "no steps"
     return f"{row.name}: {row.standing} at step {row.progress}, {row.reason or found}"

@@ -171,10 +171,11 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
     yield f"in {duration(spent)}, evaluations included"
 
 
-def cut_off(metrics: Mapping[str, float]) -> list[str]:
-    """Advice if all responses of a step were cut off, because their answers are missing."""
+def cut_off(metrics: Mapping[str, float], is_own: bool = True) -> list[str]:
+    """Advice if all responses of a step were cut off, because their answers are missing. is_own: minrl trains."""
     all_cut = metrics.get(keys.RESPONSE_LENGTH_CLIP_RATIO, 0.0) >= 1
-    return ["all responses were cut off: raise their maximum length (rollout.max_response_length)"] if all_cut else []
+    setting = " (rollout.max_response_length)" if is_own else " in your trainer"
+    return [f"all responses were cut off: raise their maximum length{setting}"] if all_cut else []
 
 
 def _not_trained(metrics: Mapping[str, float]) -> list[str]:

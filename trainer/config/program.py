@@ -6,7 +6,7 @@ import os
 import re
 import shlex
 import string
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -17,16 +17,19 @@ from trainer.config.shell_code import places_of
 from trainer.errors import ConfigError, nearest
 
 OWN_FIELDS = ("seed", "dir", "variant")  # available to every command
+PORT = "port"  # is available too, unless the sweep file gives it a value
 NO_FIELD = "write $NAME for an environment variable, and {{ or }} for a brace"
 LONGEST_COMMAND = 128 * 1024 - 1  # bytes: Linux's limit for one argument
 _PLAIN = re.compile(r"[\w@%+=:,./-]+")  # values that mean the same in all quotes
 _TEXT_FORM = re.compile(r"(.?[<>^])?\d{0,3}(\.\d{1,3})?s?")  # formats that Python has for text
+_NUMBER_FORM = re.compile(r"\+?\d{0,3}(d|(\.\d{1,2})?[eEfFgG])")
+_LIST = re.compile(r"args\[(.*)\]", re.DOTALL)  # a list of arguments as a value
 _VARIABLE = {Quotes.none: '"{}"', Quotes.single: "'\"{}\"'", Quotes.double: "{}", Quotes.document: "{}"}
 
 
 @dataclass
 class ProgramConfig:
-    """Your trainer instead of minrl's. Only a sweep file's keys `command`, `resume` and `metrics` set these."""
+    """Your trainer instead of minrl's. Only a sweep file with the key `command` sets these."""
 
     command: str | None = None
     """The command that trains, with its settings in braces."""
@@ -38,6 +41,14 @@ class ProgramConfig:
     """Where it runs: the folder of the sweep file."""
     values: dict[str, str] = field(default_factory=dict)
     """The settings that the command names."""
+    grace: float | None = field(default=None, metadata=OPERATIONAL)
+    """Seconds between SIGTERM and SIGKILL."""
+    time_limit: float | None = field(default=None, metadata=OPERATIONAL)
+    """Seconds after which an attempt fails."""
+    silence: float | None = field(default=None, metadata=OPERATIONAL)
+    """Seconds without output or metrics after which an attempt counts as hung."""
+    hides_gpus: bool = field(default=False, metadata=OPERATIONAL)
+    """Whether the sweep file asks for no GPU, so that the command sees none."""
 
 
 @dataclass(frozen=True)
@@ -60,7 +71,7 @@ def _parsed(command: str) -> tuple[list[str], list[Placeholder]]:
         raise ConfigError(f"{command!r}: {error}; {NO_FIELD}") from None
     named = [(name, form or "") for _, name, form, _ in parts if name is not None]
     for name, form in named:
-        if not name.isidentifier() or not _TEXT_FORM.fullmatch(form):
+        if not name.isidentifier() or not (_TEXT_FORM.fullmatch(form) or _NUMBER_FORM.fullmatch(form)):
             raise ConfigError(f"{command!r}: {{{name}{':' if form else ''}{form}}} is no setting's name; {NO_FIELD}")
     text = "".join(before + ("" if name is None else HOLE) for before, name, _, _ in parts)
     try:
@@ -83,7 +94,7 @@ def fields_of(command: str) -> list[str]:
 
 def check_fields(command: str, values: Mapping[str, str]) -> None:
     """Raises `ConfigError` if a command names a setting that has no value."""
-    known = [*values, *OWN_FIELDS]
+    known = [*dict.fromkeys([*values, *OWN_FIELDS, PORT])]
     for name in fields_of(command):
         if name not in known:
             raise ConfigError(
@@ -103,7 +114,13 @@ def filled(command: str, values: Mapping[str, str]) -> str:
     characters = list(template)
     variables: dict[str, str] = {}  # by their text
     for each in found:
-        place, text = each.place, _text(each, values[each.name])
+        place, texts = each.place, texts_of(each.name, values[each.name], each.form)
+        is_list = _LIST.fullmatch(values[each.name]) is not None and not (place.joins or place.escaped)
+        if is_list and place.quotes is Quotes.none and place.inner is None:
+            characters[place.at] = shlex.join(_text(each, text) for text in texts)
+            continue
+        is_split = is_list and place.inner is not None and place.inner.quotes is Quotes.none
+        text = " ".join(_text(each, text) for text in (texts if is_split else [" ".join(texts)]))
         if place.quotes is Quotes.comment:
             characters[place.at] = f"{{{each.name}}}"
         elif _PLAIN.fullmatch(text) and not place.joins and place.quotes is not Quotes.document:
@@ -120,9 +137,27 @@ def filled(command: str, values: Mapping[str, str]) -> str:
     return line
 
 
-def _text(placeholder: Placeholder, value: str) -> str:
+def as_list(words: Iterable[str]) -> str:
+    """The value that stands for these arguments: ``args[0.75 0.25]``."""
+    return f"args[{shlex.join(words)}]"
+
+
+def texts_of(name: str, value: str, form: str = "") -> list[str]:
+    """The value in this format, or each word of a list. Raises `ConfigError` if the format needs a number."""
+    listed = _LIST.fullmatch(value)
+    try:
+        words = [value] if listed is None else shlex.split(listed[1])
+        if not _NUMBER_FORM.fullmatch(form):
+            return [format(word, form) for word in words]
+        return [format(int(word) if form.endswith("d") else float(word), form) for word in words]
+    except ValueError:
+        kind = "a whole number" if form.endswith("d") else "a number" if form else "a list without an open quote"
+        raise ConfigError(f"{name}={value!r} must be {kind} for {{{name}{':' * bool(form)}{form}}}") from None
+
+
+def _text(placeholder: Placeholder, text: str) -> str:
     """What the first shell must put in the placeholder's place."""
-    name, place, text = placeholder.name, placeholder.place, format(value, placeholder.form)
+    name, place = placeholder.name, placeholder.place
     if HOLE in text:
         raise ConfigError(f"{name}={text!r} contains a NUL character, which no program can receive: remove it")
     if place.parser is not None and not _PLAIN.fullmatch(text):
@@ -147,9 +182,21 @@ def _quoted(text: str, place: Place) -> str:
 
 def scripts(program: ProgramConfig) -> dict[str, Path]:
     """The files in the program's folder that its command names, by name: ``train.py`` of ``python train.py``."""
+    places = {word: Path(program.folder, word) for word in read_words(program.command or "") if "{" not in word}
+    return {
+        word: place for word, place in sorted(places.items()) if os.path.isfile(place) and not Path(word).is_absolute()
+    }
+
+
+def read_words(command: str) -> list[str]:
+    """The words of a command, without the files to which ``>`` or `tee` write its output."""
     try:
-        words = shlex.split(program.command or "")
+        words = shlex.split(command)
     except ValueError:  # the shell will report a missing quote
-        words = (program.command or "").split()
-    places = {word: Path(program.folder, word) for word in words if "{" not in word}
-    return {word: place for word, place in sorted(places.items()) if place.is_file() and not Path(word).is_absolute()}
+        words = command.split()
+    before = ["", "", *words]
+    return [
+        word
+        for word, second_last, last in zip(words, before, before[1:], strict=False)
+        if not re.fullmatch(r"[\d&]?>>?|\|?tee", last) and (second_last.lstrip("|"), last) != ("tee", "-a")
+    ]

@@ -21,6 +21,7 @@ import re
 import time
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
@@ -32,7 +33,7 @@ from trainer import keys
 from trainer.config import TrialConfig
 from trainer.config.compose import flatten, from_dict, to_dict
 from trainer.config.names import Names, names_of
-from trainer.errors import damaged
+from trainer.errors import DamagedError, damaged
 from trainer.files import read_bytes, read_sealed, write_atomically, write_sealed
 from trainer.values import settings
 
@@ -268,13 +269,21 @@ class TrialRecord:
         write_atomically(self.path / "metrics.jsonl", b"".join(map(_format, lines)))
 
     def has_steps(self, last: int) -> bool:
-        """Whether the file has an intact line for every step from 0 to `last`."""
+        """Whether the file has an intact line for every step from 0 to `last`.
+
+        A custom trainer logs any steps, so only the last one is required.
+        """
         try:
             lines = read_bytes(self.path / "metrics.jsonl").split(b"\n")
         except FileNotFoundError:
             return False
         found = {int(step[1]) for line in lines if (body := _whole(line)) and (step := _STEP.match(body))}
-        return found >= set(range(last + 1))
+        if len(found) > last:
+            return found >= set(range(last + 1))
+        with suppress(DamagedError, FileNotFoundError):
+            is_intact = len(found) == len([line for line in lines if line])
+            return bool(self.environment().get(PROGRAM)) and is_intact and (last in found or not last)
+        return False
 
     def repair_metrics(self) -> list[MetricLine]:
         """Removes a line that a crash cut off, and returns the intact ones."""

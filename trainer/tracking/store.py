@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from trainer import keys
 from trainer.addresses import RUNS_A_PAGE, certificates, kind, public, remedy, sqlite_file, without_secrets
@@ -140,8 +141,20 @@ def answering(uri: str) -> Iterator[None]:
         how, why = remedy(uri, str(error)), one_line(error, uri)
         if how and sqlite_file(uri) is not None:
             raise DamagedStoreError(f"the MLflow store {public(uri)} is damaged ({why}): {how}") from None
+        if not how and (proxy := _proxy_of(uri)):
+            host = urlsplit(uri).hostname
+            how = f"the request went to the proxy {public(proxy)}. If the server is nearer, add {host} to no_proxy"
         how = how or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
         raise ConfigError(f"the MLflow store {public(uri)} does not answer ({why}): {how}") from None
+
+
+def _proxy_of(uri: str) -> str | None:
+    """The proxy that the environment sets for this address."""
+    if not uri.startswith(("http://", "https://")):
+        return None
+    from requests import utils
+
+    return utils.select_proxy(uri, utils.get_environ_proxies(uri))
 
 
 def experiment_id(client: MlflowClient, uri: str) -> str:
