@@ -101,7 +101,7 @@ test-gpu: $(DEVELOP) ## The tests that need a CUDA device
 test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a failing test means that a workaround can go
 	$(PYTEST) tests/upstream
 
-chaos: $(DEVELOP) ## 440 runs stopped, killed and damaged at random moments: docs/reliability.md (40 minutes)
+chaos: $(DEVELOP) ## 540 runs stopped, killed and damaged at random moments: docs/reliability.md (50 minutes)
 	OMP_NUM_THREADS=1 $(BIN)/python -m tests.chaos --page docs/reliability.md
 
 bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/benchmarks.md (25 minutes)

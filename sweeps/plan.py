@@ -114,6 +114,7 @@ def _points(
     common = [f"scale={spec.scale}", *spec.overrides]
     settings = [f"resources.{name}={number}" for name, number in spec.resources.items()]
     if spec.program is not None:
+        settings += ["evaluation.tuning=true"] * spec.is_tuning
         yield from _external_points(spec, spec.program, settings, seeds, runs_dir)
         return
     settings += spec.stop.settings
@@ -147,8 +148,8 @@ def _external_points(
             settings = [*spec.overrides, *own, *(setting(key, passed) for key, (passed, _) in at.items())]
             try:
                 configs = external.configs(program, settings, {}, reserved, seeds, spec.stop)
-                for resumes in (False, True):  # rejects values that cannot be passed
-                    external.command_of(configs[seeds[0]], variant, folder, resumes)
+                for command in (program.command, program.resume, program.evaluate):
+                    external.text_of(command, configs[seeds[0]], variant, folder)  # rejects what cannot be passed
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
             yield _Point(variant, {key: recorded for key, (_, recorded) in at.items()}, configs, settings)
@@ -259,6 +260,11 @@ def _entry(trial: Trial) -> dict[str, Any]:
         "trial_id": identity.trial_id,
         "directory": trial.directory,
         "steps": trial.config.trainer.steps,
+        **(
+            {"evaluate": external.evaluation_id(trial.config, identity.variant)}
+            if trial.config.program.evaluate
+            else {}
+        ),
     }
 
 

@@ -112,12 +112,6 @@ class Submission:
         return row.standing not in FINISHED or (self.rerun_changed and bool(row.other_code))
 
 
-def check_trainer(submission: Submission) -> None:
-    """Raises `ConfigError` for a custom trainer with object storage."""
-    if submission.storage is not None and submission.spec.program is not None:
-        raise ConfigError("--storage is for minrl's trainer: a custom one needs a shared runs folder")
-
-
 def check_machine(submission: Submission, trials: Sequence[Trial]) -> None:
     """Raises `ConfigError` if a trial needs resources that this machine lacks. Clusters are checked separately."""
     cores = available_cores()

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from sweeps.external.named_files import NAMED, has_read, named_files
+from sweeps.external.plan import training_values
 from sweeps.plan import Trial, expand, read_plan
 from sweeps.spec import SweepSpec
 from trainer.config import TrialConfig, is_trained_first
@@ -82,7 +83,10 @@ def _is_same(trial: Trial, record: TrialRecord) -> bool:
     if NAMED not in program:  # an earlier release, which may have taken the result of another label
         is_doubtful = "taken_from" in environment and "variant" in fields_of(config.program.command or "")
         return record.identity().trial_id == trial.former_id and not is_doubtful
-    is_alike = then.program.values == config.program.values and program_code(config.program).items() <= program.items()
+    is_alike = (
+        training_values(then.program) == training_values(config.program)
+        and program_code(config.program).items() <= program.items()
+    )
     return is_alike and has_read(program, named_files(config, trial.identity.variant))
 
 

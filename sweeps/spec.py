@@ -69,6 +69,10 @@ KEYS = {  # key: example and description
         "trl",
         "Logs of your trainer: `trl`, `verl`, `mlflow`, `tensorboard`, `wandb`, `jsonl` or `{jsonl: PATH}`.",
     ),
+    "evaluate": (
+        "lm_eval --output_path {results}",
+        "Command that [evaluates the model](custom_trainers.md#evaluate-the-model) after your trainer.",
+    ),
     "time_limit": ("12 h", "Stops your trainer after this time, and fails its trial."),
     "silence": ("30 min", "Restarts your trainer if it prints and logs nothing for this time."),
     "tuned": (
@@ -119,6 +123,7 @@ class SweepSpec:
     allowed_code: tuple[str, ...] = ()
     about: str = ""
     program: ProgramConfig | None = None
+    is_tuning: bool = field(default=False, kw_only=True)  # `minrl tune` runs a custom trainer
     tuned: Tuned | None = None
 
     @property

@@ -15,7 +15,7 @@ from rich.console import Console
 from sweeps.clusters.checks import check_cluster
 from sweeps.outcome import outcome
 from sweeps.plan import Trial, argument, bases_of, entries, first_wanted, of_what
-from sweeps.preparation import PLAIN, Submission, announce, check_machine, check_trainer, job_of, settle_changed
+from sweeps.preparation import PLAIN, Submission, announce, check_machine, job_of, settle_changed
 from sweeps.progress.conclusion import end_run, print_end, with_error
 from sweeps.progress.gpu_sharing import gpus_to_reserve
 from sweeps.progress.ledger import FINISHED, CachedLedger, Row
@@ -47,7 +47,6 @@ def submit(submission: Submission, console: Console) -> int:
     """
     # Ray reads this when it is imported. Otherwise it prints a page for each process that dies.
     os.environ["RAY_DEDUP_LOGS_SKIP_REGEX"] = "worker died or was killed"
-    check_trainer(submission)
     missing: list[str] = []
     trials = submission.trials(missing)
     check_machine(submission, trials)
@@ -122,7 +121,12 @@ def _submit_locked(
     settle_changed(left, submission, console)
     taken = _take_finished(submission, to_run, archived, console)
     shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
-    to_run = [trial for trial in to_run if trial.identity.trial_id not in taken]
+    is_left = [submission.has_to_run(row) for row in submission.rows(to_run)] if taken else [True] * len(to_run)
+    to_run = [
+        it
+        for it, has in zip(to_run, is_left, strict=True)
+        if it.identity.trial_id not in taken or (has and it.config.program.evaluate)
+    ]
     to_run = first_wanted(submission.spec, to_run)
     errors: dict[str, str] = {}
     if to_run:

@@ -14,7 +14,7 @@ from typing import Any
 from rich.console import Console
 
 from sweeps.plan import PLAN_FILE, Trial, bases_of, entries, first_wanted, of_what, read_plan, write_plan
-from sweeps.preparation import Submission, check_machine, check_trainer, job_of, plan_of, settle_changed, tracked
+from sweeps.preparation import Submission, check_machine, job_of, plan_of, settle_changed, tracked
 from sweeps.progress.gpu_sharing import gpus_to_reserve
 from sweeps.progress.ledger import FINISHED, CachedLedger, Row, Standing
 from sweeps.progress.notice import tell
@@ -48,7 +48,6 @@ SILENT = "other workers have taken this worker's trial, because it was silent fo
 def work(submission: Submission, console: Console) -> int:
     """Trains free trials until none is left. Returns the exit code, as `sweeps.submission.submit`."""
     spec, sweep_dir = submission.spec, submission.sweep_dir
-    check_trainer(submission)
     missing: list[str] = []
     trials = submission.trials(missing)
     shared = _shared(submission)

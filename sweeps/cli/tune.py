@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from trainer.cli.options import AllowCode, Reuse, RunsDir, TrackingUri
+from trainer.cli.options import AllowCode, AllowCommand, Reuse, RunsDir, TrackingUri
 
 
 def tune_command(
@@ -34,6 +34,7 @@ def tune_command(
     tracking_uri: TrackingUri = None,
     allow_code: AllowCode = None,
     reuse: Reuse = None,
+    allow_command: AllowCommand = False,
 ) -> None:
     """Find the best learning rate for each variant of a sweep file.
 
@@ -48,6 +49,7 @@ def tune_command(
     same command again to resume. Exit codes are those of `minrl sweep`.
     """
     from sweeps.cli.dry_run import print_plan
+    from sweeps.external.consent import check_consent
     from sweeps.preparation import Submission
     from sweeps.spec import find_spec, load_spec
     from sweeps.tuning.file import place
@@ -74,6 +76,8 @@ def tune_command(
     if dry_run:
         print_plan(replace(submission, spec=tuning_sweep(submission.spec, grid, chosen)), console)
         return
+    if spec.program is not None:
+        check_consent(tuning_sweep(submission.spec, grid, chosen), runs_dir, allow_command)
     code = tune(submission, grid, chosen, place(spec), console)
     if code:
         raise typer.Exit(code)

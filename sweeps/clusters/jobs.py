@@ -11,6 +11,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -129,7 +130,11 @@ def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
                 shutil.copy2(each, folder)
             elif (each / "__init__.py").is_file():
                 shutil.copytree(each, Path(folder, each.name), ignore=shutil.ignore_patterns("__pycache__"))
-        for name, script in scripts(spec.program).items() if spec.program and file else ():
+        for name, script in (
+            (scripts(spec.program) | scripts(replace(spec.program, command=spec.program.evaluate))).items()
+            if spec.program and file
+            else ()
+        ):
             copy = Path(folder, name)
             if copy.resolve().is_relative_to(folder):
                 copy.parent.mkdir(parents=True, exist_ok=True)

@@ -28,7 +28,7 @@ def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     program = spec.program
     assert program is not None
     code = _values_that_run(spec)
-    mark = f"command {digest([program_code(program), program.resume, *code])}"
+    mark = f"command {digest([program_code(program), program.resume, *code, *filter(None, [program.evaluate])])}"
     if Path(spec.source).parent == SPECS_DIR or mark in entries(runs_dir / ALLOWED):
         return
     if not allowed:
@@ -41,7 +41,7 @@ def ask(spec: SweepSpec) -> None:
     """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
     source, program = spec.source, spec.program
     assert program is not None
-    commands = [inert(each) for each in (program.command, program.resume) if each]
+    commands = [inert(each) for each in (program.command, program.resume, program.evaluate) if each]
     code = [inert(each) for each in _values_that_run(spec)]
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         values = f" with {', '.join(code)}" if code else ""
@@ -56,7 +56,7 @@ def ask(spec: SweepSpec) -> None:
 def _values_that_run(spec: SweepSpec) -> list[str]:
     """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
     assert spec.program is not None
-    commands = spec.program.command or "", spec.program.resume or ""
+    commands = spec.program.command or "", spec.program.resume or "", spec.program.evaluate or ""
     names = {each.name for command in commands for each in placeholders(command) if each.place.runs}
     settings = [*spec.overrides, *(each for own in spec.variants.values() for each in own)]
     settings += [setting(name, value) for name, values in spec.axes.items() for value in values]

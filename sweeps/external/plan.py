@@ -9,12 +9,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from sweeps.external.named_files import named_files
 from sweeps.external.spec import NumberSetting, setting, with_values
 from sweeps.spec_values import StopRules
 from trainer.config import ProgramConfig, TrialConfig
 from trainer.config.compose import compose
-from trainer.config.program import fields_of, filled, placeholders
+from trainer.config.program import PORT, RESULTS, fields_of, filled, placeholders
 from trainer.config.shell import Place, Quotes
+from trainer.record.identity import digest, program_code
 from trainer.values import Unquoted, kept_as_text, only_spelling, scalar, written
 
 MODEL = "external"  # placeholder for a model that minrl neither creates nor reads
@@ -54,10 +56,32 @@ def configs(
 
 
 def command_of(config: TrialConfig, variant: str, path: Path, resumes: bool = False, port: int = USUAL_PORT) -> str:
-    """What the shell runs for the trial in the folder `path`. Raises `ConfigError` like `filled`."""
+    """What the shell runs to train the trial in the folder `path`. Raises `ConfigError` like `filled`."""
+    return text_of(config.program.resume if resumes else config.program.command, config, variant, path, port)
+
+
+def text_of(command: str | None, config: TrialConfig, variant: str, path: Path, port: int = USUAL_PORT) -> str:
+    """The same for any of its commands."""
+    unless_given = {PORT: str(port), RESULTS: str(path / RESULTS)}
     names = {"seed": str(config.seed), "dir": str(path / OUTPUT), "variant": variant}
-    command = config.program.resume if resumes else config.program.command
-    return filled(command or "", {"port": str(port), **config.program.values, **names})
+    return filled(command or "", {**unless_given, **config.program.values, **names})
+
+
+def training_values(program: ProgramConfig) -> dict[str, str]:
+    """The values without those that only `evaluate` uses."""
+    used = {*fields_of(program.command or ""), *fields_of(program.resume or "")}
+    unused = {*fields_of(program.evaluate or "")} - used
+    return {name: value for name, value in program.values.items() if name not in unused}
+
+
+def evaluation_id(config: TrialConfig, variant: str) -> str | None:
+    """A hash of `evaluate` with its values and the files that it names; None without this command."""
+    program = config.program
+    if program.evaluate is None:
+        return None
+    alone = replace(config, program=replace(program, command=program.evaluate))
+    values = {name: program.values.get(name) for name in fields_of(program.evaluate)}
+    return digest([program_code(alone.program), values, named_files(alone, variant)])
 
 
 def axis(values: Sequence[Scalar]) -> list[tuple[Scalar, Scalar]]:
@@ -89,9 +113,9 @@ def identified(config: TrialConfig, settings: Iterable[str]) -> TrialConfig:
     their trials are not taken for done.
     """
     program = config.program
-    values = dict(program.values)
+    values = training_values(program)
     for name, last in {each.partition("=")[0]: each for each in settings}.items():
-        if isinstance(last, NumberSetting):
+        if isinstance(last, NumberSetting) and name in values:
             values[name] = written(values[name])
     known = {"port": "0", **values, "seed": str(config.seed), "variant": "a", "dir": "/"}
     if not all(_arrived(each.place, known[each.name]) for each in placeholders(program.command or "")):

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from sweeps.external.plan import OUTPUT, command_of
+from sweeps.external.plan import OUTPUT, text_of
 from trainer.config import TrialConfig
 from trainer.errors import MachineError
 
@@ -45,10 +45,10 @@ class Command:
 
 
 @contextmanager
-def started(config: TrialConfig, variant: str, path: Path, resumes: bool) -> Iterator[Command]:
-    """Runs the command of the trial in the folder `path`. After the block, none of its processes is left."""
+def started(config: TrialConfig, variant: str, path: Path, command: str | None) -> Iterator[Command]:
+    """Runs a command of the trial in the folder `path`. After the block, none of its processes is left."""
     with _own_port() as port:
-        text, temporary = command_of(config, variant, path, resumes, port), tempfile.mkdtemp(prefix="t")
+        text, temporary = text_of(command, config, variant, path, port), tempfile.mkdtemp(prefix="t")
         arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(path.absolute() / LOCK), temporary]
         variables = _variables(config, path / OUTPUT, port) | {"TMPDIR": temporary}
         process = subprocess.Popen(

@@ -13,16 +13,19 @@ from pathlib import Path
 
 from sweeps.external.logs import Logs
 from sweeps.external.named_files import NAMED, named_files, note_written
-from sweeps.external.plan import OUTPUT
+from sweeps.external.plan import OUTPUT, evaluation_id
 from sweeps.external.process import Command, started, wait_for_earlier
 from sweeps.external.recording import Recording
+from sweeps.external.results import record_results
 from trainer.config import TrialConfig
+from trainer.config.program import RESULTS
 from trainer.ending import End, end_of
 from trainer.errors import ConfigError, RankDiedError
 from trainer.record.directory import MIRROR, PROGRAM, State, Status, TrialIdentity, TrialRecord
 from trainer.record.environment import environment
 from trainer.record.identity import program_code
 from trainer.record.owner import heartbeat, owned
+from trainer.record.reevaluation import all_lines, asked, drop
 from trainer.record.sums import write_sums
 from trainer.tracking.background import BackgroundMirror
 from trainer.tracking.mirror import Mirror
@@ -31,8 +34,9 @@ from trainer.tracking.store import Tracking
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
 PATIENCE_S = 30.0  # for a command that must end for good, if the sweep has no `grace`
-KILLED = 128 + signal.SIGKILL
+KILLED = (128 + signal.SIGKILL, -signal.SIGKILL)  # the exit code if the command was killed, or its guard
 ABANDONED = "abandoned"  # keeps the files of an attempt that could not be resumed
+TRAINED = "trained"  # in environment.json
 _OF_AN_ATTEMPT = (OUTPUT, "metrics.jsonl")
 
 log = logging.getLogger(__name__)
@@ -58,7 +62,7 @@ def run_external(
     with owned(path):
         record = TrialRecord(path)
         status = record.status()
-        if status is not None and status.state.final:
+        if status is not None and status.state.final and not (status.state is State.done and _is_due(config, record)):
             yield status
             return
         if not record.exists:
@@ -66,6 +70,12 @@ def run_external(
             record.create(config, identity, {**environment(), PROGRAM: program})
         with heartbeat(path) as note:
             wait_for_earlier(path)
+            if status is not None and (status.state is State.done or record.environment().get(TRAINED)):
+                reason = status.reason if status.state is State.done else record.environment()[TRAINED]["reason"]
+                attempt = _Attempt(config, record, printed, tracking, resumes=True, reads=False)
+                yield from attempt.steps(note, End(State.done, reason or ""))
+                return
+            _note_trained(record, None)
             if config.program.resume is None or status is None or not any((path / OUTPUT).glob("*")):
                 for name in (*_OF_AN_ATTEMPT, MIRROR, "status.json"):
                     _remove(path / name)
@@ -78,6 +88,18 @@ def run_external(
                     raise
                 log.warning("could not resume (%s): starts again, and keeps its files in %s", error, ABANDONED)
                 yield from _again(config, record, printed, tracking, note)
+
+
+def _is_due(config: TrialConfig, record: TrialRecord) -> bool:
+    """Whether the trial lacks the results of its command `evaluate`."""
+    wanted = evaluation_id(config, record.identity().variant)
+    return wanted is not None and wanted != (asked(record) or {}).get("evaluate")
+
+
+def _note_trained(record: TrialRecord, end: End | None) -> None:
+    """Records how training has ended, for attempts that only evaluate."""
+    others = {key: value for key, value in record.environment().items() if key != TRAINED}
+    record.write_environment(others | ({} if end is None else {TRAINED: {"reason": end.reason}}))
 
 
 def _again(
@@ -98,11 +120,19 @@ def _again(
 
 
 class _Attempt:
-    """One start of the command."""
+    """One start of the trainer, and of the command `evaluate` after it."""
 
     def __init__(
-        self, config: TrialConfig, record: TrialRecord, printed: Path, tracking: Tracking | None, resumes: bool
+        self,
+        config: TrialConfig,
+        record: TrialRecord,
+        printed: Path,
+        tracking: Tracking | None,
+        resumes: bool,
+        reads: bool = True,
     ) -> None:
+        """reads: whether the trainer's logs may have anything new."""
+        self._reads = reads
         self._config, self._program, self._record, self._printed = config, config.program, record, printed
         self._tracking, self._resumes, self._variant = tracking, resumes, record.identity().variant
         (record.path / OUTPUT).mkdir(exist_ok=True)
@@ -116,19 +146,18 @@ class _Attempt:
             self._has_trained = False
         self._heard = 0, time.monotonic()  # the size of the output, and when it last grew
 
-    def steps(self, note: Callable[[str], None]) -> Generator[Status, None, None]:
-        """Yields until the command has ended. Raises an error if it failed."""
-        note("running its command")
+    def steps(self, note: Callable[[str], None], end: End | None = None) -> Generator[Status, None, None]:
+        """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
+        if end is not None:
+            _note_trained(self._record, end)
         yield self._status(State.running)
-        files = named_files(self._config, self._variant)
         try:
-            with started(self._config, self._variant, self._record.path, self._resumes) as command:
-                log.info("runs in %s: %s", self._program.folder, command.text)
-                try:
-                    end = yield from self._follow(command)
-                except GeneratorExit:
-                    command.stop(self._program.grace)
-                    raise
+            if end is None:
+                note("running its command")
+                end = yield from self._train()
+            if end.state is State.done and _is_due(self._config, self._record):
+                note("evaluating")
+                end = yield from self._evaluate(end)
         except GeneratorExit:
             self._take(whole=True)
             self._end(End(State.interrupted, ""))
@@ -136,12 +165,59 @@ class _Attempt:
         except Exception as error:
             self._end(End(State.failed, str(error).splitlines()[0]))
             raise
-        finally:
-            note_written(self._record, files, named_files(self._config, self._variant))
         yield self._end(end)
 
-    def _follow(self, command: Command) -> Generator[Status, None, End]:
+    def _train(self) -> Generator[Status, None, End]:
+        files = named_files(self._config, self._variant)
+        try:
+            ended = yield from self._run(self._program.resume if self._resumes else self._program.command)
+        finally:
+            note_written(self._record, files, named_files(self._config, self._variant))
+        if isinstance(ended, End):
+            return ended
+        self._take(whole=True, required=not ended)
+        if self._logs.not_finite is not None:
+            return End(State.diverged, self._logs.not_finite)
+        self._check("the command", ended)
+        rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
+        if unknown := rules - {*self._logs.with_own_names(self._recording.newest)}:
+            log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
+        return End(State.done, "")
+
+    def _evaluate(self, end: End) -> Generator[Status, None, End]:
+        """Replaces an earlier evaluation. A failure does not lose the training."""
+        record, folder = self._record, self._record.path / RESULTS
+        wanted = evaluation_id(self._config, self._variant)
+        _note_trained(record, end)
+        self._reads, self._ending, self._has_trained = False, None, True
+        if record.config().program != self._program:
+            record.write_config(self._config)
+        drop(record)
+        _remove(folder)
+        folder.mkdir()
+        ended = yield from self._run(self._program.evaluate)
+        if isinstance(ended, End):
+            return ended
+        self._check("evaluate", ended)
+        record_results(record, folder, self._recording.step, {"evaluate": str(wanted)})
+        if self._mirror is not None:
+            self._mirror.log(all_lines(record)[-1])
+            self._mirror.log_artifacts(record.artifacts())
+        return end
+
+    def _run(self, text: str | None) -> Generator[Status, None, End | int]:
+        """The command's exit code, or the end that a rule or the user has asked for."""
+        with started(self._config, self._variant, self._record.path, text) as command:
+            log.info("runs in %s: %s", self._program.folder, command.text)
+            try:
+                return (yield from self._follow(command))
+            except GeneratorExit:
+                command.stop(self._program.grace)
+                raise
+
+    def _follow(self, command: Command) -> Generator[Status, None, End | int]:
         read_at, begun = 0.0, time.monotonic()
+        self._heard = 0, begun
         while (code := command.wait(POLL_S)) is None:
             is_new = False
             if (reading := time.monotonic()) >= read_at:
@@ -156,7 +232,7 @@ class _Attempt:
                 assert error is not None
                 raise error
             yield self._status(State.running, kept=is_new)
-        return self._finish(code)
+        return code
 
     def _overdue(self, begun: float, has_logged: bool) -> Exception | None:
         """The error of a command that takes too long. One that hangs may succeed in another attempt."""
@@ -169,18 +245,11 @@ class _Attempt:
             return RankDiedError(f"the command was stopped, because it printed and logged nothing for {silence:g} s")
         return None
 
-    def _finish(self, code: int) -> End:
-        self._take(whole=True, required=not code)
-        if self._logs.not_finite is not None:
-            return End(State.diverged, self._logs.not_finite)
-        if code == KILLED:  # for example because of too little memory; another attempt may have more
-            raise RankDiedError("the command was killed")
+    def _check(self, what: str, code: int) -> None:
+        if code in KILLED:  # for example because of too little memory; another attempt may have more
+            raise RankDiedError(f"{what} was killed")
         if code:
-            raise CommandError(f"the command ended with exit code {code}: {self._last_line()}", self._has_trained)
-        rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
-        if unknown := rules - {*self._logs.with_own_names(self._recording.newest)}:
-            log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
-        return End(State.done, "")
+            raise CommandError(f"{what} ended with exit code {code}: {self._last_line()}", self._has_trained)
 
     def _last_line(self) -> str:
         with open(self._printed, "rb") as file:
@@ -193,6 +262,8 @@ class _Attempt:
 
         whole: also the last step. While the command runs, more of its metrics may follow.
         """
+        if not self._reads:
+            return False
         try:
             logged = self._logs.read()
         except ConfigError as error:

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from sweeps.spec_values import duration
-from trainer.config.program import OWN_FIELDS, ProgramConfig, as_list, check_fields, fields_of
+from trainer.config.program import OWN_FIELDS, RESULTS, ProgramConfig, as_list, check_fields, fields_of
 from trainer.errors import ConfigError, nearest
 from trainer.values import Unquoted, only_spelling, scalar, written
 
 LOGS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
-OF_A_COMMAND = ("resume", "metrics", "time_limit", "silence")
+OF_A_COMMAND = ("resume", "evaluate", "metrics", "time_limit", "silence")
 OF_MINRL = ("scale",)  # keys that only apply to minrl's trainer
 EXAMPLE = "e.g. variants: {grpo: {loss_type: grpo}}"
 
@@ -29,7 +29,7 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
     for key in OF_MINRL:
         if key in content:
             raise ConfigError(f"{key} is for minrl's trainer: leave it out, as command names another")
-    for key in ("command", "resume"):
+    for key in ("command", "resume", "evaluate"):
         if not isinstance(content.get(key, ""), str):
             raise ConfigError(f"{key} must be a text, e.g. {key}: python train.py --seed {{seed}}")
         if "${" in content.get(key, ""):
@@ -37,11 +37,14 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
         fields_of(content.get(key, ""))
     if "seed" not in fields_of(content["command"]):
         raise ConfigError("command must use {seed}, e.g. --seed {seed}: otherwise all trials of a variant are the same")
+    if "evaluate" in content and RESULTS not in fields_of(content["evaluate"]):
+        raise ConfigError("evaluate must use {results}, the folder for its results, e.g. --output_path {results}")
     return ProgramConfig(
         command=content["command"].strip(),
         resume=content.get("resume"),
         metrics=_logs(content.get("metrics")),
         folder=str(folder.resolve()),
+        evaluate=content.get("evaluate"),
         grace=duration(content.get("grace"), "grace"),
         time_limit=duration(content.get("time_limit"), "time_limit"),
         silence=duration(content.get("silence"), "silence"),
@@ -76,14 +79,20 @@ def setting(name: str, value: object) -> str:
 
 def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramConfig:
     """The command of one variant. Raises `ConfigError` for settings that it does not use, or that have no value."""
-    used = {name for command in (program.command, program.resume) if command for name in fields_of(command)}
+    used = {
+        name
+        for command in (program.command, program.resume, program.evaluate)
+        if command
+        for name in fields_of(command)
+    }
     for name in settings:
-        if name in OWN_FIELDS:
+        if name in OWN_FIELDS or (name == RESULTS and program.evaluate):
             raise ConfigError(f"{name} is set by minrl: choose another name")
         if name not in used:
             raise ConfigError(f"the command does not use {name}{nearest(name, sorted(used))}: add {{{name}}} to it")
     for command in (program.command, program.resume):
         check_fields(command or "", settings)
+    check_fields(program.evaluate or "", [*settings, RESULTS])
     return replace(program, values=dict(settings))
 
 

@@ -17,7 +17,7 @@ from trainer.errors import ConfigError, DamagedError, nearest
 from trainer.record.continuing import has_more_steps
 from trainer.record.directory import DIED, PROGRAM, State, Status, TrialRecord
 from trainer.record.owner import doing, owner_alive
-from trainer.record.reevaluation import final_metrics
+from trainer.record.reevaluation import asked, final_metrics
 from trainer.record.repair import faults
 from trainer.record.results import code_hash
 from trainer.record.stop_request import requested_stop
@@ -194,6 +194,8 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> Row:
     # If this is corrupted, the version of the code is unknown.
     other_code = None if environment is None else _other_code(environment)
     standing = Standing.failed if fault else _standing(record, status, entry["steps"])
+    if standing is Standing.done and entry.get("evaluate") not in (None, _evaluated(record)):
+        standing = Standing.interrupted  # only its evaluation is left
     return Row(
         variant=entry["variant"],
         seed=entry["seed"],
@@ -220,6 +222,14 @@ def _final(record: TrialRecord) -> Mapping[str, float]:
         return final_metrics(record)
     except DamagedError:  # reported as a fault, except with `glance`
         return {}
+
+
+def _evaluated(record: TrialRecord) -> str | None:
+    """The id of the command `evaluate` whose results the trial has."""
+    try:
+        return (asked(record) or {}).get("evaluate")
+    except DamagedError:
+        return None
 
 
 def _other_code(environment: Mapping[str, Any]) -> bool:

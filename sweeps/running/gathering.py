@@ -19,7 +19,7 @@ from trainer.record.stop_request import STOP
 log = logging.getLogger(__name__)
 
 EVERY_S = 2.0
-HEAVY = ("checkpoints", "policy", POLICIES)  # folders that are fetched only at the end
+HEAVY = ("checkpoints", "policy", POLICIES, "output", "abandoned")  # folders that are fetched only at the end
 OWN = ("figures",)  # subfolders that are not synchronised, because only the driver's machine uses them
 
 

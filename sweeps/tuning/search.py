@@ -16,12 +16,14 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from analysis.runs import ALL_KEYS
 from analysis.runs.source import open_source
+from sweeps.external.spec import setting
 from sweeps.plan import as_override, expand, read_plan
 from sweeps.preparation import Submission
 from sweeps.progress.ledger import FINISHED
 from sweeps.progress.table import duration
-from sweeps.spec import Scalar, SweepSpec
+from sweeps.spec import SPECS_DIR, Scalar, SweepSpec
 from sweeps.spec_values import Tuned
 from sweeps.submission import submit
 from sweeps.tuning.file import write_tuned
@@ -41,8 +43,12 @@ def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec
 
     Raises `ConfigError` for a sweep that cannot be tuned over these settings with these seeds.
     """
-    if spec.program is not None:
-        raise ConfigError(f"{spec.source} runs a custom trainer: compare its learning rates with `axes`")
+    if spec.program is not None and spec.folder == SPECS_DIR:
+        raise ConfigError(f"{spec.source} is built in: copy it and its script into a folder, and tune the copy")
+    if spec.program is not None and grid.keys() == LEARNING_RATE.keys():
+        raise ConfigError(
+            f"{spec.source} runs a custom trainer: name a value of its command, as in --over lr=1e-6,3e-6"
+        )
     if spec.tuned is not None:
         raise ConfigError(f"{spec.source} is tuned already: tune the original file, with --over for each setting")
     if others := spec.axes.keys() - grid.keys():
@@ -54,7 +60,8 @@ def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec
     return replace(
         spec,
         name=f"{spec.name}_tuning",
-        overrides=(*spec.overrides, "evaluation.tuning=true"),
+        overrides=(*spec.overrides, *["evaluation.tuning=true"] * (spec.program is None)),
+        is_tuning=spec.program is not None,
         axes={key: values.tried for key, values in grid.items()},
         seeds=tuple(seeds),
     )
@@ -77,7 +84,9 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
         code = submit(tuning, console)
         if code or any(row.standing not in FINISHED for row in tuning.rows(tuning.trials())):
             return code
-        runs = open_source(tuning.spec.name, submission.runs_dir, submission.uri, METRICS)
+        runs = open_source(
+            tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS
+        )
         means = mean_accuracies(runs, grid)
         chosen = {variant: best(means[variant], grid) for variant in spec.variants}
         wider = widened(grid, list(chosen.values()))
@@ -89,7 +98,8 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
                 console.print(told + ", ".join(added), **PLAIN)
         grid = wider
     settings = {variant: dict(zip(grid, point, strict=True)) for variant, point in chosen.items()}
-    overrides = {label: [as_override(key, value) for key, value in of.items()] for label, of in settings.items()}
+    written_as = as_override if spec.program is None else setting
+    overrides = {label: [written_as(key, value) for key, value in of.items()] for label, of in settings.items()}
     tuned = Tuned({key: values.tried for key, values in grid.items()}, tuple(seeds), cost(runs))
     write_tuned(spec, file, overrides, tuned)
     _print_chosen(grid, chosen, means, console)

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from tests.chaos.place import STORE, SWEEP, TRIAL, Place, WrongEndError
+from tests.chaos.place import CUSTOM, CUSTOM_SWEEP, STORE, SWEEP, TRIAL, Place, WrongEndError
 from tests.command import Command
 
 Disturb = Callable[
@@ -188,6 +188,10 @@ KINDS: Mapping[str, Kind] = {
     "starts": Kind("two to five starts within ten seconds", _starts, 5),
     "sweep_stop": Kind("a sweep: SIGTERM, SIGINT or SIGUSR1 to all its processes", _signal_all, 2, SWEEP),
     "sweep_kill": Kind("a sweep: SIGKILL to its driver, a daemon of Ray's or a trial", _kill_one, 2, SWEEP),
+    "custom_stop": Kind("a custom trainer: SIGTERM, SIGINT or SIGUSR1 to all processes", _signal_all, 4, CUSTOM),
+    "custom_kill": Kind("a custom trainer: SIGKILL to minrl or to any of its processes", _kill_one, 4, CUSTOM),
+    "custom_sweep_stop": Kind("a custom trainer under Ray: the same signals", _signal_all, 1, CUSTOM_SWEEP),
+    "custom_sweep_kill": Kind("a custom trainer under Ray: the same SIGKILL", _kill_one, 1, CUSTOM_SWEEP),
 }
 
 

@@ -12,12 +12,14 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+import psutil
 import yaml
 
 from tests.command import Command
 from tests.sweeps.conftest import SECOND_LONG
 from trainer import keys
 from trainer.record.directory import State, TrialRecord
+from trainer.record.reevaluation import final_metrics
 
 # Of weights that every step changes: answers are all wrong, and plain Reinforce learns from that, too.
 SETTINGS = (*SECOND_LONG, "trainer.steps=6", "trainer.checkpoint_every=2")
@@ -29,6 +31,15 @@ SWEEP_FILE = {
     "variants": {"reinforce": ["algorithm=reinforce"], "w_reinforce": ["algorithm=w_reinforce"]},
     "overrides": list(SETTINGS),
     "concurrency": 1,  # the cores are shared with another round
+}
+CUSTOM, CUSTOM_SWEEP = (("work", "custom.yaml", "--allow-command"), ("sweep", "custom.yaml", "--allow-command"))
+CUSTOM_FILE = {
+    "name": "custom",
+    "seeds": [0],
+    "variants": {"mine": {}},
+    **dict.fromkeys(("command", "resume"), "python trainer.py {seed} {dir} | tee -a {dir}/printed"),
+    "evaluate": "sed s/weight/accuracy/ {dir}/model.json > {results}/scores.json",
+    "metrics": "jsonl",
 }
 STORE, ARTIFACTS = "mlflow.db", "mlartifacts"
 
@@ -72,6 +83,8 @@ class Place:
         """Makes the folder, with a copy of `runs`."""
         self.folder.mkdir()
         (self.folder / "small.yaml").write_text(yaml.safe_dump(SWEEP_FILE))
+        (self.folder / "custom.yaml").write_text(yaml.safe_dump(CUSTOM_FILE))
+        shutil.copy(Path(__file__).with_name("trainer.py"), self.folder)
         if runs is not None:
             shutil.copytree(runs, self.runs)
 
@@ -114,7 +127,10 @@ def _numbers(record: TrialRecord) -> Numbers:
         line.step: {key: value for key, value in line.metrics.items() if not keys.is_machine_metric(key)}
         for line in sorted(lines, key=lambda line: line.step)
     }
-    weights = hashlib.sha256((record.path / "policy" / "model.safetensors").read_bytes()).hexdigest()
+    is_custom = record.config().program.command is not None
+    model = record.path / ("output/model.json" if is_custom else "policy/model.safetensors")
+    metrics |= {-1: dict(final_metrics(record))} if is_custom else {}
+    weights = hashlib.sha256(model.read_bytes()).hexdigest()
     return Numbers(metrics, weights)
 
 
@@ -130,5 +146,8 @@ def assert_whole(place: Place, expected: Mapping[str, Numbers]) -> None:
             raise WrongEndError(f"{name} has other weights")
     for doubled in place.doubled():
         raise WrongEndError(doubled)
+    for process in psutil.process_iter(["cwd", "cmdline"]):
+        if process.info["cwd"] == str(place.folder) and "trainer.py" in " ".join(process.info["cmdline"] or ()):
+            raise WrongEndError(f"process {process.pid} of the trainer is left")
     if "Traceback" in place.said.read_text(errors="replace"):
         raise WrongEndError("a traceback was printed")

@@ -27,13 +27,15 @@ class Prepared:
 
 
 def prepare(folder: Path, command: Sequence[str]) -> Prepared:
-    first, whole = Place(folder / f"{command[0]} first", command), Place(folder / f"{command[0]} whole", command)
+    first, whole = (Place(folder / f"{' '.join(command[:2])} {which}", command) for which in ("first", "whole"))
     first.prepare()
     _undisturbed(first)
     for sweep in first.runs.glob("[!.]*/"):
         if sweep.name != ARTIFACTS:
             shutil.rmtree(sweep)
-    shutil.rmtree(first.runs / ".bases" / ANSWERS)  # so that rounds are disturbed while they ask, too
+    shutil.rmtree(
+        first.runs / ".bases" / ANSWERS, ignore_errors=True
+    )  # so that rounds are disturbed while they ask, too
     whole.prepare(first.runs)
     lasts = _undisturbed(whole)
     return Prepared(first.runs, whole.numbers(), lasts)

@@ -6,7 +6,7 @@ import os
 import re
 import shlex
 import string
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -17,7 +17,7 @@ from trainer.config.shell_code import places_of
 from trainer.errors import ConfigError, nearest
 
 OWN_FIELDS = ("seed", "dir", "variant")  # available to every command
-PORT = "port"  # is available too, unless the sweep file gives it a value
+PORT, RESULTS = "port", "results"  # available too, unless the sweep file gives them a value; the second for `evaluate`
 NO_FIELD = "write $NAME for an environment variable, and {{ or }} for a brace"
 LONGEST_COMMAND = 128 * 1024 - 1  # bytes: Linux's limit for one argument
 _PLAIN = re.compile(r"[\w@%+=:,./-]+")  # values that mean the same in all quotes
@@ -41,6 +41,8 @@ class ProgramConfig:
     """Where it runs: the folder of the sweep file."""
     values: dict[str, str] = field(default_factory=dict)
     """The settings that the command names."""
+    evaluate: str | None = field(default=None, metadata=OPERATIONAL)
+    """The command that evaluates the trained model."""
     grace: float | None = field(default=None, metadata=OPERATIONAL)
     """Seconds between SIGTERM and SIGKILL."""
     time_limit: float | None = field(default=None, metadata=OPERATIONAL)
@@ -92,7 +94,7 @@ def fields_of(command: str) -> list[str]:
     return [each.name for each in placeholders(command)]
 
 
-def check_fields(command: str, values: Mapping[str, str]) -> None:
+def check_fields(command: str, values: Collection[str]) -> None:
     """Raises `ConfigError` if a command names a setting that has no value."""
     known = [*dict.fromkeys([*values, *OWN_FIELDS, PORT])]
     for name in fields_of(command):

@@ -38,6 +38,10 @@ def write_solved(path: Path, groups: Sequence[Group]) -> None:
         "responses": [len(group.verdicts) for group in groups],
         "outcomes": ["".join(str(int(each is Verdict.correct)) for each in group.verdicts) for group in groups],
     }
+    write_table(path, pa.table(columns, schema=SCHEMA))
+
+
+def write_table(path: Path, table: pa.Table) -> None:
+    """Writes rows with `SCHEMA` atomically."""
     with atomic_path(path) as temporary:
-        table = pa.table(columns, schema=SCHEMA)
         pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)

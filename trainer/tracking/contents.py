@@ -104,7 +104,8 @@ def settings_of(record: TrialRecord) -> dict[str, Any]:
     config = record.config()
     settings = flatten(config)
     if config.program.command is not None:  # another trainer does not read minrl's settings
-        settings = {key: value for key, value in settings.items() if key.startswith(("program.", "resources.", "seed"))}
+        kept = ("program.", "resources.", "seed", *["evaluation.tuning"] * config.evaluation.tuning)
+        settings = {key: value for key, value in settings.items() if key.startswith(kept)}
     return settings | recorded
 
 

@@ -9,6 +9,7 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
+import pandas as pd
 import psutil
 import pytest
 
@@ -16,11 +17,13 @@ from analysis.runs.load import load
 from sweeps.external import guard, run
 from sweeps.external.plan import command_of
 from sweeps.external.run import run_external
-from sweeps.plan import expand
+from sweeps.plan import entries, expand
+from sweeps.progress.ledger import fold
 from sweeps.recorded import with_recorded
 from sweeps.spec import load_spec
 from trainer.errors import ConfigError, RankDiedError
 from trainer.record.directory import PROGRAM, State, TrialRecord
+from trainer.record.reevaluation import final_metrics
 from trainer.record.repair import faults
 from trainer.tracking.store import Tracking
 
@@ -360,3 +363,74 @@ def test_lists_mappings_and_formats(tmp_path, value, place, arguments, way):
 def test_a_format_for_numbers_rejects_text(tmp_path):
     with pytest.raises(ConfigError, match="must be a number"):
         assert Sweep(tmp_path, command=TRAIN + " {x:.2f}", variants={"a": {"x": "fast"}}).trials
+
+
+EVALUATING = """
+with open("started", "a") as file:
+    file.write("evaluate " if len(sys.argv) > 3 else "train ")
+if len(sys.argv) == 3:
+    log([1, 2])
+else:
+    assert not os.path.exists("broken")
+    for name, size in (("gsm8k", 8), ("aime24", 4)):
+        rows = [{"benchmark": name, "problem_id": at, "correct": at < int(sys.argv[3])} for at in range(size)]
+        with open(out / "results.jsonl", "a") as file:
+            file.writelines(json.dumps(row) + "\\n" for row in rows)
+"""
+
+
+def test_evaluate_gives_the_final_evaluation_and_never_trains_again(tmp_path):
+    def sweep(solved):
+        return Sweep(tmp_path, EVALUATING, evaluate="python train.py {seed} {results} {n}", overrides={"n": solved})
+
+    def standing(each):
+        return fold(tmp_path / "runs", entries(each.trials))[0].standing
+
+    Sweep(tmp_path, EVALUATING).run()
+    (tmp_path / "broken").touch()
+    with pytest.raises(RuntimeError, match="evaluate"):
+        sweep(1).run()
+    (tmp_path / "broken").unlink()
+    assert (sweep(1).run().state, standing(sweep(1)), standing(sweep(4))) == (State.done, "done", "interrupted")
+    assert [sweep(4).run().state, sweep(4).run().state] == [State.done] * 2
+    assert (tmp_path / "started").read_text().split() == ["train", *["evaluate"] * 3]
+    record = sweep(4).record
+    sets = {"gsm8k": 4 / 8, "aime24": 1.0, "all": 8 / 12}
+    assert {name: final_metrics(record)[f"final/{name}/average_at_1"] for name in sets} == pytest.approx(sets)
+    assert pd.read_parquet(record.path / "final" / "step_2.parquet")["correct"].sum() == 8
+    assert not [*faults(record)]
+
+
+def test_an_interrupted_evaluation_does_not_train_again(tmp_path):
+    script = "log([1]); assert not os.path.exists('up')"
+    evaluate = "test -e up || (touch up; sleep 60); echo '{{\"accuracy\": 0.5}}' > {results}/a.json"
+    sweep = Sweep(tmp_path, script, evaluate=evaluate)
+    sweep.until("up").close()
+    assert (sweep.run().state, final_metrics(sweep.record)) == (State.done, {"final/all/average_at_1": 0.5})
+
+
+@pytest.mark.long
+def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_process):
+    script = "log([1, 2], 0.9 - abs(float(sys.argv[3]) - float(sys.argv[4])))"
+    variants = {"a": {"best": 0.2}, "b": {"best": 0.3}}
+    Sweep(tmp_path, script, TRAIN + " {lr} {best} {note}", variants=variants, overrides={"lr": 1, "note": "1.10"})
+    done = minrl_process("tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command")
+    assert done.returncode == 0, done.stdout + done.stderr
+    values = [trial.config.program.values for trial in expand(load_spec(tmp_path / "s_tuned.yaml"))]
+    assert [(each["lr"], each["note"]) for each in values] == [("0.2", "1.10"), ("0.3", "1.10")]
+    assert minrl_process("compare", "s_tuning", "--against", "a").returncode == 2
+
+
+@pytest.mark.long
+def test_a_trial_resumes_from_object_storage(tmp_path, minrl_process):
+    script = """
+first = not (out / "checkpoint").exists()
+(out / "checkpoint").write_text("saved")
+log([1, 2] if first else [3], 0.1 if first else 0.9)
+sys.exit(first)
+"""
+    Sweep(tmp_path, script, resume=TRAIN)
+    asked = ("sweep", "s.yaml", "--offline", "--allow-command", "--storage", f"file://{tmp_path}/bucket", "--runs-dir")
+    assert [minrl_process(*asked, machine).returncode for machine in ("one", "other")] == [1, 0]
+    [folder] = (tmp_path / "other" / "s").glob("a-seed0-*")
+    assert [line.metrics[SCORE] for line in TrialRecord(folder).metric_lines()] == [0.1, 0.1, 0.9]
