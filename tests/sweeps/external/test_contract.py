@@ -414,11 +414,11 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
     script = "log([1, 2], 0.9 - abs(float(sys.argv[3]) - float(sys.argv[4])))"
     variants = {"a": {"best": 0.2}, "b": {"best": 0.3}}
     Sweep(tmp_path, script, TRAIN + " {lr} {best} {note}", variants=variants, overrides={"lr": 1, "note": "1.10"})
-    done = minrl_process("tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command")
-    assert done.returncode == 0, done.stdout + done.stderr
+    code, printed = minrl_process("tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command")
+    assert code == 0, printed
     values = [trial.config.program.values for trial in expand(load_spec(tmp_path / "s_tuned.yaml"))]
     assert [(each["lr"], each["note"]) for each in values] == [("0.2", "1.10"), ("0.3", "1.10")]
-    assert minrl_process("compare", "s_tuning", "--against", "a").returncode == 2
+    assert minrl_process("compare", "s_tuning", "--against", "a")[1].count("have chosen settings")
 
 
 @pytest.mark.long
@@ -431,6 +431,6 @@ sys.exit(first)
 """
     Sweep(tmp_path, script, resume=TRAIN)
     asked = ("sweep", "s.yaml", "--offline", "--allow-command", "--storage", f"file://{tmp_path}/bucket", "--runs-dir")
-    assert [minrl_process(*asked, machine).returncode for machine in ("one", "other")] == [1, 0]
+    assert [minrl_process(*asked, machine)[0] for machine in ("one", "other")] == [1, 0]
     [folder] = (tmp_path / "other" / "s").glob("a-seed0-*")
     assert [line.metrics[SCORE] for line in TrialRecord(folder).metric_lines()] == [0.1, 0.1, 0.9]
