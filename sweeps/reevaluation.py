@@ -22,7 +22,7 @@ from trainer.appraisal.size import Size
 from trainer.config import TrialConfig
 from trainer.custom_code import looked_beside
 from trainer.errors import ConfigError
-from trainer.record.directory import FINAL, RESTORED, TrialRecord
+from trainer.record.directory import AVERAGED_POLICY, RESTORED, TrialRecord
 from trainer.record.reevaluation import FILE, asked
 from trainer.tasks import load_task
 from trainer.tasks.verify import close
@@ -183,15 +183,15 @@ def evaluate_job(job: Job) -> list[str]:
 
 @contextmanager
 def policy_of(trial: Path, storage: Storage) -> Iterator[None]:
-    """Fetches the trial's model while the block runs, and then sends the evaluation to `storage`."""
-    name, folder = f"{trial.parent.name}/{trial.name}", trial / "policy"
-    is_here = folder.exists()
-    if not is_here:
-        Copy(storage, f"{name}/policy", folder).pull()
+    """Fetches the trial's models while the block runs, and then sends the evaluation to `storage`."""
+    name = f"{trial.parent.name}/{trial.name}"
+    absent = [folder for folder in ("policy", AVERAGED_POLICY) if not (trial / folder).exists()]
     try:
+        for folder in absent:
+            Copy(storage, f"{name}/{folder}", trial / folder).pull()
         yield
-        for file in (trial / FILE, *(trial / FINAL).iterdir()):
+        for file in (trial / FILE, *TrialRecord(trial).final_files()):
             storage.send(file, f"{name}/{file.relative_to(trial).as_posix()}")
     finally:
-        if not is_here:
-            shutil.rmtree(folder, ignore_errors=True)
+        for folder in absent:
+            shutil.rmtree(trial / folder, ignore_errors=True)

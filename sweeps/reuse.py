@@ -20,7 +20,7 @@ import pyarrow.parquet as pq
 from analysis.runs import Runs
 from analysis.runs.archive import read_archive, read_beside
 from analysis.runs.frames import SYSTEM_TEXT, as_written
-from analysis.runs.samples import FINAL, SAMPLES, SOLVED
+from analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
 from analysis.runs.source import split_archive
 from sweeps.plan import Trial
 from sweeps.repair.sharing import HALF_COPIED
@@ -85,6 +85,8 @@ def _has_results_of(row: Mapping[Any, Any], trial: Trial) -> bool:
         return True
     settings = flatten(trial.config)
     same = all(as_written(row.get(key)) == as_written(settings[key]) for key in LENGTH_AND_EVALUATION)
+    power = row.get("evaluation.average_power")  # a trial without an average is compared by its last policy
+    same = same and (pd.isna(power) or power == trial.config.evaluation.average_power)
     return same and row["code_hash"] == code_hash()
 
 
@@ -101,7 +103,7 @@ def restore(found: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: P
             continue
         where = archived.runs.source, archived.runs.sweep
         if where not in tables:
-            tables[where] = {kind: read_beside(*where, kind) for kind in (SOLVED, FINAL, SAMPLES)}
+            tables[where] = {kind: read_beside(*where, kind) for kind in (SOLVED, FINAL, AVERAGED, SAMPLES)}
         half = sweep_dir / f"{HALF_COPIED}.{target.name}"
         shutil.rmtree(half, ignore_errors=True)
         _write(TrialRecord(half), trial, archived, tables[where])
@@ -121,7 +123,7 @@ def _write(record: TrialRecord, trial: Trial, archived: Archived, tables: Mappin
             pq.write_table(rows, record.path / kind / f"step_{step}.parquet", write_page_checksum=True)
     metrics = archived.runs.metrics
     points = metrics[metrics["run_id"] == archived.row["run_id"]]
-    is_final = points["key"].astype(str).str.startswith(f"{FINAL}/") & bool(by_step[FINAL])
+    is_final = points["key"].astype(str).str.startswith(keys.AFTER_TRAINING) & bool(by_step[FINAL])
     lines = _lines(points[~is_final])
     record.replace_metrics(_without_gaps(lines))
     for line in _lines(points[is_final]):

@@ -8,6 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
+from trainer.averaging import WeightAverage
 from trainer.collect import refresh_interval
 from trainer.files import as_made_here, atomic_folder
 from trainer.parts import Parts
@@ -19,14 +20,14 @@ log = logging.getLogger(__name__)
 
 
 class Saver:
-    """Saves the state of `parts` to the trial's folder.
+    """Saves the state of `parts`, and the `average` of its weights, to the trial's folder.
 
     A checkpoint is copied to the host's memory, and a thread writes the copy while training continues. The next one
     waits for it. If the process dies meanwhile, the trial resumes from the checkpoint before.
     """
 
-    def __init__(self, parts: Parts, record: TrialRecord, base: Path) -> None:
-        self._parts, self._config, self._base = parts, parts.config, base
+    def __init__(self, parts: Parts, record: TrialRecord, base: Path, average: WeightAverage) -> None:
+        self._parts, self._config, self._base, self._average = parts, parts.config, base, average
         self._path, self._folder = record.path, record.path / "checkpoints"
         self._thread = ThreadPoolExecutor(1, "checkpoint")  # it ends with this object
         self._writing: Future[None] | None = None
@@ -45,6 +46,7 @@ class Saver:
         if progress.step % refresh_interval(self._config) or has_checkpoint(self._folder, progress.step):
             return
         state, write_parts = self._parts.engine.snapshot(self._path)
+        state |= self._average.state()
         self._writing = self._thread.submit(save_checkpoint, self._folder, replace(progress), state, write_parts)
 
     def wait(self) -> None:

@@ -1,21 +1,24 @@
-"""The final evaluation of a trial, with more responses than the evaluations during training.
+"""Ends a trial: saves its policies, and evaluates them with more responses than during training.
 
-`minrl reevaluate` with the same size samples the same responses later, from the saved policy.
+`minrl reevaluate` with the same size samples the same responses later, from the saved policies.
 """
 
 from __future__ import annotations
 
+import shutil
 import time
 from dataclasses import replace
 
-from trainer import memory
-from trainer.appraisal.final import final_seed, keep_final
+from trainer import keys, memory
+from trainer.appraisal.final import Averaged, final_seed, keep_final
 from trainer.appraisal.sampling import PROBLEMS
-from trainer.appraisal.size import final_size
+from trainer.appraisal.size import Size, final_size
+from trainer.averaging import WeightAverage
+from trainer.checkpoints import Saver
 from trainer.generators.evaluating import evaluating
 from trainer.parts import Parts
-from trainer.record.directory import FINAL, TrialRecord
-from trainer.record.reevaluation import asked
+from trainer.record.directory import AVERAGED_POLICY, TrialRecord
+from trainer.record.reevaluation import asked, final_metrics
 from trainer.rollout import Group
 from trainer.seeds import derive
 from trainer.tasks.sample import evaluated, fixed_sample
@@ -23,14 +26,40 @@ from trainer.tasks.verify import verify
 from trainer.tracking.background import BackgroundMirror
 
 
-def evaluate_finally(parts: Parts, record: TrialRecord, step: int, mirror: BackgroundMirror | None) -> None:
-    """Evaluates the policy after `step` as `evaluation.final_k` sets, and stores the result.
+def finish_policies(
+    parts: Parts, record: TrialRecord, step: int, average: WeightAverage, saver: Saver, mirror: BackgroundMirror | None
+) -> None:
+    """Saves the policy after `step` and the averaged one, and evaluates both as `evaluation.final_k` sets.
 
-    Does nothing if the trial has this evaluation already, because it was killed afterwards.
+    Afterwards the engine has the averaged weights, so it must take no more steps. Nothing is evaluated if the trial has
+    this evaluation already, because it was killed afterwards.
     """
-    size = final_size(parts.config)
-    if size is None or asked(record) == size.plain():
+    size, power = final_size(parts.config), average.power if average.weights else None
+    if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.plain(), power):
+        size = None
+    groups, seconds = _evaluate(parts, size)
+    saver.policy(record.path / "policy")
+    averaged = None
+    if power is None:
+        shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial
+    else:
+        parts.engine.set_trained_weights(average.weights)
+        parts.generator.load_weights(parts.engine.weights())
+        saver.policy(record.path / AVERAGED_POLICY)
+        others, more = _evaluate(parts, size)
+        averaged, seconds = Averaged(others, power), seconds + more
+    if size is None:
         return
+    line = keep_final(record, step, groups, size, seconds, averaged)
+    if mirror is not None:
+        mirror.log(line)
+        mirror.log_artifacts(record.final_files())
+
+
+def _evaluate(parts: Parts, size: Size | None) -> tuple[list[Group], float]:
+    """The verified groups of the sampler's present weights, and their seconds. Empty without a `size`."""
+    if size is None:
+        return [], 0.0
     memory.give_back()
     begun = time.perf_counter()
     problems = fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
@@ -41,7 +70,4 @@ def evaluate_finally(parts: Parts, record: TrialRecord, step: int, mirror: Backg
         sampled = sampler.sample(problems[start : start + PROBLEMS], size.k, seed)
         verified = verify(parts.task, sampled, parts.config.task)
         groups += (replace(group, rollouts=()) for group in verified)  # texts and tokens can take gigabytes
-    line = keep_final(record, step, groups, size, time.perf_counter() - begun)
-    if mirror is not None:
-        mirror.log(line)
-        mirror.log_artifacts((record.path / FINAL).iterdir())
+    return groups, time.perf_counter() - begun

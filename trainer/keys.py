@@ -22,6 +22,7 @@ SECTIONS = {
     "`level_<difficulty>`, which has `average_at_<k>` only.",
     "final": "Held-out problems after training, with more responses than in `val`: `evaluation.final_k`, or "
     "`minrl reevaluate`.",
+    "averaged": "The same evaluation of the averaged weights (`evaluation.average_power`), with the same names.",
     "batch": "What the step trains on. Metrics of a custom advantage function are here, too.",
     "trained": "Samples that were trained on. Variants select different samples: compare them by `rollout/entropy`.",
     "actor": "The policy's updates in this step. Metrics of a custom loss are here, too.",
@@ -148,6 +149,9 @@ FINAL = {  # final/<set>/<name>
     "score_<part>": "Mean of a named part of the score, before its weight.",
     PROBLEMS: "Number of problems, for the set `all`.",
 }
+AVERAGE_POWER = "averaged/all/power"
+"""The `evaluation.average_power` with which the weights were averaged."""
+AFTER_TRAINING = ("final/", "averaged/")  # the sections of the final evaluation
 
 # Former names of metrics. Runs and archives of earlier versions are read with the current names.
 FORMER = {"actor/entropy": TRAINED_ENTROPY}
@@ -161,7 +165,7 @@ PHASES = {  # timing_s/<phase>
     "score": "Log-probabilities of the policy and the base model before any update.",
     "update": "Optimizer updates.",
     "evaluate": "Held-out evaluation.",
-    "final": "Final evaluation.",
+    "final": "Final evaluation, of the last and the averaged weights together.",
     "step": "The whole step without evaluation.",
 }
 PERF_TOKENS_PER_S = "perf/tokens_per_s"
@@ -230,6 +234,11 @@ def val(split_set: str, name: str) -> str:
 def final(split_set: str, name: str) -> str:
     """``final/<set>/<name>``: the same for the evaluation after training."""
     return f"final/{accepted(split_set)}/{name}"
+
+
+def averaged(split_set: str, name: str) -> str:
+    """``averaged/<set>/<name>``: the same for the averaged weights."""
+    return f"averaged/{accepted(split_set)}/{name}"
 
 
 def accepted(name: str) -> str:

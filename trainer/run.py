@@ -19,16 +19,18 @@ from functools import partial
 from pathlib import Path
 
 from trainer import keys, memory
+from trainer.averaging import WeightAverage
 from trainer.bases.answers import BaseAnswers
 from trainer.bases.ensure import ensure_base
 from trainer.canary import check_sync
 from trainer.checkpoints import Saver
 from trainer.config import TrialConfig
+from trainer.config.evaluation import average_power
 from trainer.ending import End, check_rules, end_of
 from trainer.errors import ConfigError, DivergedError, MachineError
 from trainer.evaluate import evaluate, recorded_samples
 from trainer.files import write_json
-from trainer.final import evaluate_finally
+from trainer.final import finish_policies
 from trainer.generators.evaluating import evaluating
 from trainer.loop import Clock, train_step
 from trainer.parts import Parts
@@ -144,7 +146,7 @@ class _Trial:
         self._launcher, self._on_phase = launcher, on_phase
         self._lines = {line.step: line for line in record.repair_metrics()}
         self._mirror = background_mirror(tracking, record)
-        self._progress = Progress()
+        self._progress, self._average = Progress(), WeightAverage(average_power(config.evaluation))
         self._started_at = before.started_at if before else time.time()
         self._reached = before.step if before else 0  # shown until a resumed trial has come as far again
         self._shown = dict(before.metrics) if before else {}
@@ -183,12 +185,11 @@ class _Trial:
         yield self._finish(parts, end)
 
     def _finish(self, parts: Parts, end: End | None) -> Status:
-        """Writes what remains of the trial: its policy, and the state from which it can take more steps."""
+        """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
         if self._config.trainer.keep_state:
             self._saver.checkpoint(self._progress)
         self._tell(self._progress.step, "evaluating the final policy")
-        evaluate_finally(parts, self._record, self._progress.step, self._mirror)
-        self._saver.policy(self._record.path / "policy")
+        finish_policies(parts, self._record, self._progress.step, self._average, self._saver, self._mirror)
         self._saver.wait()
         write_sums(self._record.path, self._record.kept_files())
         return self.end(State.done, None) if end is None else self.end(end.state, end.reason)
@@ -201,6 +202,7 @@ class _Trial:
             return metrics, None
         metrics = train_step(step, parts, self._progress, partial(self._tell, step))
         check_rules(step, metrics, self._config.trainer)
+        self._average.add(step, parts.engine)
         due = step == self._config.trainer.steps or step % self._config.evaluation.every == 0
         if due:
             metrics |= self._evaluate(step, parts, heldout)
@@ -214,7 +216,7 @@ class _Trial:
         self._tell(0, "loading the model")
         self._base = ensure_base(self._config, self._bases_dir, base=self._base_id)
         parts = self._parts = build_parts(self._config, self._base, self._launcher)
-        self._saver = Saver(parts, self._record, self._base)
+        self._saver = Saver(parts, self._record, self._base, self._average)
         # The record includes what the model's template adds by itself, because no sample shows it.
         self._tokenizer = load_tokenizer(self._base)
         frame = recorded_frame(self._tokenizer, parts.order.batch(1)[0])
@@ -228,6 +230,7 @@ class _Trial:
         elif checkpoint is not None:
             self._progress, state = checkpoint
             parts.engine.load_state(state)
+            self._average.load_state(state)
         parts.generator.load_weights(parts.engine.weights())
         self._record.write_environment({**found, **frame, **self._rehearsed(parts)})
         return parts

@@ -14,6 +14,7 @@ from analysis.measures.x_axis import XAxis
 from analysis.runs.untrained import MARK
 from analysis.statistics.estimators import area_under_curve
 from analysis.statistics.means import Array
+from trainer import keys
 from trainer.errors import ConfigError
 
 Curve = tuple[Array, Array]  # what a run had spent, and the metric's value at this point
@@ -31,7 +32,6 @@ AT_THE_END = (1.0, 1.0)
 # is unknown, and equal curves would seem to differ (`benchmarks/interpolation.py`).
 WIDEST = 2 / 3
 _DENSE = 16  # values in a window, from which on straight lines follow any curve
-_FINAL = "final/"
 
 
 class Budget:
@@ -148,7 +148,7 @@ def has_budget(name: str) -> bool:
 
 def is_measurable(endpoint: Endpoint) -> bool:
     """The same for an endpoint, which a claims file may have defined."""
-    return endpoint.measure in WINDOWS and not endpoint.key.startswith(_FINAL)
+    return endpoint.measure in WINDOWS and not endpoint.key.startswith(keys.AFTER_TRAINING)
 
 
 def explained(x: XAxis) -> str:
@@ -164,7 +164,7 @@ def check_budget(name: str, x: XAxis) -> None:
     """Raises `ConfigError` if the endpoint `name` cannot be measured at equal `x`."""
     if x is XAxis.step or has_budget(name):
         return
-    if endpoint_of(name).key.startswith(_FINAL):
+    if endpoint_of(name).key.startswith(keys.AFTER_TRAINING):
         raise ConfigError(f"{name} is measured only at the end of a run: with --budget, use score or pass_at_k")
     possible = ", ".join(each for each in ENDPOINTS if has_budget(each))
     raise ConfigError(f"{name} is not supported with --budget; these endpoints are: {possible}")

@@ -16,6 +16,7 @@ from analysis.runs import Runs
 from analysis.runs.frames import point_name
 from analysis.runs.replicates import BASE_SEED
 from analysis.statistics.means import Array
+from trainer import keys
 
 Mask = npt.NDArray[np.bool_]
 
@@ -82,7 +83,7 @@ def conditions(histories: Histories, endpoint: Endpoint, everywhere: bool = Fals
         whole = histories.curve(endpoint.key, whole=True)
         ends = np.where(whole.notna(), np.asarray(whole.columns, dtype=float), -1.0).max(axis=1, initial=-1.0)
         is_cut &= ends < NEARLY * horizon
-    is_optional = is_own & endpoint.key.startswith("final/") & np.isnan(not_finite)
+    is_optional = is_own & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(not_finite)
     changes = {
         Condition.ended_early: is_cut,
         Condition.diverged: not_finite > last,

@@ -34,12 +34,14 @@ SMOOTHING = 5  # length of the centred running mean for comparing two single cur
 
 HELD_OUT, PASS = keys.val(keys.VAL_ALL, "average_at_"), keys.val(keys.VAL_ALL, "pass_at_")
 FINAL, FINAL_PASS = keys.final(keys.VAL_ALL, "average_at_"), keys.final(keys.VAL_ALL, "pass_at_")
-_OF_A_SET = re.compile(r"(val|final)/[^/]+/(average|pass)_at_\d+")
+AVERAGED, AVERAGED_PASS = keys.averaged(keys.VAL_ALL, "average_at_"), keys.averaged(keys.VAL_ALL, "pass_at_")
+_OF_A_SET = re.compile(r"(val|final|averaged)/[^/]+/(average|pass)_at_\d+")
 METRIC = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
 KEY_PATTERNS = (
     *(keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1, WRONG_LENGTH, keys.PERF_GENERATED_TOKENS),
     *(f"{HELD_OUT}*", f"{PASS}*", f"{FINAL}*", f"{FINAL_PASS}*", keys.final(keys.VAL_ALL, keys.PROBLEMS)),
+    *(f"{AVERAGED}*", f"{AVERAGED_PASS}*", keys.averaged(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER),
 )
 
 
@@ -176,10 +178,12 @@ class Endpoint:
 
 SHARE, NATS, STEPS, TOKENS = "share correct", "nats", "steps", "tokens"
 ENDPOINTS: Mapping[str, Endpoint] = {
-    # In comparisons, this stands for final_score or score (`analysis.measures.ends`).
+    # In comparisons, these two stand for averaged_score (the first only), final_score or score (`measures.ends`).
+    "steady_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT, late),
     "end_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT, late),
     "score": Endpoint("late held-out accuracy", SHARE, HELD_OUT, late),
     "final_score": Endpoint("final held-out accuracy", SHARE, FINAL, late),
+    "averaged_score": Endpoint("held-out accuracy of averaged weights", SHARE, AVERAGED, late),
     "score_early": Endpoint("early held-out accuracy", SHARE, HELD_OUT, early),
     "score_auc": Endpoint("held-out accuracy AUC", SHARE, HELD_OUT, area),
     "pass_at_k": Endpoint("late held-out pass@k", SHARE, PASS, late),

@@ -44,6 +44,7 @@ def final_seconds(runs: Runs) -> float:
 def response_seconds(runs: Runs) -> float:
     """Seconds in which a trial draws one response in its final evaluation; NaN if unknown.
 
+    With averaged weights, this is the time of two responses, one from each policy, as in `minrl reevaluate`.
     Archives have no logged times by default. The times at which metrics were logged then show how long it took.
     """
     responses = _final_responses(runs)
@@ -52,7 +53,8 @@ def response_seconds(runs: Runs) -> float:
         return float(logged.median())
     ended = _by_run(runs, keys.PERF_WALL_TIME)["timestamp"]
     after = ((_by_run(runs, _PROBLEMS)["timestamp"] - ended).dt.total_seconds() / responses).median()
-    during = evaluation_seconds(runs) / _responses_during(runs)
+    policies = 2 if keys.AVERAGE_POWER in runs.logged else 1
+    during = policies * evaluation_seconds(runs) / _responses_during(runs)
     # `minrl reevaluate` may follow days after training: then `after` includes the pause.
     return float(after if after <= during else SAMPLING * during)
 

@@ -8,16 +8,15 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from analysis.measures.endpoints import FINAL as AFTER_TRAINING
-from analysis.measures.endpoints import HELD_OUT
+from analysis.measures.endpoints import ENDPOINTS
 from analysis.runs import Runs, is_imported
 from analysis.runs.recorded import recorded_since
-from analysis.runs.samples import FINAL, SOLVED
+from analysis.runs.samples import AVERAGED, FINAL, SOLVED
 from analysis.statistics.means import Array
 from trainer import keys
 
-# For each endpoint, the folder in which its evaluations are recorded, and the prefix of their metric.
-RECORDED = {"score": (SOLVED, HELD_OUT), "final_score": (FINAL, AFTER_TRAINING)}
+# For each endpoint, the folder in which its evaluations are recorded.
+RECORDED = {"score": SOLVED, "final_score": FINAL, "averaged_score": AVERAGED}
 
 
 @dataclass(frozen=True)
@@ -67,7 +66,7 @@ class Evaluations:
         wanted = set(run_ids) - self._asked
         self._asked |= wanted
         for source in self._sources if wanted else ():
-            self._found |= _read(source, wanted, *RECORDED[self._endpoint])
+            self._found |= _read(source, wanted, RECORDED[self._endpoint], ENDPOINTS[self._endpoint].key)
 
     def drawn(self, run_ids: Collection[str]) -> dict[str, Drawn]:
         """The evaluations by run. Empty unless all runs recorded the same problems and equally many evaluations.

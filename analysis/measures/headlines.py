@@ -9,12 +9,12 @@ from typing import Any
 
 from analysis.measures.benchmarks import MEAN, benchmarks, minor_metrics
 from analysis.measures.endpoints import ENDPOINTS, METRIC, Endpoint
-from analysis.measures.ends import END
+from analysis.measures.ends import END, ENDS, STEADY, main_end
 from analysis.measures.metric_words import WORDS, endpoint_named, is_logged, named_like, words_of
 from analysis.runs import Runs, is_custom, is_imported
 from trainer import keys
 
-# The columns for minrl's trainer. final_score is shown only if some runs lack it: otherwise end_score contains it.
+# The columns for minrl's trainer. final_score is shown only if the first column does not contain it.
 LATE = (END, "accuracy_late", "entropy_late", "kl_late", "final_score")
 MOST = 8  # a study with more metrics shows those with a known meaning
 MOST_HEADLINES = 3
@@ -73,8 +73,10 @@ class Meaning(IntEnum):
 
 _KNOWN = {
     END: Meaning.all_held_out,
+    STEADY: Meaning.all_held_out,
     MEAN: Meaning.held_out_accuracy,
     "final_score": Meaning.held_out_accuracy,
+    "averaged_score": Meaning.held_out_accuracy,
     "accuracy_late": Meaning.training_accuracy,
     keys.REWARD_ACCURACY: Meaning.training_accuracy,
     keys.REWARD_MEAN: Meaning.mean_reward,
@@ -118,12 +120,12 @@ def leading(runs: Runs) -> list[str]:
     This is one endpoint if possible. Otherwise it is the mean with its benchmarks, or metrics of equal meaning, such
     as the accuracies on two sets.
     """
-    if (is_imported(runs) or END not in _own(runs)) and (found := benchmarks(runs)):
+    if (is_imported(runs) or not {*ENDS} & {*_own(runs)}) and (found := benchmarks(runs)):
         return [MEAN, *found.values()]
     minor = minor_metrics(runs)
     possible = [name for name in _possible(runs) if not any(is_logged(name, [key]) for key in minor)] or _possible(runs)
-    if END in possible:
-        return [END]
+    if (end := main_end(runs.logged)) in possible:
+        return [end]
     overall = [name for name in possible if words_of(name) & _OVERALL and not _part(name)]  # such as ``Average``
     return _best(_meanings(runs, possible)) or next((each for each in (possible, overall) if len(each) == 1), [])
 
@@ -213,9 +215,10 @@ def _part(name: str) -> frozenset[str]:
 
 
 def _own(runs: Runs) -> list[str]:
-    """Those of `LATE` that any run has logged."""
+    """Those of `LATE` that any run has logged, with `main_end` in the place of `END`."""
     logged = [name for name in LATE if is_logged(name, runs.logged)]
-    return list(dict.fromkeys([END, *logged])) if "final_score" in logged else logged
+    found = dict.fromkeys([END, *logged]) if "final_score" in logged else logged
+    return [main_end(runs.logged) if name == END else name for name in found]
 
 
 def _possible(runs: Runs) -> list[str]:

@@ -6,12 +6,13 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 
 from analysis.measures.endpoints import ENDPOINTS, METRIC
+from analysis.measures.ends import END, main_end
 from analysis.runs import IMPORTED, Runs
 from trainer import keys
 
 # For each word, the first endpoint or metric that the runs have logged is used.
 WORDS: Mapping[str, Sequence[str]] = {
-    "accuracy": ("end_score", "accuracy_late"),
+    "accuracy": (END, "accuracy_late"),
     "reward": (keys.REWARD_MEAN,),
     "entropy": ("entropy_late", keys.TRAINED_ENTROPY),
     "kl": ("kl_late", keys.ROLLOUT_KL_K3, keys.ACTOR_KL_LOSS),
@@ -49,7 +50,8 @@ def endpoint_named(name: str, logged: Collection[str], names: Mapping[str, str])
         return name
     if (ours := names.get(name)) in logged:
         return next((each for each in _HEADLINES if _key_is(each, str(ours))), str(ours))
-    return next((each for each in WORDS.get(name, ()) if is_logged(each, logged)), name)
+    found = next((each for each in WORDS.get(name, ()) if is_logged(each, logged)), name)
+    return main_end(logged) if found == END else found
 
 
 def words_of(name: str) -> set[str]:

@@ -9,7 +9,7 @@ from typing import Any
 import pandas as pd
 
 from analysis.measures.endpoints import METRIC, endpoint_of
-from analysis.measures.ends import END, Ends
+from analysis.measures.ends import STEADY, Ends
 from analysis.measures.histories import Histories
 from analysis.runs import Runs
 from analysis.runs.replicates import BASE_SEED
@@ -17,7 +17,8 @@ from trainer import keys
 
 _AVERAGE = re.compile(r"val/(?P<set>[^/]+)/" + keys.AVERAGE_AT + r"(?P<k>\d+)")
 
-_FINAL = re.compile(r"final/(?P<set>[^/]+)/" + keys.AVERAGE_AT + r"(?P<k>\d+)")
+_SECTIONS = {"final_score": "final", "averaged_score": "averaged"}
+_FINAL = re.compile(r"(?P<section>final|averaged)/(?P<set>[^/]+)/" + keys.AVERAGE_AT + r"(?P<k>\d+)")
 
 
 def late_by_run(runs: Runs, key: str, histories: Histories | None = None) -> pd.Series[Any]:
@@ -35,12 +36,12 @@ def late_by_run(runs: Runs, key: str, histories: Histories | None = None) -> pd.
 final_by_run = late_by_run  # its former name for evaluations
 
 
-def end_key(runs: Runs, key: str) -> str:
+def end_key(runs: Runs, key: str, end: str = STEADY) -> str:
     """The metric that compares final accuracies, for the held-out accuracy `key` over all problems.
 
-    This is the evaluation after training if all finished runs have one, and otherwise `key`.
+    This is the evaluation after training that `end` stands for in all finished runs (`Ends`), and otherwise `key`.
     """
-    return _evaluated_after(runs).get(keys.VAL_ALL, (key, 0))[0]
+    return _evaluated_after(runs, end).get(keys.VAL_ALL, (key, 0))[0]
 
 
 def end_keys(runs: Runs) -> dict[str, tuple[str, int]]:
@@ -50,16 +51,31 @@ def end_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     }
 
 
-def _evaluated_after(runs: Runs) -> dict[str, tuple[str, int]]:
+def _evaluated_after(runs: Runs, end: str = STEADY) -> dict[str, tuple[str, int]]:
     """Like `held_out_keys`, for the evaluation after training. Empty unless comparisons use it (`Ends`)."""
-    found: dict[str, tuple[str, int]] = {}
-    for key in runs.logged:
-        if (match := _FINAL.fullmatch(key)) and int(match["k"]) > found.get(match["set"], ("", 0))[1]:
-            found[match["set"]] = (key, int(match["k"]))
-    if keys.VAL_ALL not in found:
+    matches = sorted(filter(None, map(_FINAL.fullmatch, runs.logged)), key=lambda match: int(match["k"]))
+    if not any(match["set"] == keys.VAL_ALL for match in matches):
         return {}
     ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"]
-    return found if Ends(Histories(runs)).endpoint(END, list(ended)) == "final_score" else {}
+    section = _SECTIONS.get(Ends(Histories(runs)).endpoint(end, list(ended)))
+    return {match["set"]: (match[0], int(match["k"])) for match in matches if match["section"] == section}
+
+
+def is_averaged(key: str) -> bool:
+    """Whether a metric is one of the averaged weights."""
+    return key.startswith("averaged/")
+
+
+def evaluation_of(key: str) -> str:
+    """The evaluation after training that logs this metric, in words."""
+    return "the final evaluation" + " of averaged weights" * is_averaged(key)
+
+
+def at_end(key: str, what: str) -> str:
+    """`what`, with the end at which this metric of `end_keys` measures it: ``final math500``."""
+    if is_averaged(key):
+        return f"{what} of averaged weights"
+    return f"{'final' if key.startswith(keys.AFTER_TRAINING) else 'late'} {what}"
 
 
 def has_single_runs(runs: Runs) -> bool:

@@ -37,7 +37,7 @@ def reevaluate_command(
 
     Uses the saved policies: nothing is trained again. Differences between
     variants become clearer, so fewer seeds decide a claim. Results are in the
-    metrics `final/...`, and in the endpoint `end_score` of claims.
+    metrics `final/...`, and in `averaged/...` for trials with averaged weights.
 
     Settings (key=value) change those of the trials. Run the same command again
     to resume. Exit codes: 0 success, 1 a trial could not be evaluated, 2 invalid

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from analysis.measures.endpoints import ENDPOINTS, KEY_PATTERNS
-from analysis.measures.ends import END, Ends
+from analysis.measures.ends import STEADY, Ends
 from analysis.measures.histories import Histories
 from analysis.measures.spent import by_step
 from analysis.runs import Runs
@@ -22,7 +22,7 @@ def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
     Raises `ConfigError` if a run was not evaluated.
     """
     histories, table = Histories(runs, after_stop="zero"), runs.runs
-    values = histories.measure(ENDPOINTS[Ends(histories).endpoint(END, list(table["run_id"]))]).to_numpy()
+    values = histories.measure(ENDPOINTS[Ends(histories).endpoint(STEADY, list(table["run_id"]))]).to_numpy()
     if (missing := table[values != values]).size:
         first = missing.iloc[0]
         raise ConfigError(f"{first['point']} with seed {first['seed']} was not evaluated at its end")

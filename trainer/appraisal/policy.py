@@ -1,16 +1,20 @@
-"""Evaluates the policy that a finished trial has saved, and stores the result with the trial."""
+"""Evaluates the last and the averaged policy that a finished trial has saved, and stores the result with the trial."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
+from trainer import keys
 from trainer.appraisal.appraise import Asked, appraise, plan
-from trainer.appraisal.final import final_seed, keep_final
+from trainer.appraisal.final import Averaged, final_seed, keep_final
 from trainer.appraisal.size import Size
+from trainer.appraisal.subject import saved_policy
 from trainer.errors import ConfigError
-from trainer.record.directory import TrialRecord
+from trainer.record.directory import AVERAGED_POLICY, TrialRecord
+from trainer.record.reevaluation import final_metrics
 
 
 def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequence[str] = ()) -> list[str]:
@@ -25,7 +29,12 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
         allowed_code=allowed_code,
     )
     planned = plan(given)
+    power = final_metrics(record).get(keys.AVERAGE_POWER)
+    if power is not None:
+        both = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
+        planned = replace(planned, subjects=both, prompts=[*planned.prompts] * 2)
     begun = time.perf_counter()
     found = appraise(planned, lambda subject: lambda standing: None)
-    keep_final(record, status.step, found.groups[0], size, time.perf_counter() - begun)
+    averaged = None if power is None else Averaged(found.groups[1], power)
+    keep_final(record, status.step, found.groups[0], size, time.perf_counter() - begun, averaged)
     return list(planned.trained_on)

@@ -64,20 +64,25 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
         return Subject(model, place, None)
     trial = TrialRecord(folder)
     if trial.exists:
-        policy = folder / "policy"
         if trial.config().program.command is not None:
             raise ConfigError(f"{model} has a custom trainer: give the folder of a model that it saved in output/")
-        if not policy.is_dir():
+        if not (folder / "policy").is_dir():
             raise ConfigError(f"{model} has no policy/ yet ({_standing(trial)}): it is written when the trial is done")
-        check_merged(policy)
-        harmed = changed(folder, below="policy/")
-        if harmed:
-            raise damaged(harmed[0], "it has changed since the trial wrote it")
-        return Subject(model, str(policy), trial)
+        return saved_policy(model, trial, "policy")
     if folder.is_dir() and not (folder / "config.json").is_file():
         raise ConfigError(f"{model} holds neither config.json nor trial.json: give the folder of a model or of a trial")
     check_model(TrialConfig(model=ModelConfig(path=model)))
     return Subject(model, str(folder) if folder.is_dir() else model, None)
+
+
+def saved_policy(name: str, trial: TrialRecord, folder: str) -> Subject:
+    """The policy in this `folder` of a trial. Raises `ConfigError` if it is only an adapter, missing or corrupted."""
+    policy = trial.path / folder
+    check_merged(policy)
+    harmed = changed(trial.path, below=f"{folder}/")
+    if harmed:
+        raise damaged(harmed[0], "it has changed since the trial wrote it")
+    return Subject(name, str(policy), trial)
 
 
 def refuse_same(one: Subject, other: Subject) -> None:

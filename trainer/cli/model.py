@@ -52,23 +52,27 @@ def merge_command(
     [bold]minrl model merge runs/single/grpo-seed0-1a2b3c4d[/]
 
     Only trials with model.lora_merge=false need this. The model is written to
-    policy/, in float32. The adapter stays in policy/adapter.
+    policy/, in float32. The adapter stays in policy/adapter. If you name a trial,
+    its averaged policy is merged too.
     """
     from trainer.config.machine import ADAPTER
     from trainer.errors import ConfigError
-    from trainer.record.directory import TrialRecord
+    from trainer.record.directory import AVERAGED_POLICY, POLICIES, TrialRecord
     from trainer.record.sums import SUMS, write_sums
 
     policy = folder if (folder / ADAPTER).is_dir() else folder / "policy"
     if not (policy / ADAPTER / "adapter_config.json").is_file():
         raise ConfigError(f"{folder} holds no LoRA adapter: give the folder of a trial with model.lora_rank")
-    if (policy / "config.json").is_file():
+    policies = [each for each in (policy, folder / AVERAGED_POLICY) if (each / ADAPTER).is_dir()]
+    left = [each for each in policies if not (each / "config.json").is_file()]
+    if not left:
         print(f"{policy} holds the merged model already")
         return
     from trainer.policy.lora import merge_saved
 
-    merge_saved(policy)
-    trial = TrialRecord(policy.parent)
+    for each in left:
+        merge_saved(each)
+    trial = TrialRecord(policy.parent.parent if policy.parent.name == POLICIES else policy.parent)
     if (trial.path / SUMS).is_file():
         write_sums(trial.path, trial.kept_files())
-    print(policy)
+    print(*left, sep="\n")

@@ -16,6 +16,7 @@ _REUSED = "reuses the memory of updates"
 _PARTS = {  # parts of a trial's memory, with remarks
     "process": "Python and libraries",
     "checkpoint": "a copy, while it is written",
+    "average": "of the weights, over the steps",
     "weights": "",
     "optimizer": "",
     "reference": "",
@@ -56,13 +57,14 @@ def estimate_table(needs: Estimate, title: str) -> Table:
     table.add_row("longest prompt", f"{needs.prompt_tokens:,} tokens", source)
     table.add_row("memory", size(memory.peak), where)
     for name, remark in _PARTS.items():
-        if getattr(memory, name) and (name != "checkpoint" or memory.process):
+        if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
             lent = _REUSED if name == "generator" and memory.lent else remark
             table.add_row(f"  {name}", size(getattr(memory, name)), lent)
     if not memory.process:
-        offloaded = "a copy of a checkpoint" + (", and what is offloaded" if memory.host else "")
+        offloaded = "a copy of a checkpoint" + (", the averaged weights" if memory.average else "")
+        offloaded += ", and what is offloaded" if memory.host else ""
         of_all = f"{offloaded}, all ranks" if needs.ranks > 1 else offloaded
-        table.add_row("host memory", size(memory.host + memory.checkpoint * needs.ranks), of_all)
+        table.add_row("host memory", size(memory.host + memory.average + memory.checkpoint * needs.ranks), of_all)
     disk = needs.disk
     table.add_row("disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards")
     for name, remark in _WRITTEN.items():

@@ -31,6 +31,7 @@ from trainer.config.choices import (
     Schedule,
     Sign,
 )
+from trainer.config.evaluation import EvaluationConfig
 from trainer.config.model import BaseRecipe, ModelConfig, SftRecipe
 from trainer.config.program import ProgramConfig
 from trainer.config.resources import ResourcesConfig
@@ -245,32 +246,6 @@ class TrainerConfig:
     """GPU: use deterministic kernels, and check that the first step repeats exactly."""
     shuffle_responses: bool = False
     """Shuffle a step's responses between its updates, as TRL does. Otherwise, each group stays in one update."""
-
-
-@dataclass
-class EvaluationConfig:
-    """Evaluation on held-out problems, before the first step, during training and after the last step."""
-
-    every: int = field(default=10, metadata=OPERATIONAL)
-    """Steps between evaluations."""
-    k: int = 4
-    """Responses for each problem."""
-    temperature: float | None = None
-    """Sampling temperature; 0 takes the most likely token, and null the temperature of training."""
-    top_p: float = 1.0
-    """Sample from the most likely tokens that have this probability together; 1 for all tokens."""
-    problems: int = 128
-    """Most held-out problems to use."""
-    record_problems: int = field(default=8, metadata=OPERATIONAL)
-    """Problems whose responses are saved in `samples/`."""
-    score_problems: int | None = None
-    """Problems for entropy and KL, which cost more than accuracy; null for all."""
-    final_k: int | None = field(default=None, metadata=OPERATIONAL)
-    """Responses for each problem in a final evaluation after the last step, for precise comparisons; null for none."""
-    final_problems: int | None = field(default=None, metadata=OPERATIONAL)
-    """Most held-out problems in the final evaluation; null for all."""
-    tuning: bool = False
-    """Evaluate on a part of the training problems, which is then not trained on. `minrl tune` sets it."""
 
 
 @dataclass

@@ -170,6 +170,9 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
     found += [f"{name}={value} must not be negative" for name, value in not_negative.items() if value < 0]
     if not 0 <= config.model.base.direct_share <= 1:
         found.append(f"model.base.direct_share={config.model.base.direct_share} must be between 0 and 1: it is a share")
+    power = config.evaluation.average_power
+    if power is not None and power < 1:
+        found.append(f"evaluation.average_power={power:g} must be at least 1, or null for no average")
     for name, meaning in (("score_problems", "all"), ("final_problems", "all"), ("final_k", "no final evaluation")):
         value = getattr(config.evaluation, name)
         if value is not None and value <= 0:

@@ -36,6 +36,12 @@ class Engine(Protocol):
     def weights(self) -> Iterator[tuple[str, Tensor]]:
         """The policy's parameters in layer order. Tied ones appear under each of their names."""
 
+    def trained_weights(self) -> Iterator[tuple[str, Tensor]]:
+        """Float32 copies in the host's memory of the policy's trained parameters: all, or only the adapters."""
+
+    def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
+        """Replaces the parameters of `trained_weights`. The optimizer's moments do not change."""
+
     def state(self) -> dict[str, Any]:
         """Everything that a resumed trial needs to compute the same results, bit for bit.
 

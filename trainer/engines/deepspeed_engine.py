@@ -75,6 +75,14 @@ class DeepSpeedEngine:
             self._controller.stream("shard.weights") if self._config.engine.zero_stage == 3 else self._shard.weights()
         )
 
+    def trained_weights(self) -> Iterator[tuple[str, Tensor]]:
+        """The optimizer's float32 weights: in bfloat16, most small updates are lost. A collective, like `weights`."""
+        return ((name, weight) for name, weight, _ in self._controller.stream("shard.state.gather", False))
+
+    def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
+        for name in trained(self._shard.policy):
+            self._controller.call("shard.state.set", name, weights[name], {})
+
     def state(self) -> dict[str, Any]:
         policy: dict[str, Tensor] = {}
         moments: dict[int, dict[str, Tensor]] = {}

@@ -49,7 +49,7 @@ class ShardState:
 
     # --- complete -----------------------------------------------------------------------------------------------------
 
-    def gather(self) -> Iterator[tuple[str, Tensor, dict[str, Tensor]]]:
+    def gather(self, with_moments: bool = True) -> Iterator[tuple[str, Tensor, dict[str, Tensor]]]:
         """Name, float32 weight and Adam's moments of each trained parameter, complete and on the CPU.
 
         Before the first update there are no moments. Only rank 0 gets values: eight ranks on one machine would need
@@ -57,13 +57,14 @@ class ShardState:
         """
         from deepspeed.utils import safe_get_full_fp32_param, safe_get_full_optimizer_state
 
+        wanted = self._moments() if with_moments else ()
         for name, parameter in trained(self._policy).items():
             if self._plain:
                 weight = parameter.detach()
-                moments = {key: self._engine.optimizer.state[parameter][key] for key in self._moments()}
+                moments = {key: self._engine.optimizer.state[parameter][key] for key in wanted}
             else:
                 weight = safe_get_full_fp32_param(parameter)
-                moments = {key: safe_get_full_optimizer_state(parameter, key) for key in self._moments()}
+                moments = {key: safe_get_full_optimizer_state(parameter, key) for key in wanted}
             if self._world.rank > 0:  # other ranks only take part in gathering
                 yield name, torch.empty(0), {}
                 continue

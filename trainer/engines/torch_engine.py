@@ -84,6 +84,14 @@ class TorchEngine:
     def weights(self) -> Iterator[tuple[str, Tensor]]:
         return merged_weights(self.policy)
 
+    def trained_weights(self) -> Iterator[tuple[str, Tensor]]:
+        return ((name, weight.detach().to("cpu", copy=True)) for name, weight in trained(self.policy).items())
+
+    @torch.no_grad()
+    def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
+        for name, parameter in trained(self.policy).items():
+            parameter.copy_(weights[name])
+
     def state(self) -> dict[str, Any]:
         critic = {} if self._critic is None else self._critic.state()
         state = {"policy": own_state(self.policy), "optimizer": self._optimizer.state_dict(), **critic}

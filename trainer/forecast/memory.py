@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from trainer.config import TrialConfig
 from trainer.config.accelerators import Accelerator
 from trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
+from trainer.config.evaluation import average_power
 from trainer.forecast.shapes import Shape
 from trainer.policy.lengths import tokens_at_once
 
@@ -44,6 +45,7 @@ class Memory:
       it takes.
     - process: what the process needs before it has any model
     - checkpoint: the rank's copy of weights and moments in the host's memory, while it is written
+    - average: the averaged weights, in the host's memory of rank 0
     - lent: whether updates can use the generator's memory
     - kept: whether the gradients' memory stays reserved between updates. ZeRO-3 allocates it once, with a bucket to
       reduce them in. DeepSpeed's plain gradients stay until the next ones. The torch engine frees them.
@@ -62,6 +64,7 @@ class Memory:
     host: float
     process: float
     checkpoint: float
+    average: float
     lent: bool
     kept: bool
 
@@ -73,7 +76,7 @@ class Memory:
         """
         resident = self.process + self.weights + self.optimizer + self.reference + self.copy
         resident += self.gradients if self.kept else 0
-        resident += self.checkpoint if self.process else 0  # on a GPU, it is not in the GPU's memory
+        resident += self.checkpoint + self.average if self.process else 0  # on a GPU, they are not in the GPU's memory
         updating = self.activations + self.logits + (0 if self.kept else self.gradients)
         working = self.casts + max(self.scoring, updating)
         return resident + (max(working, self.generator) if self.lent else working + self.generator)
@@ -120,6 +123,13 @@ def in_bfloat16(config: TrialConfig) -> bool:
 def trained_parameters(config: TrialConfig, shape: Shape, parameters: int) -> int:
     """The parameters with an optimizer state: all, or only the adapters."""
     return _models(config) * (shape.adapter_parameters(config.model.lora_rank) or parameters)
+
+
+def average_bytes(config: TrialConfig, shape: Shape, parameters: int) -> float:
+    """The size of the float32 average of the policy's trained parameters; 0 without one."""
+    if average_power(config.evaluation) is None:
+        return 0.0
+    return 4.0 * (shape.adapter_parameters(config.model.lora_rank) or parameters)
 
 
 def _models(config: TrialConfig) -> int:
@@ -180,6 +190,7 @@ def memory_of(
         host=host,
         process=0.0 if config.resources.gpus else (PROCESS_GIB + (DEEPSPEED_GIB if sharded else 0)) * GIB,
         checkpoint=STATE_BYTES * trained / engine.ranks,
+        average=average_bytes(config, shape, parameters),
         lent=config.rollout.sleep or config.rollout.backend is not GeneratorBackend.vllm,
         kept=kept_gradients,
     )

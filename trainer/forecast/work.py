@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from trainer.config import TrialConfig, every_rank_samples
 from trainer.config.accelerators import Accelerator
 from trainer.config.choices import GeneratorBackend
+from trainer.config.evaluation import average_power
 from trainer.forecast.memory import Memory, has_copy, in_bfloat16
 from trainer.forecast.shapes import Shape
 
@@ -97,6 +98,11 @@ def evaluated(config: TrialConfig, heldout: int | None) -> tuple[int, int]:
     return min(asked.problems, most), min(asked.final_problems or most, most) if asked.final_k else 0
 
 
+def final_policies(config: TrialConfig) -> int:
+    """How many policies a trial saves and evaluates at its end: the last one, and perhaps the averaged one."""
+    return 1 if average_power(config.evaluation) is None else 2
+
+
 def trial_flops(
     config: TrialConfig, shape: Shape, lengths: Lengths | None = None, heldout: int | None = None
 ) -> tuple[float, float]:
@@ -105,7 +111,7 @@ def trial_flops(
     problems, final = evaluated(config, heldout)
     scored = min(problems, asked.score_problems or problems)
     one = asked.k * (problems * work.sample_flops + scored * work.score_flops)
-    last = final * (asked.final_k or 0) * work.sample_flops
+    last = final_policies(config) * final * (asked.final_k or 0) * work.sample_flops
     return config.trainer.steps * work.flops, (evaluations(config) * one + last) / work.responses
 
 
@@ -152,7 +158,7 @@ def seconds_of(
     problems, last = evaluated(config, heldout)
     scored = min(problems, asked.score_problems or problems) * asked.k / work.responses
     evaluation = sampling(problems * asked.k) + scored * work.score_flops / speed
-    final = sampling(last * (asked.final_k or 0))
+    final = final_policies(config) * sampling(last * (asked.final_k or 0))
     sample = sampling(work.responses)
     # With a small model, a pass takes as long as Python needs to call its layers. A backward pass takes twice as long.
     tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks

@@ -7,6 +7,7 @@
     metrics.jsonl      one line per step: step, timestamp_ms, metrics, checksum
     samples/step_<k>.parquet   eval/step_<k>.json, .parquet   checkpoints/step_<k>/   policy/   policies/step_<k>/
     evaluation.json   final/step_<k>.parquet   the final evaluation (`trainer.record.reevaluation`)
+    policies/averaged/   averaged/step_<k>.parquet   the averaged weights, and their part of that evaluation
     SHA256SUMS         checksums of a finished trial's permanent files, for `sha256sum --check`
 
 Metric lines never change. A resumed trial that repeats a step keeps the existing line with its timestamp, so that
@@ -46,6 +47,8 @@ CONFIG_SEAL = "config_crc32"  # in environment.json: checksum of config.yaml, ke
 MIRROR = "mlflow.json"  # finds the trial's run in MLflow: the value of its tag, and its last known id
 POLICIES = "policies"  # the folder of the policies that `trainer.keep_policy_every` keeps
 FINAL = "final"  # the folder that shows which problems the final evaluation solved
+AVERAGED = "averaged"  # the same for the averaged weights
+AVERAGED_POLICY = f"{POLICIES}/averaged"  # the folder of the policy with these weights
 DIED = "died"  # in environment.json: how often a process of the trial died without reporting an error
 PROGRAM = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
 RESTORED = "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
@@ -293,7 +296,11 @@ class TrialRecord:
         yield from sorted(self.path.glob("*.yaml"))
         yield from sorted((self.path / "samples").glob("*.parquet"))
         yield from sorted((self.path / "eval").glob("step_*"))
-        yield from sorted((self.path / FINAL).glob("step_*"))
+        yield from self.final_files()
+
+    def final_files(self) -> list[Path]:
+        """The files that show which problems the final evaluation solved."""
+        return [file for folder in (FINAL, AVERAGED) for file in sorted((self.path / folder).glob("step_*"))]
 
 
 def steps_in(folder: Path, suffix: str = "") -> list[int]:

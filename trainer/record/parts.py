@@ -16,6 +16,7 @@ import torch
 from torch import Tensor
 
 FILES = "files"  # in the layout: the names of the ranks' files
+AVERAGE = "average"  # in the layout and in a complete state: that of `trainer.averaging`, if there is one
 WEIGHT, START = "weight", "start"
 
 K = TypeVar("K")
@@ -43,7 +44,8 @@ def joined(layout: Mapping[str, Any], files: Iterable[Path]) -> dict[str, Any]:
 
     policy = _OnRead(layout["names"], lambda name: join(layout["names"][name], WEIGHT))
     state = _OnRead(range(len(first)) if layout["updates"] else (), moments)
-    return {"policy": policy, "optimizer": {"state": state, "param_groups": layout["param_groups"]}}
+    average = {AVERAGE: layout[AVERAGE]} if AVERAGE in layout else {}
+    return {"policy": policy, "optimizer": {"state": state, "param_groups": layout["param_groups"]}, **average}
 
 
 class _OnRead(Mapping[K, V]):

@@ -1,7 +1,7 @@
 """The final evaluation of the trained policy, with more responses than the evaluations during training.
 
 A trial runs it at its end (`evaluation.final_k`), and `minrl reevaluate` at any later time. It writes separate files,
-evaluation.json and final/step_<k>.parquet, so the training metrics do not change.
+so the training metrics do not change: evaluation.json, final/step_<k>.parquet and averaged/step_<k>.parquet.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from trainer.files import read_sealed, write_sealed
-from trainer.record.directory import FINAL, MIRROR, MetricLine, TrialRecord
+from trainer.record.directory import AVERAGED, FINAL, MIRROR, MetricLine, TrialRecord
 from trainer.rollout import Group
 
 FILE = "evaluation.json"
@@ -27,14 +27,27 @@ def final_metrics(record: TrialRecord) -> Mapping[str, float]:
     return {} if (content := _read(record)) is None else dict(content["metrics"])
 
 
-def write(record: TrialRecord, line: MetricLine, asked: Mapping[str, Any], groups: Sequence[Group]) -> None:
-    """Replaces an earlier evaluation. MLflow then gets a new run, because it keeps every value of a metric."""
+def write(
+    record: TrialRecord,
+    line: MetricLine,
+    asked: Mapping[str, Any],
+    groups: Sequence[Group],
+    averaged: Sequence[Group] = (),
+) -> None:
+    """Replaces an earlier evaluation. MLflow then gets a new run, because it keeps every value of a metric.
+
+    `groups` are those of the last policy, `averaged` those of the averaged weights.
+    """
     from trainer.record.solved import write_solved  # here, because it brings pyarrow, which reading does not need
 
     if (record.path / FILE).exists():
         (record.path / MIRROR).unlink(missing_ok=True)
-    (record.path / FINAL).mkdir(exist_ok=True)
-    write_solved(record.path / FINAL / f"step_{line.step}.parquet", groups)
+    for folder, solved in ((FINAL, groups), (AVERAGED, averaged)):
+        if solved:
+            (record.path / folder).mkdir(exist_ok=True)
+            write_solved(record.path / folder / f"step_{line.step}.parquet", solved)
+        else:
+            shutil.rmtree(record.path / folder, ignore_errors=True)
     write_metrics(record, line, asked)
 
 
@@ -47,7 +60,8 @@ def write_metrics(record: TrialRecord, line: MetricLine, asked: Mapping[str, Any
 def drop(record: TrialRecord) -> None:
     """Removes the evaluation of a trial that takes more steps, because they change its policy."""
     (record.path / FILE).unlink(missing_ok=True)
-    shutil.rmtree(record.path / FINAL, ignore_errors=True)
+    for folder in (FINAL, AVERAGED):
+        shutil.rmtree(record.path / folder, ignore_errors=True)
 
 
 def all_lines(record: TrialRecord) -> list[MetricLine]:
