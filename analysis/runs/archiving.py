@@ -26,7 +26,7 @@ from analysis.runs import ALL_KEYS, Runs, is_custom
 from analysis.runs.archive import AXES
 from analysis.runs.manifest import FORMAT, MANIFEST
 from analysis.runs.recorded import recorded_table
-from analysis.runs.samples import FINAL, SAMPLES, SOLVED
+from analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
 from analysis.stores.cache import parquet_options, write_parquet
 from analysis.stores.points import Points, join, matches
 from trainer import keys
@@ -65,7 +65,7 @@ def write_archive(
     members: dict[str, bytes] = {}
     entries = []
     for runs in sources:
-        entry, files = _entry(runs, metric_keys, (SOLVED, FINAL, SAMPLES) if samples else (SOLVED, FINAL))
+        entry, files = _entry(runs, metric_keys, (SOLVED, FINAL, AVERAGED, *[SAMPLES] * samples))
         members |= files
         entries.append(entry)
     return _write_all(path, entries, members, replace)

@@ -9,7 +9,7 @@ import pandas as pd
 from analysis.runs import Runs
 from analysis.runs.recorded import Step, read_recorded
 
-SAMPLES, SOLVED, FINAL = "samples", "eval", "final"  # folders of a run's artifacts
+SAMPLES, SOLVED, FINAL, AVERAGED = "samples", "eval", "final", "averaged"  # folders of a run's artifacts
 
 
 def read_samples(sources: Sequence[Runs], seeds: Collection[int] | None = None, step: Step = "last") -> pd.DataFrame:
