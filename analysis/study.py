@@ -167,16 +167,16 @@ class Study:
         self,
         of: str,
         against: str,
-        endpoint: str = "end_score",
+        endpoint: str = "steady_score",
         at: Mapping[str, Any] | None = None,
         accept_differences: bool = False,
         budget: str = "step",
     ) -> PairedDifference:
         """The mean paired difference `of` minus `against`, with its 95% interval and p, in the endpoint's unit.
 
-        endpoint: a name from `analysis.measures.endpoints.ENDPOINTS`, such as end_score (held-out accuracy as a share:
-        final if both variants were evaluated after training, otherwise late), accuracy_late, entropy_late or kl_late
-        (nats). It can also be any logged metric, which is compared by its mean over the last quarter of the steps.
+        endpoint: a name from `analysis.measures.endpoints.ENDPOINTS`, such as steady_score (held-out accuracy at the
+        end, of the averaged weights if all runs have them), end_score (of the last policy), accuracy_late, entropy_late
+        or kl_late (nats). Any logged metric is compared by its mean over the last quarter of the steps.
         at: only runs at these values of axes.
         accept_differences: allows runs that differ in settings that their sweep files do not vary.
         budget: step, generated_tokens, trained_tokens, samples or time. Each pair of runs is compared at the largest

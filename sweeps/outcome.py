@@ -16,7 +16,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     from analysis.compare.dependence import caveat
     from analysis.compare.ranking import ranking, told
     from analysis.figures.differences import reference
-    from analysis.measures.ends import END
+    from analysis.measures.ends import STEADY
     from analysis.runs.source import open_sources
 
     try:
@@ -25,14 +25,14 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         if len(variants) < 2 or len(runs.points) > len(variants):
             return None
         comparisons, against = Comparisons([runs]), reference(runs)
-        ranked = ranking(comparisons, against, END)
+        ranked = ranking(comparisons, against, STEADY)
         names = {variant: variant for variant in comparisons.variants}
         at_tokens = caveat(comparisons, against, names)
     except (ConfigError, MachineError):  # `minrl compare` reports these errors
         return None
     if not any(each.difference.n for each in ranked):
         return None
-    shown = (END, "entropy_late", "kl_late")
+    shown = (STEADY, "entropy_late", "kl_late")
     return Outcome(
         against,
         {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
@@ -40,5 +40,5 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         told(ranked, names),
         all(each.difference.is_tested for each in ranked if each.difference.n),
         at_tokens,
-        marks([Column(END, comparisons.level(against, END), ranked)]),
+        marks([Column(STEADY, comparisons.level(against, STEADY), ranked)]),
     )

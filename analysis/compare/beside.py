@@ -19,7 +19,7 @@ from analysis.measures import headlines
 from analysis.measures.benchmarks import MEAN
 from analysis.measures.budget import explained, has_budget
 from analysis.measures.endpoints import SHARE
-from analysis.measures.ends import END
+from analysis.measures.ends import ENDS
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 
@@ -71,7 +71,7 @@ def _has_pairs(column: Column) -> bool:
 
 def shown_endpoints(runs: Runs, budget: XAxis = XAxis.step) -> Sequence[str]:
     """The endpoints of a table if the user names none, without those that cannot be measured at this budget."""
-    return [name for name in headlines.columns(runs) if budget is XAxis.step or name == END or has_budget(name)]
+    return [name for name in headlines.columns(runs) if budget is XAxis.step or name in ENDS or has_budget(name)]
 
 
 def findings(columns: Sequence[Column], names: Mapping[str, str]) -> list[str]:

@@ -16,11 +16,12 @@ from analysis.compare.width import Width, Widths
 from analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
 from analysis.measures.budget import check_budget
 from analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
-from analysis.measures.ends import END
+from analysis.measures.ends import END, ENDS, STEADY
 from analysis.measures.headlines import headlines, is_accuracy, meaning
 from analysis.measures.lookup import look_up
 from analysis.measures.metric_words import WORDS, imported_names, is_logged
 from analysis.measures.numbers import TINY, scale_of
+from analysis.measures.outcomes import at_end
 from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs, is_imported, slices
 from analysis.runs.comparability import studied
@@ -42,7 +43,7 @@ def compare(
     sources: Sequence[Runs],
     of: str,
     against: str,
-    endpoint: str = END,
+    endpoint: str = STEADY,
     at: Mapping[str, Any] | None = None,
     accept: bool = False,
     budget: XAxis = XAxis.step,
@@ -60,7 +61,12 @@ def compare(
     """
     comparisons = Comparisons(sources, [of, against], at, accept, budget)
     runs = comparisons.runs
-    if endpoint == END and is_imported(runs) and not is_logged(END, runs.logged) and len(first := headlines(runs)) == 1:
+    if (
+        endpoint in ENDS
+        and is_imported(runs)
+        and not is_logged(END, runs.logged)
+        and len(first := headlines(runs)) == 1
+    ):
         [endpoint] = first
     return comparisons.difference(of, against, endpoint)
 
@@ -148,14 +154,14 @@ class Comparisons:
     def endpoint(self, name: str, variant: str | None = None) -> str:
         """The endpoint or metric that `name` stands for.
 
-        end_score becomes the evaluation that all of the runs have, or all runs of `variant`.
+        end_score and steady_score become the evaluation that all of the runs have, or all runs of `variant`.
         """
         if name not in self._looked_up:
             self._looked_up[name] = look_up(name, self.runs, self.names)
         asked, name = name, self._looked_up[name]
         if name in self._benchmarks[1].values() and asked.lower() != name.lower():  # a benchmark by its name
             name = next((self.benchmarks[it] for it in self.benchmarks if it.lower() == asked.lower()), name)
-        if self.budget is not XAxis.step and name == END:
+        if self.budget is not XAxis.step and name in ENDS:
             return "score"  # the final evaluation exists only at the end of a run
         check_budget(name, self.budget)
         return self._pairing.endpoint(name, variant)
@@ -173,7 +179,7 @@ class Comparisons:
             )
         found = self._mean() if is_mean else endpoint_of(endpoint)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
-            found = replace(found, words=f"{_when(endpoint)} {name}")
+            found = replace(found, words=at_end(endpoint, name))
         if runs.has_one_step:  # a table of final scores has no early and late steps
             return replace(found, words=found.words.removeprefix("late "))
         return found
@@ -181,7 +187,7 @@ class Comparisons:
     def _mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
-        return Endpoint(f"{_when(parts[0])} mean of {len(parts)} benchmarks", unit, MEAN, late, parts)
+        return Endpoint(at_end(parts[0], f"mean of {len(parts)} benchmarks"), unit, MEAN, late, parts)
 
     def difference(self, of: str, against: str, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
         """Like `compare`, but raises `NoPairError` if no unit has both variants measured."""
@@ -213,13 +219,13 @@ class Comparisons:
         """
         if self.budget is not XAxis.step:
             return None
-        endpoint = self.endpoint(END)
+        endpoint = self.endpoint(STEADY)
         self._widths.read(endpoint, [self._differences(each, against, endpoint) for each in of])
         return self._widths.advice([self.width(each, against) for each in of], [*of, against])
 
     def width(self, of: str, against: str) -> Width | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
-        endpoint = self.endpoint(END)
+        endpoint = self.endpoint(STEADY)
         return self._widths.of(endpoint, self._differences(of, against, endpoint))
 
     def _differences(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> Differences:
@@ -230,10 +236,6 @@ class Comparisons:
         if endpoint == MEAN:
             asked = replace(asked, own=self.measured(MEAN))
         return self._pairing.differences(asked, self._varied)
-
-
-def _when(key: str) -> str:
-    return "final" if key.startswith("final/") else "late"
 
 
 def _variants(side: Side) -> tuple[str, ...]:

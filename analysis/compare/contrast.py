@@ -13,7 +13,7 @@ from analysis.compare.ranking import SINGLE
 from analysis.measures import headlines
 from analysis.measures.budget import explained
 from analysis.measures.endpoints import ENDPOINTS, SHARE
-from analysis.measures.ends import END
+from analysis.measures.ends import END, STEADY
 from analysis.measures.metric_words import is_logged
 from analysis.measures.outcomes import has_single_runs
 from analysis.measures.x_axis import XAxis
@@ -50,6 +50,7 @@ def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, Paire
     """
     runs = comparisons.runs
     first = headlines.headlines(runs) if has_endpoints(runs) else headlines.columns(runs)
+    first = [END if name == STEADY and comparisons.endpoint(name) != "averaged_score" else name for name in first]
     tried = {name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*first, *TOLD])}
     if not any(each.n for each in tried.values()):
         comparisons.difference(of, against, next(iter(tried)))  # raises

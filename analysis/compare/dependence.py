@@ -14,7 +14,7 @@ from analysis.compare.comparisons import Comparisons
 from analysis.compare.contrast import plain_table
 from analysis.compare.difference import written
 from analysis.compare.ranking import Ranked, are_single, ranking
-from analysis.measures.ends import END
+from analysis.measures.ends import STEADY
 from analysis.measures.metric_words import is_logged
 from analysis.measures.x_axis import XAxis
 from analysis.runs.frames import as_written
@@ -54,7 +54,7 @@ def _changed(comparisons: Comparisons, against: str, budget: XAxis) -> list[tupl
         return []
     others = {each.difference.of: each for each in ranking(comparisons.at_budget(budget), against, endpoint)}
     # Users read the result of the final evaluation first, which can be significant where the late one is not.
-    finals = {each.difference.of: each for each in ranking(comparisons, against, END)} if endpoint == "score" else {}
+    finals = {each.difference.of: each for each in ranking(comparisons, against, STEADY)} if endpoint == "score" else {}
     changed = []
     for late in ranking(comparisons, against, endpoint):
         other = others.get(late.difference.of)

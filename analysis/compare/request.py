@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Any
 
 from analysis.measures.endpoints import Endpoint, endpoint_of
-from analysis.measures.ends import END
+from analysis.measures.ends import ENDS
 from analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
 from analysis.measures.x_axis import XAxis
 
@@ -64,7 +64,7 @@ class Comparison:
         """
         if self.budget is not XAxis.step or budget is XAxis.step or self.endpoint in PAIR_ENDPOINTS:
             return self
-        return replace(self, budget=budget, endpoint="score" if self.endpoint == END else self.endpoint)
+        return replace(self, budget=budget, endpoint="score" if self.endpoint in ENDS else self.endpoint)
 
     @property
     def roles(self) -> tuple[str, ...]:

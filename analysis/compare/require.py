@@ -20,6 +20,7 @@ from analysis.compare.comparisons import Comparisons
 from analysis.compare.difference import PairedDifference, written
 from analysis.compare.estimator import Doubt, is_interim
 from analysis.measures.conditions import Condition
+from analysis.measures.ends import EVALUATED_AFTER
 from analysis.statistics.means import ALPHA, LEAST, Estimate, as_float
 from analysis.statistics.power import POWER, power_t, units_needed, upper_sd
 from trainer.errors import ConfigError
@@ -138,7 +139,7 @@ def _flaws(
 
 def _without_final(comparisons: Comparisons, found: PairedDifference, metric: str) -> set[str | None]:
     """New runs that lack a final evaluation which they should have. Without it, another measure would be tested."""
-    if (comparisons.endpoint(metric), comparisons.endpoint(metric, found.against)) != ("score", "final_score"):
+    if comparisons.endpoint(metric) != "score" or comparisons.endpoint(metric, found.against) not in EVALUATED_AFTER:
         return set()
     final = [each for each in comparisons.attempt(found.of, found.against, "final_score").accounts if each.run_id]
     new = {each.run_id: each.condition is Condition.complete for each in final if each.variant == found.of}

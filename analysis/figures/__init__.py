@@ -42,6 +42,7 @@ METRIC_KEYS = (
     *("reward/accuracy", "rollout/*", "group/*", "perf/*"),
     *("val/*/average_at_*", "val/*/pass_at_*", "final/*/average_at_*", "final/*/pass_at_*"),
     *(keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.BATCH_FURTHER_PROMPTS),
+    *("averaged/*/average_at_*", keys.AVERAGE_POWER),
 )
 
 _HELD_OUT = "val/all/average_at_*"

@@ -21,8 +21,8 @@ from analysis.figures.ranges import axis_range, mark_beyond, usual_ends, within
 from analysis.figures.style import INK, looks, place_of, spaced
 from analysis.figures.switches import Effect, effects_of
 from analysis.measures.conditions import Condition, counted
-from analysis.measures.ends import END
-from analysis.measures.outcomes import end_key
+from analysis.measures.ends import STEADY
+from analysis.measures.outcomes import end_key, is_averaged
 from analysis.runs import Runs
 from analysis.runs.settings import no_switch
 from analysis.runs.tuning import is_tuning
@@ -139,7 +139,7 @@ def effect_table(runs: Runs) -> tuple[pd.DataFrame, pd.DataFrame]:
 
 def _measured(runs: Runs) -> list[_Row]:
     comparisons, rows = Comparisons([runs], checks=False), []
-    endpoints = {each.key: END if each.markers else _ENDPOINTS.get(each.key, each.key) for each in _outcomes(runs)}
+    endpoints = {each.key: STEADY if each.markers else _ENDPOINTS.get(each.key, each.key) for each in _outcomes(runs)}
     of_point = runs.runs.drop_duplicates("point").set_index("point")[[*runs.axes]]
     for effect, place, points in _possible(runs):
         of, against = (tuple(name for name, weight in effect.weights.items() if weight * sign > 0) for sign in (1, -1))
@@ -203,7 +203,8 @@ def _outcomes(runs: Runs) -> list[Panel]:
     if evaluated is None:
         return [*late[:1], *late[:0:-1]]
     key = end_key(runs, evaluated.key)
-    end = Panel(key, f"Held-out, {'late' if key == evaluated.key else 'final'}", evaluated.unit, markers=True)
+    when = "late" if key == evaluated.key else "averaged weights" if is_averaged(key) else "final"
+    end = Panel(key, f"Held-out, {when}", evaluated.unit, markers=True)
     return [end, *late[:1], *late[:0:-1]]
 
 

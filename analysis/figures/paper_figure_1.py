@@ -19,7 +19,7 @@ from analysis.figures.panels import BANDED, LATE, add_curves, drawn_looks, held_
 from analysis.figures.paper_rows import RUNS, SHORT
 from analysis.figures.style import Look, looks
 from analysis.measures.curves import curves
-from analysis.measures.outcomes import bases_of_runs, end_key, late_by_run
+from analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
 from analysis.measures.x_axis import XAxis
 from analysis.paper import ARXIV, LLAMA, QWEN, table_1
 from analysis.runs import Runs
@@ -37,9 +37,9 @@ def paper_figure_1(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     drawn, panel = drawn_looks(runs), held_out(runs)
     assert panel is not None  # figures are drawn only if their requirements are met
     key = end_key(everything, panel.key)
-    end = "Late in training" if key == panel.key else "Final evaluation"
+    end = "Late in training" if key == panel.key else "Averaged weights" if is_averaged(key) else "Final evaluation"
     titles = [panel.title, end, *(["Paper, table 1: average of three sets"] if paper else [])]
-    notes = [f"Right: {LATE if key == panel.key else 'the final evaluation'}, a mark a run"]
+    notes = [f"Right: {LATE if key == panel.key else evaluation_of(key)}, a mark a run"]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
     values = runs.runs[["point"]].assign(value=late_by_run(runs, key).to_numpy(), base=bases_of_runs(runs))

@@ -10,11 +10,12 @@ from analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sh
 from analysis.figures.caption import caption
 from analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
 from analysis.figures.style import Look, looks
-from analysis.measures.outcomes import bases_of_runs, end_key, late_by_run
+from analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, late_by_run
 from analysis.runs import Runs
 from analysis.runs.frames import as_written
 from analysis.runs.slices import averaged_axes
 from analysis.statistics.intervals import t_interval
+from trainer import keys
 
 _APART = 0.012  # distance between the variants' intervals at one value, as a share of the panel
 _WIDEST = 0.25  # largest width of the intervals at one value, as a share of the distance between values
@@ -26,8 +27,9 @@ def sensitivity(runs: Runs) -> Drawing:
     axes = averaged_axes(runs)
     table = sensitivity_table(runs)
     evaluated = held_out(runs)
-    is_final = evaluated is not None and end_key(runs, evaluated.key) != evaluated.key
-    what = f"{'Held-out' if evaluated else 'Training'} accuracy: {'the final evaluation' if is_final else LATE}"
+    key = end_key(runs, evaluated.key) if evaluated else ""
+    end = evaluation_of(key) if key.startswith(keys.AFTER_TRAINING) else LATE
+    what = f"{'Held-out' if evaluated else 'Training'} accuracy: {end}"
     has_intervals = bool(table["high"].notna().any())
     intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
     note = f"{what}. {intervals if has_intervals else 'There are too few seeds for intervals'}"

@@ -15,10 +15,11 @@ from analysis.compare.ranking import PLUS_MINUS, Ranked, corrected, size
 from analysis.figures.differences import reference
 from analysis.measures.benchmarks import MEAN, base_variant, mean_name
 from analysis.measures.numbers import number, scale_of
-from analysis.measures.outcomes import end_keys, held_out_keys
+from analysis.measures.outcomes import end_keys, evaluation_of
 from analysis.runs import Runs, is_imported
 from analysis.runs.untrained import has_untrained
 from analysis.tables.levels import final_table
+from trainer import keys
 from trainer.errors import ConfigError
 
 DIFFERENCE = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
@@ -132,8 +133,8 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool) -> str
         notes.append("Base: before the first step.")
     if base := base_variant(runs):
         notes.append(f"{base} is the untrained model.")
-    if end_keys(runs) != held_out_keys(runs):
-        notes.append("Trained models had the final evaluation. The base model may have had fewer problems.")
+    if after := [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
+        notes.append(f"Trained models had {evaluation_of(after[0])}. The base model may have had fewer problems.")
     elif not runs.has_one_step:
         notes.append(LATE_NOTE.replace("Late", "Trained models"))
     largest = table.groupby("set")["mean"].max()

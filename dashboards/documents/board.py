@@ -8,6 +8,7 @@ from typing import Any
 
 import pandas as pd
 
+from analysis.measures.ends import END
 from analysis.measures.outcomes import end_key, held_out_keys
 from analysis.runs import Runs
 from analysis.runs.completeness import completeness
@@ -66,7 +67,7 @@ def _cell(row: Row, shown: Shown, said: Sequence[str]) -> Cell:
 def _from_runs(runs: Runs) -> dict[str, Any]:
     """For archives, and for stores whose trial folders are elsewhere."""
     said, found = alarms(runs), held_out_keys(runs).get(keys.VAL_ALL)
-    chosen = runs.metrics[runs.metrics["key"] == (end_key(runs, found[0]) if found else keys.REWARD_ACCURACY)]
+    chosen = runs.metrics[runs.metrics["key"] == (end_key(runs, found[0], END) if found else keys.REWARD_ACCURACY)]
     last = chosen.groupby("run_id", observed=True)["value"].last()
     accuracy = dict(zip(runs.runs["trial_id"], last.reindex(runs.runs["run_id"]), strict=True))
     cells = []

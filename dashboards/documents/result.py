@@ -17,7 +17,7 @@ from analysis.compare.ranking import Ranked
 from analysis.measures.benchmarks import MEAN, base_variant
 from analysis.measures.conditions import Condition
 from analysis.measures.endpoints import ENDPOINTS
-from analysis.measures.ends import END
+from analysis.measures.ends import END, EVALUATED_AFTER
 from analysis.measures.headlines import headlines
 from analysis.measures.numbers import number
 from analysis.measures.outcomes import held_out_keys
@@ -49,7 +49,7 @@ def rows(seen: Seen, column: Column | None, against: str, names: Mapping[str, st
     variants = dict.fromkeys([against, *(each.difference.of for each in ranked), *comparisons.variants])
     differences = {each.difference.of: difference_text(each, digits=3).strip() for each in ranked}
     endpoint = comparisons.endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
-    evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", "final_score") else None
+    evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *EVALUATED_AFTER) else None
     measured, scale = comparisons.measured(endpoint), comparisons.scale(endpoint)
     before, newest = _before_and_newest(runs, evaluated[0] if evaluated else measured.key)
     is_final = is_imported(runs) and runs.has_one_step
@@ -63,8 +63,9 @@ def rows(seen: Seen, column: Column | None, against: str, names: Mapping[str, st
         ]
         for variant in variants
     ]
-    ended = endpoint == "final_score"
-    what = measured.words if runs.has_one_step and not ended else measured.words.partition(" ")[2]
+    ended = endpoint in EVALUATED_AFTER
+    is_whole = (runs.has_one_step and not ended) or "averaged weights" in measured.words
+    what = measured.words if is_whole else measured.words.partition(" ")[2]
     when = "" if is_final else f" {'before and ' * has_before}{'after' if ended else 'late in'} training"
     title = f"{what.capitalize() if endpoint in (*ENDPOINTS, MEAN) else what}{when}"
     head = ["variant", *["before"] * has_before, "value" if is_final else "after" if ended else "late"]
