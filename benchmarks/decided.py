@@ -22,7 +22,7 @@ import numpy as np
 from analysis.claims.decision import Status, decide
 from analysis.claims.literature import judge_literature
 from analysis.claims.verdicts import Finding, Verdict
-from analysis.measures.ends import END
+from analysis.measures.ends import ENDS
 from analysis.measures.evaluation_time import evaluation_seconds, evaluations, final_seconds
 from analysis.measures.spent import by_step
 from analysis.runs import Runs
@@ -40,7 +40,7 @@ def report(sources: Sequence[Runs], subsets: int = SUBSETS) -> str:
     """The table. Raises `ConfigError` for a sweep without final evaluations."""
     hours = np.sum([_hours(source) for source in sources], axis=0)  # for one seed of all sweeps
     judged = {"last evaluations": _tested([_without_final(source) for source in sources]), "final": _tested(sources)}
-    about_end = [any(test.endpoint == END for test in verdict.claim.tests) for verdict in judged["final"]]
+    about_end = [any(test.endpoint in ENDS for test in verdict.claim.tests) for verdict in judged["final"]]
     most = min(len(_seeds(verdict)) for verdicts in judged.values() for verdict in verdicts)
     lines = []
     for seeds in range(most, LEAST, -1):

@@ -10,7 +10,7 @@ from analysis.claims.cost import cost_of
 from analysis.claims.judge import judge
 from analysis.claims.next_step import Plan, plan_with, with_widths
 from analysis.compare.width import Widths
-from analysis.measures.ends import END
+from analysis.measures.ends import ENDS
 from analysis.runs import Runs
 
 
@@ -26,7 +26,7 @@ def plans_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterable[in
     widths, cost = Widths([source]), cost_of(source)
     if not cost.response:
         return []
-    chosen = tuple(claim for claim in catalogue.claims if any(test.endpoint == END for test in claim.tests))
+    chosen = tuple(claim for claim in catalogue.claims if any(test.endpoint in ENDS for test in claim.tests))
     verdicts = [with_widths(each, widths) for each in judge([source], replace(catalogue, claims=chosen))]
     # The correction is for all claims of a question, also for those that are left out here.
     known = [

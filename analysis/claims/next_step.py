@@ -23,12 +23,12 @@ from analysis.claims.decision import Status
 from analysis.claims.needed import Noise, units_to_plan
 from analysis.claims.verdicts import Finding, Verdict
 from analysis.compare.width import RESPONSES, Widths
-from analysis.measures.ends import END
+from analysis.measures.ends import ENDS, EVALUATED_AFTER
 from analysis.runs import Runs, is_custom
 from trainer import keys
 
 OFFERED = (4, 16, RESPONSES, 256)  # responses to each problem
-REEVALUATED = (END, "final_score")  # endpoints that `minrl reevaluate` makes more precise
+REEVALUATED = (*ENDS, *EVALUATED_AFTER)  # endpoints that `minrl reevaluate` makes more precise
 
 
 @dataclass(frozen=True, order=True)
