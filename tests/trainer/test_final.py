@@ -27,7 +27,7 @@ def final(record: TrialRecord) -> dict[str, float]:
 def test_it_samples_what_a_later_evaluation_would(
     tmp_path: Path, tiny_config: Callable[..., TrialConfig], bases_dir: Path
 ) -> None:
-    config = tiny_config("evaluation.final_k=8", "evaluation.final_problems=10")
+    config = tiny_config("evaluation.final_k=8", "evaluation.final_problems=10", "evaluation.average_power=1")
     path = tmp_path / "runs" / "sweep" / "trial"
     *_, status = run_trial(config, TrialIdentity("sweep", "grpo", 0, trial_id(config)), path, bases_dir, tracking=None)
     record, size = TrialRecord(path), Size(8, 10)
@@ -37,8 +37,10 @@ def test_it_samples_what_a_later_evaluation_would(
     assert at_once["final/all/problems"] == 10
     assert 0 < at_once["final/all/average_at_8"] < 1
     assert len(record.metric_lines()) == 4, "the metrics of training stay apart"
-    solved = [file.read_bytes() for file in (path / "final").iterdir()]
+    solved = [file.read_bytes() for file in record.final_files()]
+    assert at_once["averaged/all/problems"] == 10
+    assert len(set(solved)) == 2, "the averaged weights give other responses"
 
     evaluate_policy(path, size, tmp_path / "runs")
     assert final(record) == at_once
-    assert [file.read_bytes() for file in (path / "final").iterdir()] == solved
+    assert [file.read_bytes() for file in record.final_files()] == solved

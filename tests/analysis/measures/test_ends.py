@@ -1,4 +1,4 @@
-"""Which evaluation `end_score` reads: the one after training if all compared runs have it."""
+"""Which evaluation `end_score` and `steady_score` read: the best one that all compared runs have."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ from analysis.compare.beside import beside
 from analysis.compare.comparisons import Comparisons, compare
 from analysis.compare.contrast import contrast, sentence
 from analysis.figures.findings import difference_from
+from analysis.measures.outcomes import end_key
+from analysis.measures.x_axis import XAxis
 from analysis.runs import Runs
 from tests.analysis.conftest import SCORE
 from trainer import keys
@@ -108,3 +110,69 @@ def test_final_evaluations_of_different_sizes_are_rejected(planted: Planted) -> 
     ]
     with pytest.raises(ConfigError, match=r"evaluation\.final_k"):
         compare(sweeps, "mine", "grpo")
+
+
+AVERAGED, ALL = keys.averaged(keys.VAL_ALL, keys.average_at(64)), ("grpo", "mine", "far")
+OF_AVERAGED = "held-out accuracy of averaged weights"
+
+
+def averaged(runs: Runs, variants: Collection[str] = ALL, power: float = 8.0) -> Runs:
+    """`runs` where these variants have averaged weights: 0.2 above the last policy of `mine`, else equal."""
+    last = runs.metrics[(runs.metrics["key"] == FINAL) & runs.metrics["variant"].isin(variants)]
+    better = last.assign(key=AVERAGED, value=last["value"] + 0.2 * (last["variant"] == "mine"))
+    metrics = [runs.metrics, better, last.assign(key=keys.AVERAGE_POWER, value=power)]
+    return replace(runs, metrics=pd.concat(metrics, ignore_index=True))
+
+
+def test_averaged_weights_are_the_default_and_other_endpoints_keep_the_last_policy(runs: Runs) -> None:
+    before = evaluated(runs, ALL)
+    after = averaged(before)
+    for name in ("steady_score", "averaged_score", "accuracy"):
+        found = compare([after], "mine", "grpo", name)
+        assert found.endpoint == compare([after], "mine", "grpo").endpoint == OF_AVERAGED
+        assert found.effect == pytest.approx(compare([before], "mine", "grpo").effect + 0.2)
+    for name in ("end_score", "final_score", "score"):
+        assert compare([after], "mine", "grpo", name).effect == compare([before], "mine", "grpo", name).effect
+
+
+def test_tables_and_figures_lead_with_averaged_weights(runs: Runs) -> None:
+    after = averaged(evaluated(runs, ALL))
+    assert [column.endpoint for column in beside(Comparisons([after]), "grpo")][::4] == [
+        "averaged_score",
+        "final_score",
+    ]
+    found = contrast(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
+    assert sentence(found).startswith(f"mine is above grpo in {OF_AVERAGED} by 0.3")
+    assert found["end_score"].endpoint == "final held-out accuracy"
+    assert difference_from(after, "grpo").startswith(f"In {OF_AVERAGED}, mine (+0.3")
+    assert (end_key(after, SCORE), end_key(after, SCORE, "end_score")) == (AVERAGED, FINAL)
+
+
+@pytest.mark.parametrize("power", [None, 4.0], ids=["no average", "another power"])
+def test_runs_without_the_same_average_are_compared_by_their_last_policies(runs: Runs, power: float | None) -> None:
+    mixed = averaged(evaluated(runs, ALL), ["grpo", "mine"])
+    mixed = averaged(mixed, ["far"], power) if power else mixed
+    assert compare([mixed], "mine", "grpo").endpoint == OF_AVERAGED
+    assert compare([mixed], "far", "grpo").endpoint == "final held-out accuracy"
+    assert beside(Comparisons([mixed]), "grpo")[0].endpoint == "final_score"
+    assert end_key(mixed, SCORE) == FINAL
+    rows = contrast(Comparisons([mixed], ["far", "grpo"]), "far", "grpo").values()
+    assert [each.endpoint for each in rows].count("final held-out accuracy") == 1
+
+
+def test_sweeps_with_and_without_averaged_weights_are_pooled(planted: Planted) -> None:
+    variants = {"grpo": {}, "mine": {}}
+    new = evaluated(planted(variants, range(4), sweep="new", **{"evaluation.average_power": 8}), variants)
+    old = evaluated(planted(variants, range(4, 8), sweep="old", **{"evaluation.average_power": None}), variants)
+    found = compare([averaged(new), old], "mine", "grpo")
+    assert (found.endpoint, found.n) == ("final held-out accuracy", 8)
+
+
+def test_a_claim_reads_averaged_weights_only_if_it_asks_for_them(runs: Runs) -> None:
+    names = ("steady_score", "end_score")
+    tests = [Comparison(name, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01) for name in names]
+    catalogue = Catalogue({name: name for name in ALL}, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
+    final = evaluated(runs, ALL)
+    read = [list(frame(judge([each], catalogue))["endpoint"]) for each in (averaged(final), final, runs)]
+    assert read == [["averaged_score", "final_score"], ["final_score"] * 2, ["score"] * 2]
+    assert tests[0].at_budget(XAxis.generated_tokens).endpoint == "score"
