@@ -45,7 +45,8 @@ def contents(archive, variant):
     """All that an archive has of a variant's trial, without the id of its run in MLflow."""
     (runs,) = read_archive(archive)
     row = runs.runs[runs.runs["variant"] == variant].reset_index(drop=True)
-    tables = [read_beside(str(archive), runs.sweep, kind).to_pandas() for kind in ("eval", "final", "samples")]
+    kinds = ("eval", "final", "averaged", "samples")
+    tables = [read_beside(str(archive), runs.sweep, kind).to_pandas() for kind in kinds]
     points = runs.metrics.astype({"key": str}).sort_values(["key", "step"])
     return [
         row.drop(columns=["run_id", "started"]),
@@ -71,7 +72,8 @@ def test_a_lost_sweep_continues_from_its_archive(run, write_spec, archive, train
 
 
 def test_only_trials_with_the_same_results_are_reused(run, write_spec, archive):
-    for other in ("optim.lr=0.01", "trainer.steps=6", "evaluation.every=1", "evaluation.final_k=4"):
+    sizes = ("evaluation.every=1", "evaluation.final_k=4", "evaluation.average_power=2")
+    for other in ("optim.lr=0.01", "trainer.steps=6", *sizes):
         spec = write_spec(overrides=[*EVALUATED, other], variants=GRPO)
         assert "1 to run, 0 done;" in run("sweep", spec, "--reuse", archive, "--dry-run"), other
 

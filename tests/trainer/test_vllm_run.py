@@ -39,7 +39,7 @@ LEARNS = (
     "evaluation.problems=12",
     "optim.lr=0.003",
 )
-SHORT = (*LEARNS, "trainer.steps=5", "evaluation.every=2")
+SHORT = (*LEARNS, "trainer.steps=5", "evaluation.every=2", "evaluation.final_k=8", "evaluation.average_power=1")
 SPREAD = (
     0.2  # of late accuracies of two runs that draw differently: seeds have a standard deviation of 0.07, whoever draws
 )
@@ -127,6 +127,9 @@ def test_an_interrupted_trial_goes_on_to_the_same_numbers(
     assert status is not None
     assert status.state is State.done
     assert numbers(record) == numbers(undisturbed)
+    solved = [file.read_bytes() for file in record.final_files()]
+    assert solved == [file.read_bytes() for file in undisturbed.final_files()]
+    assert len(set(solved)) == 2, "vLLM got the averaged weights"
 
 
 def test_importance_weights_of_two_equal_sides_change_next_to_nothing(

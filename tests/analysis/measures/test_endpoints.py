@@ -210,6 +210,14 @@ def test_endpoints_are_named_in_claims_and_told_in_tables_by_these_words() -> No
     accuracy, entropy, kl = "reward/accuracy", "rollout/entropy", "rollout/kl_k1"
     length = "response_length/wrong/mean"
     assert {name: (e.words, e.unit, e.key, e.measure, e.is_share) for name, e in ENDPOINTS.items()} == {
+        "steady_score": ("held-out accuracy at the end", "share correct", score, late, True),
+        "averaged_score": (
+            "held-out accuracy of averaged weights",
+            "share correct",
+            "averaged/all/average_at_",
+            late,
+            True,
+        ),
         "end_score": ("held-out accuracy at the end", "share correct", score, late, True),
         "score": ("late held-out accuracy", "share correct", score, late, True),
         "final_score": ("final held-out accuracy", "share correct", "final/all/average_at_", late, True),

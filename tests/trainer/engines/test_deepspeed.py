@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 import random
+import tempfile
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -22,6 +23,7 @@ from tests.trainer.forked_ranks import ForkedLauncher
 from trainer import keys
 from trainer.algorithm.advantage import assign
 from trainer.algorithm.batch import MiniBatch, Sample, cut
+from trainer.averaging import WeightAverage
 from trainer.config import AlgorithmConfig, ModelConfig, TrialConfig
 from trainer.config.compose import compose
 from trainer.engines.deepspeed_engine import DeepSpeedEngine
@@ -156,6 +158,7 @@ def test_an_engine_does_what_the_torch_engine_does(
             learning_rate_zero_changes_no_bit,
             samples_without_a_gradient_change_no_update,
             custom_losses_train_alike,
+            an_average_is_saved_and_replaces_the_weights,
         ):
             engine.load_state(untrained)
             check(engine, base)
@@ -199,10 +202,11 @@ def a_checkpoint_has_the_complete_state(engine: DeepSpeedEngine, trial: Path) ->
         assert_close(moments[index], of_parameter, atol=0.0)
 
 
-def checkpoint(engine: Engine, trial: Path) -> dict[str, Any]:
-    """The engine's state after it was written and read."""
+def checkpoint(engine: Engine, trial: Path, more: dict[str, Any] | None = None) -> dict[str, Any]:
+    """The engine's state, with `more` entries, after it was written and read."""
     trial.mkdir(exist_ok=True)
-    save_checkpoint(trial / "checkpoints", Progress(1), *engine.snapshot(trial))
+    state, write_parts = engine.snapshot(trial)
+    save_checkpoint(trial / "checkpoints", Progress(1), state | (more or {}), write_parts)
     loaded = load_checkpoint(trial / "checkpoints")
     assert loaded is not None
     return loaded[1]
@@ -217,6 +221,23 @@ def weights_may_be_read_in_part(engine: DeepSpeedEngine, base: Path) -> None:
     untrained, metrics = two_updates(base)
     assert_close(weights(engine), untrained, atol=0.0)
     assert train(engine, range(2))[1] == pytest.approx(metrics, rel=1e-4, abs=1e-4)
+
+
+def an_average_is_saved_and_replaces_the_weights(engine: DeepSpeedEngine, base: Path) -> None:
+    """With a power of 1, it is the mean of the steps. Afterwards all ranks score with it."""
+    average, steps = WeightAverage(1), []
+    for step in (1, 2):
+        train(engine, range(step - 1, step))
+        average.add(step, engine)
+        steps.append(weights(engine))
+    with tempfile.TemporaryDirectory() as folder:
+        resumed = WeightAverage(1)
+        resumed.load_state(checkpoint(engine, Path(folder), average.state()))
+    engine.set_trained_weights(resumed.weights)
+    assert_close(weights(engine), {name: (steps[0][name] + steps[1][name]) / 2 for name in steps[0]}, atol=1e-7)
+    expected = plain(base)
+    expected.set_trained_weights(average.weights)
+    torch.testing.assert_close(engine.score(ROLLOUTS).logprobs, expected.score(ROLLOUTS).logprobs, rtol=0, atol=1e-5)
 
 
 @cache
@@ -408,6 +429,8 @@ def test_bfloat16_weights_have_float32_masters(base: Path, stage: int) -> None:
         assert {weight.dtype for _, weight in engine.weights()} == {torch.bfloat16}
         for name, weight in engine.weights():
             torch.testing.assert_close(weight, state["policy"][name].bfloat16())
+        for name, weight in engine.trained_weights():
+            assert torch.equal(weight, state["policy"][name])
     assert {weight.dtype for weight in state["policy"].values()} == {torch.float32}
     assert all(math.isfinite(value) for step in metrics for value in step.values())
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import torch
 
+from trainer.averaging import WeightAverage
 from trainer.config import OptimConfig
 from trainer.config.compose import compose
 from trainer.engines.torch_engine import TorchEngine
@@ -22,7 +23,7 @@ LENGTHS = Lengths(prompt=10, response=20)
 
 
 def written(*overrides: str) -> Disk:
-    config = compose(["trainer.steps=100", "trainer.checkpoint_every=10", *overrides])
+    config = compose(["trainer.steps=100", "trainer.checkpoint_every=10", "evaluation.average_power=null", *overrides])
     return disk_of(config, shape_of(config.model), MILLION, LENGTHS)
 
 
@@ -43,10 +44,20 @@ def test_kept_policies_count() -> None:
 
 def test_training_waits_for_copies_and_for_files_that_are_late() -> None:
     """A billion parameters: 12 GB take 2.4 s to copy and 12 s to write; the policy takes 4 s."""
-    config = compose(["trainer.steps=21", "trainer.checkpoint_every=10"])
+    config = compose(["trainer.steps=21", "trainer.checkpoint_every=10", "evaluation.average_power=null"])
     shape = shape_of(config.model)
     assert seconds_waited(config, shape, 1000 * MILLION, step=2.0) == pytest.approx(2 * 2.4 + (2.4 + 12) + 4)
     assert seconds_waited(config, shape, 1000 * MILLION, step=1.0) == pytest.approx(2 * (2.4 + 2) + (2.4 + 12) + 4)
+
+
+def test_averaged_weights_add_4_bytes_to_a_checkpoint_and_a_second_policy() -> None:
+    """A billion parameters: 16 GB take 16 s to write, two policies 8 s, and each step adds its weights in 1.6 s."""
+    found = written("evaluation.average_power=8")
+    assert (found.state, found.policies) == (16 * MILLION, 8 * MILLION)
+    assert written("evaluation.average_power=8", "evaluation.final_k=null").policies == 4 * MILLION
+    config = compose(["trainer.steps=21", "trainer.checkpoint_every=10"])
+    waited = seconds_waited(config, shape_of(config.model), 1000 * MILLION, step=2.0)
+    assert waited == pytest.approx(2 * 2.4 + (2.4 + 16) + 8 + 21 * 1.6)
 
 
 def test_real_files_are_as_large(tmp_path: Path) -> None:
@@ -56,8 +67,10 @@ def test_real_files_are_as_large(tmp_path: Path) -> None:
     for parameter in model.parameters():
         parameter.grad = torch.zeros_like(parameter)
     engine._optimizer.step()
-    save_checkpoint(tmp_path, Progress(1), engine.state())
+    average = WeightAverage(8)
+    average.add(1, engine)
+    save_checkpoint(tmp_path, Progress(1), engine.state() | average.state())
     engine.save_policy(tmp_path / "policy")
     found = estimate(config).disk
     assert (tmp_path / "step_1" / "state.pt").stat().st_size == pytest.approx(found.state, rel=0.02)
-    assert (tmp_path / "policy" / "model.safetensors").stat().st_size == pytest.approx(found.policies, rel=0.02)
+    assert (tmp_path / "policy" / "model.safetensors").stat().st_size == pytest.approx(found.policies / 2, rel=0.02)

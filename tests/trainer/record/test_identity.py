@@ -48,7 +48,7 @@ WITHOUT_EFFECT = {
     "trainer.keep_policy_every",
     *("engine.ranks", "engine.zero_stage", "engine.offload"),  # how the work is spread: rounding
     *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
-    *("evaluation.final_k", "evaluation.final_problems"),  # after training
+    *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
     *("task.concurrency", "task.timeout_s", "task.retries"),
     *("program.resume", "program.metrics", "program.folder"),
     *("tracking.wandb", "tracking.tensorboard"),
