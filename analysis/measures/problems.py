@@ -14,10 +14,11 @@ from analysis.measures.histories import full_key
 from analysis.runs import MARK, Runs
 from analysis.runs.problems import PROBLEMS, MatchedBy, matched_by, reproduces
 from analysis.runs.recorded import recorded_of
-from analysis.runs.samples import FINAL, SOLVED
+from analysis.runs.samples import AVERAGED, FINAL, SOLVED
 from trainer import keys
 
-_OWN = re.compile(r"(?P<when>val|final)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
+_FOLDERS = {"val": SOLVED, "final": FINAL, "averaged": AVERAGED}  # by the section of a metric
+_OWN = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
 
 
 class ProblemResults:
@@ -79,7 +80,7 @@ class ProblemResults:
             rows = read()[read()["key"] == key]
             return _series(rows, rows["value"])
         named = _OWN.fullmatch(key)
-        if named and (read := self._tables(source, run_id, SOLVED if named["when"] == "val" else FINAL).get(step)):
+        if named and (read := self._tables(source, run_id, _FOLDERS[named["when"]]).get(step)):
             return _accuracies(_in_set(read(), named["set"]), int(named["k"]) if named["kind"] == "pass" else 1)
         return None
 
