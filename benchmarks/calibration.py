@@ -35,7 +35,7 @@ from analysis.statistics.means import Array, Estimate, estimate, subject
 SD = 0.8
 PRECISE = 0.5  # the same with precise evaluations
 # Standard deviation between base models, relative to that between seeds, by the prefix of an endpoint's name.
-INTERACTION = {"end_score": 0.33, "score": 0.33, "accuracy": 0.8, "entropy": 2.3, "kl": 2.3}
+INTERACTION = {"steady_score": 0.33, "end_score": 0.33, "score": 0.33, "accuracy": 0.8, "entropy": 2.3, "kl": 2.3}
 FAR = 100.0  # relevant differences at which a test always holds
 
 

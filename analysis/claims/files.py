@@ -85,7 +85,7 @@ def _records(verdict: Verdict) -> list[dict[str, Any]]:
 
 
 def _names(verdict: Verdict, finding: Finding) -> dict[str, str]:
-    return columns_of(verdict.kinds, final=finding.comparison.endpoint.startswith("final"))
+    return columns_of(verdict.kinds, final=finding.comparison.endpoint.startswith(("final", "averaged")))
 
 
 def _record(finding: Finding) -> dict[str, Any]:
