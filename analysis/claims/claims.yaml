@@ -18,15 +18,16 @@ paper: '"A Minimalist Approach to LLM Reasoning: from Rejection Sampling to Rein
 # The smallest difference that matters, in the endpoint's unit, for all tests of this endpoint. Smaller ones are "no
 # relevant difference".
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
-  score: {difference: 0.01, because: as for end_score}  # in claims files of the first releases
-  score_early: {difference: 0.01, because: as for end_score}
-  score_auc: {difference: 0.01, because: as for end_score}
-  pass_at_k: {difference: 0.01, because: as for end_score}
-  accuracy_late: {difference: 0.01, because: as for end_score}
-  accuracy_early: {difference: 0.01, because: as for end_score}
-  accuracy_auc: {difference: 0.01, because: as for end_score}
-  accuracy_at_common_kl: {difference: 0.01, because: as for end_score}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  end_score: {difference: 0.01, because: as for steady_score}  # this and the next: for claims files of earlier releases
+  score: {difference: 0.01, because: as for steady_score}
+  score_early: {difference: 0.01, because: as for steady_score}
+  score_auc: {difference: 0.01, because: as for steady_score}
+  pass_at_k: {difference: 0.01, because: as for steady_score}
+  accuracy_late: {difference: 0.01, because: as for steady_score}
+  accuracy_early: {difference: 0.01, because: as for steady_score}
+  accuracy_auc: {difference: 0.01, because: as for steady_score}
+  accuracy_at_common_kl: {difference: 0.01, because: as for steady_score}
   entropy_late: {difference: 0.01, because: the probability of a sampled token changes by one per cent}
   entropy_auc: {difference: 0.01, because: as for entropy_late}
   kl_early: {difference: 0.01, because: as for entropy_late}
@@ -73,8 +74,8 @@ claims:
     sweeps: [table1]
     may_differ: [algorithm.*]
     tests:
-      - {endpoint: end_score, of: RAFT, against: PPO, test: equivalence}
-      - {endpoint: end_score, of: RAFT, against: iterative DPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RAFT, against: PPO, test: equivalence}
+      - {endpoint: steady_score, of: RAFT, against: iterative DPO, test: superiority, direction: greater}
 
   - id: 2
     statement: RAFT++ beats RAFT, in final score and in speed.
@@ -83,7 +84,7 @@ claims:
     sweeps: [positive_only]
     may_differ: [algorithm.ratio, algorithm.clip_ratio_low, algorithm.clip_ratio_high]
     tests:
-      - {endpoint: end_score, of: RAFT++, against: RAFT, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RAFT++, against: RAFT, test: superiority, direction: greater}
       - {endpoint: score_auc, of: RAFT++, against: RAFT, test: superiority, direction: greater}
 
   - id: 3
@@ -93,9 +94,9 @@ claims:
     sweeps: [positive_only]
     may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
     tests:
-      - {endpoint: end_score, of: RAFT++, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: RAFT++, against: GRPO, test: equivalence}
     beside:
-      - {endpoint: end_score, of: RAFT++, against: GRPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RAFT++, against: GRPO, test: superiority, direction: greater}
 
   - id: 4
     statement: Reinforce ends below RAFT++.
@@ -104,7 +105,7 @@ claims:
     sweeps: [clipping]
     may_differ: [algorithm.sign]
     tests:
-      - {endpoint: end_score, of: Reinforce, against: RAFT++, test: superiority, direction: less}
+      - {endpoint: steady_score, of: Reinforce, against: RAFT++, test: superiority, direction: less}
 
   - id: 5
     statement: Importance sampling without the clip is worse than plain RAFT.
@@ -126,7 +127,7 @@ claims:
       - {endpoint: accuracy_late, of: RAFT++, against: GRPO, test: superiority, direction: less}
     beside:
       - {endpoint: score_early, of: RAFT++, against: GRPO, test: superiority, direction: greater}
-      - {endpoint: end_score, of: RAFT++, against: GRPO, test: superiority, direction: less}
+      - {endpoint: steady_score, of: RAFT++, against: GRPO, test: superiority, direction: less}
       - {endpoint: crossover_step, of: RAFT++, against: GRPO, test: description}
 
   - id: 7
@@ -265,7 +266,7 @@ claims:
       - algorithm.baseline
       - algorithm.normalize
     tests:
-      - {endpoint: end_score, of: Reinforce-Rej, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: Reinforce-Rej, against: GRPO, test: equivalence}
       - {endpoint: accuracy_at_common_kl, of: Reinforce-Rej, against: GRPO, test: superiority, direction: greater}
     beside:
       - {endpoint: kl_late, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}
@@ -331,9 +332,9 @@ claims:
     sweeps: [families]
     may_differ: [algorithm.*]
     tests:
-      - {endpoint: end_score, of: RAFT++, against: RAFT, test: superiority, direction: greater, at: {model.architecture: qwen2}}
-      - {endpoint: end_score, of: RAFT++, against: RAFT, test: superiority, direction: greater, at: {model.architecture: llama}}
-      - {endpoint: end_score, of: Reinforce, against: RAFT++, test: superiority, direction: less, at: {model.architecture: qwen2}}
-      - {endpoint: end_score, of: Reinforce, against: RAFT++, test: superiority, direction: less, at: {model.architecture: llama}}
-      - {endpoint: end_score, of: Reinforce, against: GRPO, test: superiority, direction: less, at: {model.architecture: qwen2}}
-      - {endpoint: end_score, of: Reinforce, against: GRPO, test: superiority, direction: less, at: {model.architecture: llama}}
+      - {endpoint: steady_score, of: RAFT++, against: RAFT, test: superiority, direction: greater, at: {model.architecture: qwen2}}
+      - {endpoint: steady_score, of: RAFT++, against: RAFT, test: superiority, direction: greater, at: {model.architecture: llama}}
+      - {endpoint: steady_score, of: Reinforce, against: RAFT++, test: superiority, direction: less, at: {model.architecture: qwen2}}
+      - {endpoint: steady_score, of: Reinforce, against: RAFT++, test: superiority, direction: less, at: {model.architecture: llama}}
+      - {endpoint: steady_score, of: Reinforce, against: GRPO, test: superiority, direction: less, at: {model.architecture: qwen2}}
+      - {endpoint: steady_score, of: Reinforce, against: GRPO, test: superiority, direction: less, at: {model.architecture: llama}}

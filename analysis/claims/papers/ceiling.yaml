@@ -8,7 +8,7 @@ paper: '"The art of scaling reinforcement learning compute for LLMs" (ScaleRL, a
 relevant:
   accuracy_ceiling: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
   accuracy_middle: {difference: 1, because: a step is the least that can be saved}
-  end_score: {difference: 0.01, because: as for accuracy_ceiling}
+  steady_score: {difference: 0.01, because: as for accuracy_ceiling}
   score_auc: {difference: 0.01, because: as for accuracy_ceiling}
   score_at_common_tokens: {difference: 0.01, because: as for accuracy_ceiling}
 
@@ -37,11 +37,11 @@ claims:
       - {endpoint: accuracy_ceiling, of: RGRA, against: GRPO, test: equivalence}
     beside:
       - {endpoint: accuracy_ceiling, of: DAPO, against: GRPO, test: equivalence}
-      - {endpoint: end_score, of: Mean Zero, against: GRPO, test: equivalence}
-      - {endpoint: end_score, of: Dr. GRPO, against: GRPO, test: equivalence}
-      - {endpoint: end_score, of: Lite PPO, against: GRPO, test: equivalence}
-      - {endpoint: end_score, of: RGRA, against: GRPO, test: equivalence}
-      - {endpoint: end_score, of: DAPO, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: Mean Zero, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: Dr. GRPO, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: Lite PPO, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: RGRA, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: DAPO, against: GRPO, test: equivalence}
 
   - id: 2
     statement: They change how fast a method learns.

@@ -4,8 +4,8 @@ title: Does it help to replace zero-variance groups?
 paper: '"DAPO: an open-source LLM reinforcement learning system at scale" (arXiv 2503.14476)'
 
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
-  score_at_common_tokens: {difference: 0.01, because: as for end_score}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  score_at_common_tokens: {difference: 0.01, because: as for steady_score}
 
 roles:
   GRPO: grpo
@@ -25,11 +25,11 @@ claims:
     sweeps: [dynamic_sampling]
     may_differ: [algorithm.keep_all_correct, algorithm.keep_all_wrong, algorithm.rejected, algorithm.resample_rounds]
     tests:
-      - {endpoint: end_score, of: GRPO with dynamic sampling, against: GRPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: GRPO with dynamic sampling, against: GRPO, test: superiority, direction: greater}
       - {endpoint: score_at_common_tokens, of: GRPO with dynamic sampling, against: GRPO, test: superiority, direction: greater}
     beside:
-      - {endpoint: end_score, of: GRPO with dynamic sampling, against: "GRPO, filtered", test: superiority, direction: greater}
-      - {endpoint: end_score, of: Reinforce-Rej with dynamic sampling, against: Reinforce-Rej, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: GRPO with dynamic sampling, against: "GRPO, filtered", test: superiority, direction: greater}
+      - {endpoint: steady_score, of: Reinforce-Rej with dynamic sampling, against: Reinforce-Rej, test: superiority, direction: greater}
       - {endpoint: score_at_common_tokens, of: Reinforce-Rej with dynamic sampling, against: Reinforce-Rej, test: superiority, direction: greater}
 
   - id: 2
@@ -40,4 +40,4 @@ claims:
     sweeps: [dynamic_sampling]
     may_differ: [algorithm.keep_all_correct, algorithm.keep_all_wrong, algorithm.rejected, algorithm.resample_rounds]
     tests:
-      - {endpoint: end_score, of: GRPO with dynamic sampling, against: GRPO, test: non_superiority}
+      - {endpoint: steady_score, of: GRPO with dynamic sampling, against: GRPO, test: non_superiority}

@@ -5,8 +5,8 @@ title: Are two responses per problem enough?
 paper: '"It takes two: your GRPO is secretly DPO" (2-GRPO, arXiv 2510.00977)'
 
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
-  score_at_common_tokens: {difference: 0.01, because: as for end_score}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  score_at_common_tokens: {difference: 0.01, because: as for steady_score}
 
 roles:
   2-GRPO: grpo_n2
@@ -27,10 +27,10 @@ claims:
     sweeps: [group_size]
     may_differ: [rollout.n]
     tests:
-      - {endpoint: end_score, of: 2-GRPO, against: 16-GRPO, test: equivalence}
+      - {endpoint: steady_score, of: 2-GRPO, against: 16-GRPO, test: equivalence}
     beside:
-      - {endpoint: end_score, of: 2-GRPO, against: 4-GRPO, test: equivalence}
-      - {endpoint: end_score, of: 2-GRPO, against: 8-GRPO, test: equivalence}
+      - {endpoint: steady_score, of: 2-GRPO, against: 4-GRPO, test: equivalence}
+      - {endpoint: steady_score, of: 2-GRPO, against: 8-GRPO, test: equivalence}
 
   - id: 2
     statement: At equal samples, groups of two do no worse than groups of sixteen.
@@ -39,7 +39,7 @@ claims:
     sweeps: [group_size]
     may_differ: [rollout.n, rollout.prompts_per_step]
     tests:
-      - {endpoint: end_score, of: 16-GRPO at equal samples, against: 2-GRPO at equal samples, test: non_superiority}
+      - {endpoint: steady_score, of: 16-GRPO at equal samples, against: 2-GRPO at equal samples, test: non_superiority}
     beside:
       - {endpoint: score_at_common_tokens, of: 2-GRPO, against: 16-GRPO, test: superiority, direction: greater}
 
@@ -51,5 +51,5 @@ claims:
     sweeps: [group_size]
     may_differ: [rollout.n]
     tests:
-      - {endpoint: end_score, of: 16-GRPO, against: 2-GRPO, test: superiority, direction: greater}
-      - {endpoint: end_score, of: 16-GRPO, against: 4-GRPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: 16-GRPO, against: 2-GRPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: 16-GRPO, against: 4-GRPO, test: superiority, direction: greater}

@@ -6,7 +6,7 @@ paper: '"Understanding R1-Zero-like training: a critical perspective" (Dr. GRPO,
 
 relevant:
   wrong_length_late: {difference: 0.5, because: half a token of some twenty}
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
 
 roles:
   GRPO: grpo
@@ -43,4 +43,4 @@ claims:
     may_differ: [algorithm.loss_agg_mode, algorithm.normalize]
     tests:
       - {endpoint: wrong_length_late, of: Dr. GRPO, against: GRPO, test: superiority, direction: less}
-      - {endpoint: end_score, of: GRPO, against: Dr. GRPO, test: non_superiority}
+      - {endpoint: steady_score, of: GRPO, against: Dr. GRPO, test: non_superiority}

@@ -3,8 +3,8 @@ title: Is the group mean a better divisor than the standard deviation?
 paper: '"Maximum likelihood reinforcement learning" (MaxRL, arXiv 2602.02710)'
 
 relevant:
-  pass_at_k: {difference: 0.01, because: as for end_score}
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  pass_at_k: {difference: 0.01, because: as for steady_score}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
 
 roles:
   MaxRL: maxrl
@@ -23,7 +23,7 @@ claims:
     may_differ: [algorithm.reward, algorithm.normalize]
     tests:
       - {endpoint: pass_at_k, of: MaxRL, against: GRPO, test: superiority, direction: greater}
-      - {endpoint: end_score, of: GRPO, against: MaxRL, test: non_superiority}
+      - {endpoint: steady_score, of: GRPO, against: MaxRL, test: non_superiority}
 
   - id: 2
     statement: MaxRL also beats an advantage without a divisor.
@@ -33,4 +33,4 @@ claims:
     may_differ: [algorithm.reward, algorithm.normalize]
     tests:
       - {endpoint: pass_at_k, of: MaxRL, against: Mean Zero, test: superiority, direction: greater}
-      - {endpoint: end_score, of: Mean Zero, against: MaxRL, test: non_superiority}
+      - {endpoint: steady_score, of: Mean Zero, against: MaxRL, test: non_superiority}

@@ -4,8 +4,8 @@ title: Do group mean, step deviation and token mean beat GRPO and DAPO?
 paper: '"Part I: Tricks or traps? A deep dive into RL for LLM reasoning" (Lite PPO, arXiv 2508.08221)'
 
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
-  score_at_common_tokens: {difference: 0.01, because: as for end_score}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  score_at_common_tokens: {difference: 0.01, because: as for steady_score}
 
 roles:
   GRPO: grpo
@@ -23,7 +23,7 @@ claims:
     sweeps: [minimal_recipe]
     may_differ: [algorithm.normalize, algorithm.loss_agg_mode]
     tests:
-      - {endpoint: end_score, of: Lite PPO, against: GRPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: Lite PPO, against: GRPO, test: superiority, direction: greater}
 
   - id: 2
     statement: Lite PPO beats DAPO.
@@ -32,6 +32,6 @@ claims:
     sweeps: [minimal_recipe]
     may_differ: [algorithm.*]
     tests:
-      - {endpoint: end_score, of: Lite PPO, against: DAPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: Lite PPO, against: DAPO, test: superiority, direction: greater}
     beside:
       - {endpoint: score_at_common_tokens, of: Lite PPO, against: DAPO, test: superiority, direction: greater}

@@ -4,9 +4,9 @@ title: What do wrong responses teach?
 paper: '"The surprising effectiveness of negative reinforcement in LLM reasoning" (arXiv 2506.01347)'
 
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
-  pass_at_k: {difference: 0.01, because: as for end_score}
-  val/all/pass_at_4: {difference: 0.01, because: as for end_score}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  pass_at_k: {difference: 0.01, because: as for steady_score}
+  val/all/pass_at_4: {difference: 0.01, because: as for steady_score}
   entropy_late: {difference: 0.01, because: the probability of a sampled token changes by one per cent}
 
 roles:
@@ -29,8 +29,8 @@ claims:
     sweeps: [negative_samples]
     may_differ: [algorithm.*]
     tests:
-      - {endpoint: end_score, of: GRPO, against: NSR, test: non_superiority}
-      - {endpoint: end_score, of: PPO, against: NSR, test: non_superiority}
+      - {endpoint: steady_score, of: GRPO, against: NSR, test: non_superiority}
+      - {endpoint: steady_score, of: PPO, against: NSR, test: non_superiority}
       - {endpoint: pass_at_k, of: GRPO, against: NSR, test: non_superiority}
       - {endpoint: pass_at_k, of: PPO, against: NSR, test: non_superiority}
 
@@ -43,7 +43,7 @@ claims:
     tests:
       - {endpoint: pass_at_k, of: PSR, against: NSR, test: superiority, direction: less}
     beside:
-      - {endpoint: end_score, of: PSR, against: NSR, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: PSR, against: NSR, test: superiority, direction: greater}
 
   - id: 3
     statement: Wrong samples alone keep the entropy high, correct ones alone lower it.
@@ -65,7 +65,7 @@ claims:
     tests:
       - {endpoint: pass_at_k, of: W-REINFORCE, against: Reinforce, test: superiority, direction: greater}
     beside:
-      - {endpoint: end_score, of: W-REINFORCE, against: Reinforce, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: W-REINFORCE, against: Reinforce, test: superiority, direction: greater}
 
   - id: 5
     statement: Wrong samples alone raise pass@k above the base model's, for every k.
@@ -74,7 +74,7 @@ claims:
     sweeps: [negative_samples]
     may_differ: [algorithm.*]
     tests:
-      - {endpoint: end_score, of: NSR, against: Base, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: NSR, against: Base, test: superiority, direction: greater}
       - {endpoint: val/all/pass_at_4, of: NSR, against: Base, test: superiority, direction: greater}
       - {endpoint: pass_at_k, of: NSR, against: Base, test: superiority, direction: greater}
 
@@ -85,5 +85,5 @@ claims:
     sweeps: [negative_samples]
     may_differ: [algorithm.*]
     tests:
-      - {endpoint: end_score, of: PSR, against: Base, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: PSR, against: Base, test: superiority, direction: greater}
       - {endpoint: pass_at_k, of: PSR, against: Base, test: superiority, direction: less}

@@ -5,7 +5,7 @@ title: Does GRPO need the importance ratio and its clip?
 paper: '"Are complicated loss functions necessary for teaching LLMs to reason?" (RGRA, arXiv 2603.18756)'
 
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
 
 roles:
   GRPO: grpo
@@ -23,9 +23,9 @@ claims:
     sweeps: [no_ratio]
     may_differ: [algorithm.ratio, algorithm.clip_ratio_low, algorithm.clip_ratio_high]
     tests:
-      - {endpoint: end_score, of: RGRA, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: RGRA, against: GRPO, test: equivalence}
     beside:
-      - {endpoint: end_score, of: RGRA, against: GRPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RGRA, against: GRPO, test: superiority, direction: greater}
 
   - id: 2
     statement: Training only on samples above the baseline limits learning.
@@ -34,4 +34,4 @@ claims:
     sweeps: [no_ratio]
     may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
     tests:
-      - {endpoint: end_score, of: RAFT, against: RGRA, test: superiority, direction: less}
+      - {endpoint: steady_score, of: RAFT, against: RGRA, test: superiority, direction: less}

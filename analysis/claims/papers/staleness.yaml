@@ -4,7 +4,7 @@ title: How much do fresh samples matter?
 paper: '"A minimalist approach to LLM reasoning" (arXiv 2504.11343, its later version, OpenReview eK3yDPtwIK)'
 
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
 
 roles:
   GRPO: grpo
@@ -27,11 +27,11 @@ claims:
     sweeps: [staleness]
     may_differ: [algorithm.*, rollout.refresh_every]
     tests:
-      - {endpoint: end_score, of: GRPO, against: RAFT++ offline, test: superiority, direction: greater}
-      - {endpoint: end_score, of: RAFT++, against: GRPO offline, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: GRPO, against: RAFT++ offline, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RAFT++, against: GRPO offline, test: superiority, direction: greater}
     beside:
-      - {endpoint: end_score, of: GRPO, against: GRPO offline, test: superiority, direction: greater}
-      - {endpoint: end_score, of: RAFT++, against: RAFT++ offline, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: GRPO, against: GRPO offline, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RAFT++, against: RAFT++ offline, test: superiority, direction: greater}
 
   - id: 2
     statement: GRPO tolerates samples that are several steps old.
@@ -41,7 +41,7 @@ claims:
     sweeps: [staleness]
     may_differ: [rollout.refresh_every]
     tests:
-      - {endpoint: end_score, of: GRPO, against: "GRPO, refreshed every 5 steps", test: non_superiority}
+      - {endpoint: steady_score, of: GRPO, against: "GRPO, refreshed every 5 steps", test: non_superiority}
     beside:
-      - {endpoint: end_score, of: GRPO, against: "GRPO, refreshed every 25 steps", test: non_superiority}
-      - {endpoint: end_score, of: RAFT++, against: "RAFT++, refreshed every 5 steps", test: non_superiority}
+      - {endpoint: steady_score, of: GRPO, against: "GRPO, refreshed every 25 steps", test: non_superiority}
+      - {endpoint: steady_score, of: RAFT++, against: "RAFT++, refreshed every 5 steps", test: non_superiority}

@@ -4,9 +4,9 @@ title: Do zero-variance groups carry a signal?
 paper: '"No prompt left behind" (RL-ZVP, arXiv 2509.21880)'
 
 relevant:
-  end_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
-  pass_at_k: {difference: 0.01, because: as for end_score}
-  score_at_common_tokens: {difference: 0.01, because: as for end_score}
+  steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
+  pass_at_k: {difference: 0.01, because: as for steady_score}
+  score_at_common_tokens: {difference: 0.01, because: as for steady_score}
 
 roles:
   RL-ZVP: zvp
@@ -25,7 +25,7 @@ claims:
     sweeps: [uniform_groups]
     may_differ: [algorithm.zero_variance_weight]
     tests:
-      - {endpoint: end_score, of: RL-ZVP, against: GRPO, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RL-ZVP, against: GRPO, test: superiority, direction: greater}
     beside:
       - {endpoint: pass_at_k, of: RL-ZVP, against: GRPO, test: superiority, direction: greater}
 
@@ -44,6 +44,6 @@ claims:
       - algorithm.normalize
     tests:
       - {endpoint: score_at_common_tokens, of: RL-ZVP, against: GRPO with dynamic sampling, test: superiority, direction: greater}
-      - {endpoint: end_score, of: RL-ZVP, against: GRPO with dynamic sampling, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RL-ZVP, against: GRPO with dynamic sampling, test: superiority, direction: greater}
     beside:
-      - {endpoint: end_score, of: RL-ZVP, against: Reinforce-Rej, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: RL-ZVP, against: Reinforce-Rej, test: superiority, direction: greater}
