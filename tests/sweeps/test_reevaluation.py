@@ -60,3 +60,16 @@ def test_a_policy_in_object_storage_is_here_only_while_it_is_evaluated(tmp_path:
     assert not (trial / "policy").exists()
     sent = {file.name: file.read_text() for file in there.rglob("*") if file.is_file()}
     assert sent == {"config.json": "{}", "evaluation.json": "[1]", "step_3.parquet": "2"}
+
+
+def test_averaged_weights_in_object_storage_are_fetched_and_their_results_sent(tmp_path: Path) -> None:
+    trial, there = tmp_path / "runs" / "small" / "grpo-seed0", tmp_path / "bucket" / "small" / "grpo-seed0"
+    for folder in (there / "policies" / "averaged", trial / "policy", trial / "averaged"):
+        folder.mkdir(parents=True)
+    (there / "policies" / "averaged" / "config.json").write_text("{}")
+    with policy_of(trial, Storage((tmp_path / "bucket").as_uri())):
+        assert (trial / "policies" / "averaged" / "config.json").read_text() == "{}"
+        (trial / "evaluation.json").write_text("[1]")
+        (trial / "averaged" / "step_3.parquet").write_text("2")
+    assert ((trial / "policy").exists(), (trial / "policies" / "averaged").exists()) == (True, False)
+    assert (there / "averaged" / "step_3.parquet").read_text() == "2"

@@ -12,7 +12,10 @@ import torch
 from safetensors.torch import load_file
 from torch import Tensor
 
+from tests.conftest import Minrl
 from trainer import keys
+from trainer.appraisal.policy import evaluate_policy
+from trainer.appraisal.size import Size
 from trainer.config import TrialConfig
 from trainer.errors import ConfigError
 from trainer.record.directory import AVERAGED_POLICY, TrialIdentity, TrialRecord
@@ -115,9 +118,14 @@ def test_a_checkpoint_without_this_average_gives_none(
 
 
 @pytest.mark.long
-def test_with_lora_the_adapters_are_averaged(train: Train, tmp_path: Path) -> None:
+def test_with_lora_the_adapters_are_averaged_and_merged_later(train: Train, minrl: Minrl, tmp_path: Path) -> None:
     pytest.importorskip("peft")
-    assert_average(train(tmp_path, "model.lora_rank=2", "optim.lr=0.01"), OF_THREE, "adapter/adapter_model.safetensors")
+    record = train(tmp_path / "trial", "model.lora_rank=2", "model.lora_merge=false", "optim.lr=0.01")
+    assert_average(record, OF_THREE, "adapter/adapter_model.safetensors")
+    at_once = results(record)
+    assert minrl("model", "merge", "trial").returncode == 0
+    evaluate_policy(record.path, Size(4), tmp_path)
+    assert results(record) == at_once
 
 
 def test_a_power_below_1_is_rejected(tiny_config: Callable[..., TrialConfig]) -> None:
