@@ -66,7 +66,8 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     for name in main:
         comparisons.measured(name)  # raises for an unknown metric
     shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
-    kept = [key for key in runs.logged if is_shown_by(key, shown) or key == keys.final(keys.VAL_ALL, keys.PROBLEMS)]
+    sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which end is compared
+    kept = [key for key in runs.logged if is_shown_by(key, shown) or key in sizes]
     kept = [key for key in kept if key != MEAN]
     content = {
         **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},

@@ -68,7 +68,7 @@ class Collapses:
     @cached_property
     def falls(self) -> dict[str, Fall]:
         """Peak and end by run_id, of the first headline with a curve, or else of another accuracy or reward."""
-        during = [ENDPOINTS["score"] if each.key.startswith("final/") else each for each in self._scores]
+        during = [ENDPOINTS["score"] if each.key.startswith(keys.AFTER_TRAINING) else each for each in self._scores]
         found: dict[str, Fall] = {}
         for endpoint in during:
             found |= {run: each for run, each in self._falls(endpoint) if run not in found or each.is_far}

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pandas as pd
 import pytest
 
+from analysis.baselines import save_baseline
 from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
 from analysis.claims.files import frame
 from analysis.claims.judge import judge
@@ -176,3 +179,10 @@ def test_a_claim_reads_averaged_weights_only_if_it_asks_for_them(runs: Runs) -> 
     read = [list(frame(judge([each], catalogue))["endpoint"]) for each in (averaged(final), final, runs)]
     assert read == [["averaged_score", "final_score"], ["final_score"] * 2, ["score"] * 2]
     assert tests[0].at_budget(XAxis.generated_tokens).endpoint == "score"
+
+
+def test_a_stored_baseline_keeps_its_averaged_weights(runs: Runs, tmp_path: Path) -> None:
+    after = averaged(evaluated(runs, ALL))
+    save_baseline(Comparisons([after]), "grpo", tmp_path / "old.json")
+    stored = json.loads((tmp_path / "old.json").read_text())
+    assert all(f'"{key}"' in json.dumps(stored["runs"]) for key in (AVERAGED, keys.AVERAGE_POWER, FINAL, PROBLEMS))
