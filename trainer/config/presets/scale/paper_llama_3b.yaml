@@ -28,5 +28,5 @@ engine:
   gradient_checkpointing: true
 optim: {lr: 1.0e-6, weight_decay: 0.01, beta1: 0.9, beta2: 0.999, warmup_updates: 0, grad_clip: 1.0}
 trainer: {steps: 300, updates_per_step: 2, checkpoint_every: 5, keep_state: false}
-evaluation: {every: 5, k: 16, problems: 1446, record_problems: 16, score_problems: 192, final_k: 64, average_power: 8}
+evaluation: {every: 5, k: 16, problems: 1446, record_problems: 16, score_problems: 192, final_k: 64, average_power: 4}
 resources: {cpus: 8, gpus: 1, accelerator: h100-80gb}

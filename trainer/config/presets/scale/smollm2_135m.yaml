@@ -14,5 +14,5 @@ rollout: {n: 4, prompts_per_step: 8, max_prompt_length: 256, max_response_length
 engine: {threads: 1, micro_batch_tokens: 2048, logit_chunk_tokens: 1024}
 optim: {lr: 1.5e-5, warmup_updates: 4}
 trainer: {steps: 30, updates_per_step: 2, checkpoint_every: 10}
-evaluation: {every: 10, k: 4, problems: 48, record_problems: 8, score_problems: 16, final_k: 16, average_power: 8}
+evaluation: {every: 10, k: 4, problems: 48, record_problems: 8, score_problems: 16, final_k: 16, average_power: 4}
 resources: {cpus: 1}
