@@ -1,7 +1,7 @@
 """Measures how many seeds each way to end a run saves, on the toy task with GRPO and RAFT++.
 
     python -m benchmarks.steady_end                                 # the table of the stored measurements
-    python -m benchmarks.steady_end --measure 0-15 --file new.csv   # 35 minutes on one core; resumes
+    python -m benchmarks.steady_end --measure 0-15 --file new.csv   # 35 minutes of one core; resumes
     python -m benchmarks.steady_end --sweep NAME                    # the trainer's own average, in a finished sweep
 
 Each run is trained once, and all ends except the decay are evaluated from its weights, with the size of the final
@@ -99,7 +99,7 @@ def run(variant: str, seed: int, decay: bool, bases: Path) -> Iterator[Sequence[
     for name, shares in policies(config.trainer.steps).items():
         with torch.no_grad():
             for key, weight in parts.engine.weights():
-                weight.copy_(sum(share * kept[step][key].double() for step, share in shares.items()))
+                weight.copy_(torch.stack([share * kept[step][key].double() for step, share in shares.items()]).sum(0))
         yield variant, seed, name, *accuracy(parts, config.trainer.steps - max(shares))
 
 
