@@ -185,8 +185,8 @@ class Study:
         not used, such as "2 diverged"), notes (text), method, n_of, n_against, repeat_range, problems_low,
         problems_high, without_collapsed (as in `PairedDifference`). A variant that cannot be compared has n = 0.
 
-        The baseline `against` is by default grpo, or else the first variant of the sweep file. The other arguments are
-        as in `compare`. Raises `ConfigError` like `compare`, and if no variant can be compared with the baseline.
+        The baseline `against` is by default grpo, or else the first variant of the sweep file. `at`, `unpaired` and
+        `accept_differences` are as in `compare`. Raises `ConfigError` like it, and if no variant can be compared.
         """
         against = find_variant(self._sources, against) if against else reference(self._pooled)
         variants = everyone(self._sources, against)
