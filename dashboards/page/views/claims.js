@@ -16,10 +16,10 @@ export async function show(place) {
     const asked = files.includes(state().claims) ? state().claims : "";
     const { rows, heading } = await get("claims", { file: asked });
     const pick = choice("claims of", [["", "these sweeps"], ...files.map((file) => [file, file.replaceAll("_", " ")])], asked, (value) => set({ claims: value }));
-    const order = (row) => (DECIDED.includes(row.verdict) ? 0 : row.verdict === "undecided" ? 1 : 2);
+    const order = (row) => (DECIDED.includes(row.verdict) ? 0 : row.verdict !== "undecided" ? 2 : row.shown === row.verdict ? 1 : 0.5);
     const tested = rows.filter((row) => order(row) < 2).sort((one, other) => order(one) - order(other));
     const untested = rows.filter((row) => order(row) === 2);
-    const head = ["claim", heading, "difference", "95% interval", "corrected p", "pairs"];
+    const head = ["claim", heading, "difference", "95% interval", "corrected p", "n"];
     refill(
       place,
       h("div", { class: "controls" }, pick),
@@ -34,5 +34,6 @@ export async function show(place) {
 function line(row) {
   const badge = h("span", { class: `verdict ${row.verdict.replaceAll(" ", "-")}` }, row.shown);
   const interval = row.low === null ? "–" : `${signed(row.low)} to ${signed(row.high)}`;
-  return [row.statement, badge, prose(row.sentence), interval, chance(row.low === null ? null : row.p), String(row.n)];
+  const said = h("div", {}, prose(row.sentence.replace(row.next_step, "")), row.next_step ? h("div", { class: "faint" }, prose(row.next_step)) : "");
+  return [`${row.claim}. ${row.statement}`, badge, said, interval, chance(row.low === null ? null : row.p), String(row.n)];
 }

@@ -1,0 +1,80 @@
+"""Estimates from the runs of a sweep how long more seeds take, and how long another evaluation takes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+import pandas as pd
+
+from analysis.measures.endpoints import FINAL
+from analysis.measures.evaluation_time import heldout_problems, problems_to_ask, response_seconds
+from analysis.measures.spent import by_step
+from analysis.runs import Runs, is_custom
+from trainer import keys
+
+
+@dataclass(frozen=True)
+class Cost:
+    """Seconds for one seed, with all of its trials: to train it, and to draw one response to each held-out problem.
+
+    problems: the number of held-out problems. 0 if unknown.
+    """
+
+    training: float = 0.0
+    response: float = 0.0
+    problems: float = 0.0
+
+
+def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> Cost:
+    """At the sweep's pace: with as many trials at a time as it had, and without its pauses.
+
+    variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
+    """
+    steps = source.metrics[source.metrics["key"] == keys.REWARD_ACCURACY]  # an evaluation may be days later
+    times = steps.groupby("run_id", observed=True)["timestamp"].agg(["min", "max"]).sort_values("min")
+    busy, until = 0.0, times["min"].min()
+    for begin, end in times.itertuples(index=False):
+        busy += max(0.0, (end - max(begin, until)).total_seconds())
+        until = max(until, end)
+    spans = (times["max"] - times["min"]).dt.total_seconds()
+    alone = float(spans.sum())
+    runs = source.runs if variants is None else source.runs[source.runs["variant"].isin(variants)]
+    runs = chosen if len(chosen := runs[runs["run_id"].isin(among)]) else runs
+    seeds = runs["seed"].nunique()
+    if not alone:  # imported runs have no timestamps, but may have logged their time
+        logged = by_step(source, keys.PERF_WALL_TIME).max().reindex(runs["run_id"]).astype(float)
+        return Cost(float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0)
+    by_point = spans.reindex(runs["run_id"]).groupby(runs["point"].to_numpy()).sum()
+    training = float((by_point / runs.groupby("point")["seed"].nunique()).sum()) * busy / alone
+    problems = heldout_problems(source)
+    response = response_seconds(source) * problems * len(runs) / seeds * busy / alone
+    return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
+
+
+def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
+    """The `--k` and `--problems` with which `minrl reevaluate` has replaced the trials' own final evaluation.
+
+    None if the runs have their own final evaluation, or none. The second value is None for all problems.
+    """
+    sizes = [int(name.removeprefix(FINAL)) for name in source.logged if name.startswith(FINAL)]
+    if not sizes or is_custom(source):
+        return None
+    used = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
+    own_k, own_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
+    if pd.notna(own_k) and own_k == max(sizes) and not (pd.notna(own_problems) and used > own_problems):
+        return None
+    return max(sizes), int(used) if used < heldout_problems(source) else problems_to_ask(source)
+
+
+def about(seconds: float) -> str:
+    """`` for about 50 min``; "" for less than a minute, or if unknown."""
+    return f" for about {duration(seconds)}" if round(seconds / 60) else ""
+
+
+def duration(seconds: float) -> str:
+    """``50 min``, ``2.5 h`` or ``14 h``."""
+    minutes = round(seconds / 60)
+    if minutes < 120:
+        return f"{minutes or '<1'} min"
+    return f"{minutes / 60:.{1 if minutes < 600 else 0}f} h"
