@@ -212,7 +212,7 @@ def _new_seeds(source: Runs, more: int) -> range:
 def _reevaluated(source: Runs, verdicts: Sequence[Verdict]) -> tuple[int, int | None] | None:
     """The `later_evaluation` of the sweep, if these claims use it."""
     endpoints = {finding.comparison.endpoint for each in verdicts for finding in each.findings}
-    return later_evaluation(source) if any(name.startswith("final") for name in endpoints) else None
+    return later_evaluation(source) if any(name.startswith(("final", "averaged")) for name in endpoints) else None
 
 
 def _joined(ids: Sequence[int]) -> str:

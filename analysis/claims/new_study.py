@@ -11,7 +11,7 @@ from analysis.claims.next_step import Plan, detectable, plan_with, with_widths
 from analysis.claims.verdicts import Verdict
 from analysis.compare.width import Widths
 from analysis.measures.cost import cost_of
-from analysis.measures.ends import END
+from analysis.measures.ends import ENDS
 from analysis.runs import Runs
 
 
@@ -44,6 +44,6 @@ def detectable_in_new_study(source: Runs, catalogue: Catalogue, units: int, resp
 def _on_final_accuracy(source: Runs, catalogue: Catalogue) -> list[Verdict]:
     """The verdicts on claims on final accuracy, if it is known how much their responses vary."""
     widths = Widths([source])
-    ids = [claim.id for claim in catalogue.claims if any(test.endpoint == END for test in claim.tests)]
+    ids = [claim.id for claim in catalogue.claims if any(test.endpoint in ENDS for test in claim.tests)]
     verdicts = [with_widths(each, widths) for each in judge([source], catalogue, only=ids)]
     return [each for each in verdicts if each.status is not Status.not_tested and any(f.width for f in each.findings)]

@@ -25,6 +25,7 @@ from analysis.compare.comparisons import Comparisons
 from analysis.compare.difference import PairedDifference, spread, written
 from analysis.compare.estimator import Doubt, Method, is_interim
 from analysis.measures.conditions import Condition
+from analysis.measures.ends import EVALUATED_AFTER
 from analysis.statistics.forecast import WORTH
 from analysis.statistics.means import ALPHA, LEAST, Array, Estimate, as_float
 from analysis.statistics.power import POWER, power_at, shift_needed
@@ -166,7 +167,7 @@ def _flaws(
 
 def _without_final(comparisons: Comparisons, found: PairedDifference, metric: str) -> set[str | None]:
     """New runs that lack a final evaluation which they should have. Without it, another measure would be tested."""
-    if (comparisons.endpoint(metric), comparisons.endpoint(metric, found.against)) != ("score", "final_score"):
+    if comparisons.endpoint(metric) != "score" or comparisons.endpoint(metric, found.against) not in EVALUATED_AFTER:
         return set()
     final = [each for each in comparisons.attempt(found.of, found.against, "final_score").accounts if each.run_id]
     new = {each.run_id: each.condition is Condition.complete for each in final if each.variant == found.of}

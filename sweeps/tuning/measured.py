@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from analysis.measures.benchmarks import MEAN
 from analysis.measures.endpoints import KEY_PATTERNS, endpoint_of
-from analysis.measures.ends import END, Ends
+from analysis.measures.ends import STEADY, Ends
 from analysis.measures.headlines import headlines, more_is_better
 from analysis.measures.histories import Histories
 from analysis.measures.spent import by_step
@@ -40,7 +40,7 @@ def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
 
 def _main(runs: Runs) -> str:
     """A custom trainer may have logged only a reward. Raises `ConfigError` if it has no clear main result."""
-    found = headlines(runs) if is_custom(runs) else [END]
+    found = headlines(runs) if is_custom(runs) else [STEADY]
     if len(found) != 1 or found == [MEAN] or not more_is_better(endpoint_of(found[0])):
         raise ConfigError(f"{runs.sweep} has no single accuracy or reward to choose by: log one, such as eval_accuracy")
     return found[0]
