@@ -414,7 +414,9 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
     script = "log([1, 2], 0.9 - abs(float(sys.argv[3]) - float(sys.argv[4])))"
     variants = {"a": {"best": 0.2}, "b": {"best": 0.3}}
     Sweep(tmp_path, script, TRAIN + " {lr} {best} {note}", variants=variants, overrides={"lr": 1, "note": "1.10"})
-    code, printed = minrl_process("tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command")
+    code, printed = minrl_process(
+        "tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command"
+    )
     assert code == 0, printed
     values = [trial.config.program.values for trial in expand(load_spec(tmp_path / "s_tuned.yaml"))]
     assert [(each["lr"], each["note"]) for each in values] == [("0.2", "1.10"), ("0.3", "1.10")]
