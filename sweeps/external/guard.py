@@ -5,6 +5,9 @@
 Standard input controls it. A line sends SIGTERM to all processes, which may then take any time. If it closes after
 that, they are killed at once. If it closes without a line, the parent is gone: they get SIGTERM and `PATIENCE_S`.
 
+A signal to the inner process counts like a line, because Slurm and systemd send theirs to all processes. The exit
+code is then that of SIGTERM, also if the trainer has saved and ended with 0.
+
 The file LOCK is locked while any of these processes runs, so that the next attempt of a trial waits for this one.
 
 The guard has two processes. Ray kills the children of its workers, and a user may kill either: the other then ends the
@@ -29,7 +32,7 @@ PATIENCE_S = 30.0  # time to write a checkpoint if the parent is gone
 LEFTOVERS_S = 5.0  # time for processes that are left when the command has ended
 POLL_S = 0.05
 _SET_CHILD_SUBREAPER = 36
-_REQUESTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_REQUESTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
 # These end when their input does. Without them, a trainer would die of a broken pipe while it saves its checkpoint.
 _FILTERS = {"tee", "cat", "ts", "grep", "sed", "awk", "mawk", "gawk", "tr", "cut"}
 
@@ -92,23 +95,28 @@ def _watch(command: str) -> int:
     first = os.posix_spawn(
         arguments[0], arguments, os.environ, file_actions=empty, setsigmask=(), setsigdef=usual, setsid=True
     )
-    code, deadline, is_asked, inputs = None, float("inf"), False, [0]
-    while time.monotonic() < deadline:
+    signals: list[int] = []
+    for request in _REQUESTS:
+        signal.signal(request, lambda number, _: signals.append(number))
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    code, inputs, has_line, is_signalled = None, [0], False, False
+    leftovers = orphaned = float("inf")  # when the processes are killed
+    while time.monotonic() < min(orphaned, float("inf") if signals or has_line else leftovers):
         try:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                code = _exit_code(ended[1]) if ended[0] == first else code
+                if ended[0] == first:
+                    code, leftovers = _exit_code(ended[1]), time.monotonic() + LEFTOVERS_S
         except ChildProcessError:  # no process is left
             break
-        if code is not None and not is_asked:
-            is_asked, deadline = True, time.monotonic() + LEFTOVERS_S
-            _terminate()
         if select.select(inputs, [], [], POLL_S)[0]:
-            if not os.read(0, 16):
-                inputs, deadline = [], min(deadline, time.monotonic() + (0 if is_asked else PATIENCE_S))
-            if not is_asked:
-                is_asked = True
-                _terminate()
-    return 128 + signal.SIGKILL if code is None else code
+            if os.read(0, 16):
+                has_line = True
+            else:
+                inputs, orphaned = [], time.monotonic() + (0 if has_line else PATIENCE_S)
+        if not is_signalled and (signals or has_line or not inputs or code is not None):
+            is_signalled = True
+            _terminate()
+    return 128 + signal.SIGTERM if signals else 128 + signal.SIGKILL if code is None else code
 
 
 def _terminate() -> None:

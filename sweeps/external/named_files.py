@@ -43,6 +43,12 @@ def _is_input(name: str, place: Path) -> bool:
     return not is_program and not is_system and os.path.isfile(place) and os.access(place, os.R_OK)
 
 
+def note_read(record: TrialRecord, files: Mapping[str, str]) -> None:
+    """Records the named files with which a trial starts from the beginning."""
+    environment = record.environment()
+    record.write_environment({**environment, PROGRAM: {**environment.get(PROGRAM, {}), NAMED: dict(files)}})
+
+
 def note_written(record: TrialRecord, before: Mapping[str, str], now: Mapping[str, str]) -> None:
     """Records the named files that have changed while the command ran."""
     environment = record.environment()

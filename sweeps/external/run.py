@@ -12,7 +12,7 @@ from collections.abc import Callable, Generator
 from pathlib import Path
 
 from sweeps.external.logs import Logs
-from sweeps.external.named_files import NAMED, named_files, note_written
+from sweeps.external.named_files import NAMED, named_files, note_read, note_written
 from sweeps.external.plan import OUTPUT, evaluation_id
 from sweeps.external.process import Command, started, wait_for_earlier
 from sweeps.external.recording import Recording
@@ -26,7 +26,8 @@ from trainer.record.environment import environment
 from trainer.record.identity import program_code
 from trainer.record.owner import heartbeat, owned
 from trainer.record.reevaluation import all_lines, asked, drop
-from trainer.record.sums import write_sums
+from trainer.record.sums import SUMS, write_sums
+from trainer.signals import REQUESTS
 from trainer.tracking.background import BackgroundMirror
 from trainer.tracking.mirror import Mirror
 from trainer.tracking.store import Tracking
@@ -34,7 +35,9 @@ from trainer.tracking.store import Tracking
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
 PATIENCE_S = 30.0  # for a command that must end for good, if the sweep has no `grace`
-KILLED = (128 + signal.SIGKILL, -signal.SIGKILL)  # the exit code if the command was killed, or its guard
+# The exit codes of a command that a signal from outside has ended, or of its guard.
+SIGNALLED = {code for number in (signal.SIGKILL, *REQUESTS) for code in (128 + number, -number)}
+RESUMES = 2  # tries, because the first may fail for a passing reason, such as a GPU that is not free yet
 ABANDONED = "abandoned"  # keeps the files of an attempt that could not be resumed
 TRAINED = "trained"  # in environment.json
 _OF_AN_ATTEMPT = (OUTPUT, "metrics.jsonl")
@@ -81,13 +84,16 @@ def run_external(
                     _remove(path / name)
                 yield from _Attempt(config, record, printed, tracking, resumes=False).steps(note)
                 return
-            try:
-                yield from _Attempt(config, record, printed, tracking, resumes=True).steps(note)
-            except CommandError as error:
-                if error.has_trained:
-                    raise
-                log.warning("could not resume (%s): starts again, and keeps its files in %s", error, ABANDONED)
-                yield from _again(config, record, printed, tracking, note)
+            for _ in range(RESUMES):
+                try:
+                    yield from _Attempt(config, record, printed, tracking, resumes=True).steps(note)
+                    return
+                except CommandError as error:
+                    if error.has_trained:
+                        raise
+                    log.warning("could not resume: %s", error)
+            log.warning("starts again, and keeps the earlier files in %s", ABANDONED)
+            yield from _again(config, record, printed, tracking, note)
 
 
 def _is_due(config: TrialConfig, record: TrialRecord) -> bool:
@@ -169,6 +175,8 @@ class _Attempt:
 
     def _train(self) -> Generator[Status, None, End]:
         files = named_files(self._config, self._variant)
+        if not self._resumes:
+            note_read(self._record, files)
         try:
             ended = yield from self._run(self._program.resume if self._resumes else self._program.command)
         finally:
@@ -192,6 +200,7 @@ class _Attempt:
         self._reads, self._ending, self._has_trained = False, None, True
         if record.config().program != self._program:
             record.write_config(self._config)
+        _remove(record.path / SUMS)
         drop(record)
         _remove(folder)
         folder.mkdir()
@@ -232,6 +241,9 @@ class _Attempt:
                 assert error is not None
                 raise error
             yield self._status(State.running, kept=is_new)
+        if code in SIGNALLED:  # if minrl has got the signal too, the trial is interrupted here
+            time.sleep(POLL_S)
+            yield self._status(State.running, kept=False)
         return code
 
     def _overdue(self, begun: float, has_logged: bool) -> Exception | None:
@@ -246,7 +258,7 @@ class _Attempt:
         return None
 
     def _check(self, what: str, code: int) -> None:
-        if code in KILLED:  # for example because of too little memory; another attempt may have more
+        if code in SIGNALLED:  # for example because of too little memory; another attempt may have more
             raise RankDiedError(f"{what} was killed")
         if code:
             raise CommandError(f"{what} ended with exit code {code}: {self._last_line()}", self._has_trained)
@@ -285,10 +297,11 @@ class _Attempt:
         state, reason = end.state, end.reason or None
         if state is State.done:
             write_sums(self._record.path, self._record.kept_files())
-        if self._mirror is not None and self._tracking is not None:
+        if self._mirror is not None:
             self._mirror.finish(state, reason)
-            if self._resumes and state.final:  # MLflow cannot remove the points of abandoned steps: a new run has none
-                _remove(self._record.path / MIRROR)
+        if self._resumes and state.final:  # MLflow cannot remove the points of abandoned steps: a new run has none
+            _remove(self._record.path / MIRROR)
+            if self._tracking is not None:
                 Mirror(self._tracking, self._record).finish(state, reason)
         return self._status(state, reason)
 

@@ -161,6 +161,25 @@ def test_every_process_gets_the_signal_and_time_to_save(tmp_path, command):
     assert sweep.record.status().state is State.interrupted
 
 
+@pytest.mark.parametrize("command", [f"exec {TRAIN} alone", TRAIN])
+def test_a_signal_to_all_processes_is_no_end_of_the_training(tmp_path, command):
+    sweep = Sweep(tmp_path, "log([1, 2])" + SAVING, command)
+    running = sweep.until("up")
+    trainer = psutil.Process(int((tmp_path / "pid").read_text()))
+    for process in [
+        trainer,
+        *(
+            each
+            for each in trainer.parents()
+            if each in psutil.Process().children(recursive=True) and guard.__file__ in each.cmdline()
+        ),
+    ]:
+        process.terminate()
+    with pytest.raises(RankDiedError):
+        list(running)
+    assert (tmp_path / "saved").exists()
+
+
 def test_a_process_that_ignores_the_signal_is_killed_after_the_grace(tmp_path):
     Sweep(tmp_path, SAVING.replace("0.5", "60"), grace="0.3 s").until("up").close()
     assert (is_gone(tmp_path / "pid"), (tmp_path / "saved").exists()) == (True, False)
