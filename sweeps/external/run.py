@@ -267,7 +267,7 @@ class _Attempt:
         with open(self._printed, "rb") as file:
             file.seek(max(0, self._printed.stat().st_size - 4096))
             lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
-        return lines[-1].strip() if lines else "it printed nothing"
+        return lines[-1].strip() if lines and f" {log.name}: " not in lines[-1] else "it printed nothing"
 
     def _take(self, whole: bool, required: bool = False) -> bool:
         """Records the logs, and returns whether anything has changed. required: it is an error if there are none.

@@ -47,7 +47,8 @@ class Storage:
     def _opened(self) -> tuple[AbstractFileSystem, str]:
         system, root = url_to_fs(self.uri, use_listings_cache=False)
         if isinstance(system, LocalFileSystem):
-            system.auto_mkdir = True  # object storage has no folders to create
+            # Object storage has no folders to create. Only arguments reach the trial's process, not attributes.
+            system = LocalFileSystem(auto_mkdir=True)
         return system, root.rstrip("/")
 
     @contextmanager
