@@ -34,7 +34,9 @@ def equal_curves(factor: float, rng: np.random.Generator, noise: float = NOISE, 
                 if step % every == 0:
                     accuracy = 0.6 - 0.4 * np.exp(-cost * step / 25) + rng.normal(0, noise)
                     points.append(run | {"step": step, "key": SCORE, "value": accuracy})
-    return Runs("made", pd.DataFrame(rows), pd.DataFrame(points), (), ("cheap", "dear"))
+    return Runs(
+        "made", pd.DataFrame(rows), pd.DataFrame(points).assign(timestamp=pd.Timestamp(0)), (), ("cheap", "dear")
+    )
 
 
 def rates(factor: float, studies: int) -> tuple[float, float, float]:

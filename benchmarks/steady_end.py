@@ -53,7 +53,7 @@ POWERS = (4, 8, 16)  # of `evaluation.average_power`
 COLUMNS = ("variant", "seed", "policy", "accuracy", "accuracy_third", "seconds")
 LAST = "step 50"
 RESAMPLES = 10_000
-MEASURED = Path(__file__).parent / "measured" / "steady_end.csv"
+MEASURED = Path(__file__).parent / "measured" / "ends" / "steady_end.csv"
 
 
 @dataclass(frozen=True)

@@ -75,15 +75,34 @@ def work(submission: Submission, console: Console) -> int:
                         raise
                     if stop.grace_over:
                         console.print(f"the step has not ended within the {spec.grace_s:g} s of grace")
-        shared.refresh()
-        rows = submission.rows(trials)
-        if others := len(workers(shared)):
-            left = sum(row.standing not in FINISHED for row in rows)
-            they = "another" if others == 1 else f"{others} others"
-            console.print(f"this worker ends: {left} of {len(rows)} trials are left to {they}", highlight=False)
-            return stop.exit_code or int(worker.failed)
-        with turn(submission.uri):
-            return conclude(submission, trials, rows, of, tracking, stop, console)
+        try:
+            return _leave(worker.failed, submission, trials, of, shared, tracking, stop, console)
+        except KeyboardInterrupt:
+            if stop.exit_code is None:
+                raise
+            return stop.exit_code
+
+
+def _leave(
+    failed: bool,
+    submission: Submission,
+    trials: Sequence[Trial],
+    of: str,
+    shared: SharedFolder,
+    tracking: Tracking | None,
+    stop: StopRequest,
+    console: Console,
+) -> int:
+    """Concludes the sweep if this worker is the last. Returns the exit code."""
+    shared.refresh()
+    rows = submission.rows(trials)
+    if others := len(workers(shared)):
+        left = sum(row.standing not in FINISHED for row in rows)
+        they = "another" if others == 1 else f"{others} others"
+        console.print(f"this worker ends: {left} of {len(rows)} trials are left to {they}", highlight=False)
+        return stop.exit_code or int(failed)
+    with turn(submission.uri):
+        return conclude(submission, trials, rows, of, tracking, stop, console)
 
 
 def _shared(submission: Submission) -> SharedFolder:

@@ -370,7 +370,9 @@ def test_runs_on_bases_of_one_seed_and_other_weights_are_no_pairs(planted: Plant
     found = judged(old, new, only=(2, 4))
     assert found[2].status is not Status.not_tested
     assert found[4].status is Status.not_tested
-    assert "no pairs" in str(found[4].findings[0].pairs.missing)
+    assert "raftpp seeds 0-4 of base 100 (not run); reinforce seeds 0-4 of base 0 (not run)" in str(
+        found[4].findings[0].pairs.missing
+    )
 
 
 def test_a_given_model_is_the_same_on_every_machine(planted: Planted) -> None:

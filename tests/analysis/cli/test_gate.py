@@ -2,6 +2,8 @@
 
 import json
 import re
+import shlex
+import shutil
 from pathlib import Path
 
 import numpy as np
@@ -154,3 +156,20 @@ def test_json_has_the_numbers_and_the_runs_and_every_field_is_documented(minrl, 
     assert {(run["variant"], run["seed"]) for run in new["left_out"]} == {("a [b]", 5), ("main", 5)}
     documented = set(re.findall(r"`(\w+)`", (Path(__file__).parents[3] / "docs" / "gate.md").read_text()))
     assert names_in([found, as_json(minrl, "other.csv", *ASKED)]) <= documented
+
+
+@pytest.mark.parametrize(("level", "code"), [(0.5, 4), (0.3, 3)])
+def test_the_commands_of_the_page_work(minrl, tmp_path, level, code):
+    def log(folder, name, score):
+        (tmp_path / folder / name).mkdir(parents=True)
+        lines = (json.dumps({"step": step, "accuracy": score + step / 1000}) + "\n" for step in range(1, 9))
+        (tmp_path / folder / name / "metrics.jsonl").write_text("".join(lines))
+
+    page = (Path(__file__).parents[3] / "docs" / "gate.md").read_text()
+    save, *tests = (shlex.split(each) for each in re.findall(r"(?m)^(?: +- run: )?minrl (compare [^|\n]+)", page))
+    for seed in range(5):
+        log("outputs", f"old-s{seed}", 0.48 + seed / 100)
+    assert minrl(*save).returncode == 0
+    shutil.rmtree(tmp_path / "outputs")
+    log("outputs", "new", level)
+    assert [minrl(*each).returncode for each in tests] == [code, code]

@@ -28,16 +28,3 @@ def test_the_commands_of_the_page_work(minrl: Minrl, tmp_path: Path) -> None:
     for command in commands:
         done = minrl(*command[1:])
         assert done.returncode == 0, f"{shlex.join(command)}: {done.stderr}"
-
-
-def test_the_workflow_of_the_page_uses_options_that_there_are(minrl: Minrl, tmp_path: Path) -> None:
-    workflow = re.findall(r"```yaml\n(.*?)```", PAGE.read_text(), re.DOTALL)[0]
-    lines = [line for line in workflow.splitlines() if "run: minrl" in line]
-    for seed in range(5):
-        for name, score in (("new", 0.5 + seed / 100), ("old", 0.49 + seed / 101)):
-            text = "".join(f'{{"step": {step}, "accuracy": {score + step / 1000}}}\n' for step in range(1, 9))
-            (tmp_path / "outputs").mkdir(exist_ok=True)
-            (tmp_path / "outputs" / f"{name}-s{seed}.jsonl").write_text(text)
-    for line in lines:
-        done = minrl(*shlex.split(line.partition("run: minrl ")[2]))
-        assert done.returncode == 0, done.stderr

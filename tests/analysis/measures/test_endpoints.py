@@ -240,7 +240,10 @@ def test_endpoints_are_named_in_claims_and_told_in_tables_by_these_words() -> No
         "wrong_length_late": ("late length of wrong responses", "tokens", length, late, False),
     }
     trained = {accuracy, entropy, kl, length, "perf/generated_tokens", f"{score}*", f"{passed}*"}
-    assert set(KEY_PATTERNS) == trained | {f"final/all/{name}" for name in ("average_at_*", "pass_at_*", "problems")}
+    after = {
+        f"{when}/all/{name}" for when in ("final", "averaged") for name in ("average_at_*", "pass_at_*", "problems")
+    }
+    assert set(KEY_PATTERNS) == trained | after | {"averaged/all/power"}
 
 
 @pytest.mark.parametrize(

@@ -119,7 +119,7 @@ def test_a_value_that_no_program_can_receive_is_rejected(value: str, cause: str)
         filled("train {x}", {"x": value})
 
 
-@pytest.mark.parametrize("command", ["train \0", "train {seed:03d}", "train {a:{b}}", "$(" * 2000])
+@pytest.mark.parametrize("command", ["train \0", "train {seed:x}", "train {a:{b}}", "$(" * 2000])
 def test_a_command_that_cannot_be_filled_is_rejected(command: str) -> None:
     with pytest.raises(ConfigError):
         fields_of(command)

@@ -50,7 +50,8 @@ WITHOUT_EFFECT = {
     *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
     *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
     *("task.concurrency", "task.timeout_s", "task.retries"),
-    *("program.resume", "program.metrics", "program.folder"),
+    *("program.resume", "program.metrics", "program.folder", "program.evaluate"),
+    *("program.grace", "program.time_limit", "program.silence", "program.hides_gpus"),
     *("tracking.wandb", "tracking.tensorboard"),
 }
 
@@ -71,6 +72,8 @@ def _other(key: str, value: Any) -> Any:
         return 2
     if key.startswith("evaluation.") and value is None:
         return 2
+    if key in ("program.grace", "program.time_limit", "program.silence"):
+        return 2.5
     if key.startswith("algorithm.") and value is None:  # numbers that most algorithms do without
         return 2.5
     if isinstance(value, Mapping):
