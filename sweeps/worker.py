@@ -63,22 +63,23 @@ def work(submission: Submission, console: Console) -> int:
     of = of_what(trials)
     with joined(sweep_dir), shared.followed():
         tracking = _announce(submission, shared, trials, of)
-        with Presence(shared) as me:
-            stop = StopRequest(me.folder, spec.budget_s, spec.grace_s)
-            worker = Worker(submission, trials, of, shared, me, tracking, stop, console)
-            with stop.cleared():
-                stop.install()
-                try:
-                    worker.run()
-                except KeyboardInterrupt:
-                    if stop.exit_code is None:
-                        raise
-                    if stop.grace_over:
-                        console.print(f"the step has not ended within the {spec.grace_s:g} s of grace")
+        stop = None
         try:
+            with Presence(shared) as me:
+                stop = StopRequest(me.folder, spec.budget_s, spec.grace_s)
+                worker = Worker(submission, trials, of, shared, me, tracking, stop, console)
+                with stop.cleared():
+                    stop.install()
+                    try:
+                        worker.run()
+                    except KeyboardInterrupt:
+                        if stop.exit_code is None:
+                            raise
+                        if stop.grace_over:
+                            console.print(f"the step has not ended within the {spec.grace_s:g} s of grace")
             return _leave(worker.failed, submission, trials, of, shared, tracking, stop, console)
-        except KeyboardInterrupt:
-            if stop.exit_code is None:
+        except KeyboardInterrupt:  # a signal after the last trial
+            if stop is None or stop.exit_code is None:
                 raise
             return stop.exit_code
 

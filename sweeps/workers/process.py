@@ -7,7 +7,7 @@ import os
 import signal
 import threading
 from dataclasses import dataclass
-from multiprocessing import connection
+from multiprocessing import connection, resource_tracker
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from types import TracebackType
@@ -50,7 +50,12 @@ class TrialProcess:
         if self._running is None:
             here, there = multiprocessing.Pipe()
             process = multiprocessing.get_context("spawn").Process(target=_serve, args=(there,))
-            process.start()
+            resource_tracker.ensure_running()  # its start would unblock signals
+            before = signal.pthread_sigmask(signal.SIG_BLOCK, REQUESTS)  # until the process has its handlers
+            try:
+                process.start()
+            finally:
+                signal.pthread_sigmask(signal.SIG_SETMASK, before)
             there.close()
             self._running = process, here
             self._send(job)
@@ -93,6 +98,7 @@ def _serve(jobs: Connection) -> None:
     os.setsid()  # away from the terminal's Ctrl-C, which would also end the processes that are started here
     for request in REQUESTS:
         signal.signal(request, lambda *_: None)  # not SIG_IGN, which a custom trainer would inherit
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, REQUESTS)
     threading.Thread(target=_end_with_worker, daemon=True).start()
     while True:
         jobs.send(_train(jobs.recv()))
