@@ -13,6 +13,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -103,6 +104,27 @@ def our_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
     return names
 
 
+def with_token_entropy(run: LoggedRun, arguments: Sequence[str]) -> LoggedRun:
+    """A run of verl with the `loss_agg_mode` of its command line, which its file logger leaves out.
+
+    If `actor/entropy` is a sum over each response, the mean over tokens is added where it can be computed.
+    """
+    given = dict(each.lstrip("+").partition("=")[::2] for each in arguments)
+    mode, factor = (given.get(f"actor_rollout_ref.actor.{name}", "") for name in ("loss_agg_mode", "loss_scale_factor"))
+    if not mode or "actor/entropy" not in run.metrics:
+        return run
+    run = replace(run, settings={**run.settings, "actor_rollout_ref.actor.loss_agg_mode": mode})
+    divisor = {"seq-mean-token-sum": "1", "seq-mean-token-sum-norm": factor}.get(mode, "")
+    lengths = run.metrics.get("response_length_non_aborted/mean")  # verl's mean leaves out empty responses too
+    has_tool_tokens = given.get("actor_rollout_ref.rollout.multi_turn.enable", "").lower() == "true"
+    if not divisor.isdecimal() or lengths is None or has_tool_tokens:
+        return run
+    steps, sums = run.metrics["actor/entropy"]
+    steps, own, other = np.intersect1d(steps, lengths[0], return_indices=True)
+    per_token = {keys.ROLLOUT_ENTROPY: (steps, sums[own] * int(divisor) / lengths[1][other])} if len(steps) else {}
+    return replace(run, metrics={**run.metrics, **per_token})
+
+
 def name_notes(runs: Sequence[LoggedRun]) -> list[str]:
     """Warnings about metrics that may not mean what their names suggest, or not the same in all runs."""
     names = our_names(runs)
@@ -165,6 +187,8 @@ def _meanings(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
                 name = keys.REWARD_ACCURACY
             elif rewards == [key]:
                 name = keys.REWARD_MEAN
+            elif plain == "actor/entropy" and keys.ROLLOUT_ENTROPY in layout:
+                name = key
             elif plain == "actor/entropy" and not is_by_token:
                 name = keys.TRAINED_ENTROPY
             elif plain == "actor/entropy_loss" and "actor/entropy" in layout:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import reduce
 from pathlib import Path
 
 from analysis.imports import VITAL, LoggedRun
 from analysis.imports.formats import console
-from analysis.imports.metric_names import our_names
+from analysis.imports.metric_names import our_names, with_token_entropy
 from analysis.imports.options import ReadOptions
 from analysis.imports.reading import read_logs
 from analysis.imports.tables import part_of
@@ -24,22 +24,24 @@ Steps = dict[int, dict[str, float]]
 class Logs:
     """Reads the logs of a command, which are in `folder` or in its output `printed`. where: `ProgramConfig.metrics`.
 
-    resumes: each attempt may have logs of its own.
+    resumes: each attempt may have logs of its own. arguments: the words of the command.
     """
 
-    def __init__(self, where: str | None, folder: Path, printed: Path, resumes: bool = False) -> None:
+    def __init__(
+        self, where: str | None, folder: Path, printed: Path, resumes: bool = False, arguments: Sequence[str] = ()
+    ) -> None:
         kind, _, path = (where or "").partition(":")
         self._kind = KINDS.get(kind, kind) or None
         self._source = folder / path.removeprefix("{dir}/")
         self._printed = printed if kind in ("verl", "") else None
         self._names: dict[str, str] = {}
-        self._resumes = resumes
+        self._resumes, self._arguments = resumes, arguments
         self.not_finite: str | None = None  # which metric has turned NaN for good, and when
         self.steps = 0  # planned steps, if the logs contain them
 
     def read(self) -> Steps:
         """Returns all metrics logged so far. Raises `ConfigError` if there are no readable logs."""
-        runs = self._runs()
+        runs = [with_token_entropy(run, self._arguments) for run in self._runs()]
         self.steps = int(runs[-1].settings.get("max_steps", 0))
         self._names = {**our_names(runs), **self._names}  # a metric keeps its first name
         self.not_finite = _not_finite(runs[-1])

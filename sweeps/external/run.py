@@ -13,12 +13,12 @@ from pathlib import Path
 
 from sweeps.external.logs import Logs
 from sweeps.external.named_files import NAMED, named_files, note_written
-from sweeps.external.plan import OUTPUT, evaluation_id
+from sweeps.external.plan import OUTPUT, command_of, evaluation_id
 from sweeps.external.process import Command, started, wait_for_earlier
 from sweeps.external.recording import Recording
 from sweeps.external.results import record_results
 from trainer.config import TrialConfig
-from trainer.config.program import RESULTS
+from trainer.config.program import RESULTS, read_words
 from trainer.ending import End, end_of
 from trainer.errors import ConfigError, RankDiedError
 from trainer.record.directory import MIRROR, PROGRAM, State, Status, TrialIdentity, TrialRecord
@@ -136,7 +136,8 @@ class _Attempt:
         self._config, self._program, self._record, self._printed = config, config.program, record, printed
         self._tracking, self._resumes, self._variant = tracking, resumes, record.identity().variant
         (record.path / OUTPUT).mkdir(exist_ok=True)
-        self._logs = Logs(config.program.metrics, record.path / OUTPUT, printed, resumes)
+        arguments = read_words(command_of(config, self._variant, record.path))
+        self._logs = Logs(config.program.metrics, record.path / OUTPUT, printed, resumes, arguments)
         self._recording = Recording(record)
         self._mirror = BackgroundMirror(tracking, record) if tracking else None
         self._started_at, self._has_trained = time.time(), False

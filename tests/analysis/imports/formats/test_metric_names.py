@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from analysis.imports import LoggedRun
-from analysis.imports.metric_names import name_notes, our_names
+from analysis.imports.metric_names import name_notes, our_names, with_token_entropy
 
 VERL = {"critic/score/mean": 0.5}
 LENGTH, HELD_OUT = "response_length/mean", "val/all/average_at_1"
@@ -55,6 +55,22 @@ def test_the_entropy_of_verl_depends_on_the_aggregation(mode, name, notes) -> No
 @pytest.mark.parametrize(("first", "notes"), [(0.45, 0), (0.2, 1)])
 def test_an_unknown_aggregation_shows_in_the_first_entropy(first, notes) -> None:
     assert len(name_notes([run(VERL | {"actor/entropy": value}) for value in (0.5, first)])) == notes
+
+
+@pytest.mark.parametrize(
+    ("mode", "factor", "entropy"),
+    [
+        ("seq-mean-token-sum", "null", 0.25),
+        ("seq-mean-token-sum-norm", "16", 4),
+        ("seq-mean-token-sum-norm", "null", None),  # the divisor is each batch's longest response
+        ("seq-mean-token-mean", "16", None),
+    ],
+)
+def test_the_command_line_of_verl_gives_the_entropy_per_token(mode, factor, entropy) -> None:
+    arguments = [f"actor_rollout_ref.actor.{each}" for each in (f"loss_agg_mode={mode}", f"loss_scale_factor={factor}")]
+    found = with_token_entropy(run(VERL | {"actor/entropy": 2, "response_length_non_aborted/mean": 8}), arguments)
+    values = {our_names([found]).get(key, key): each[0] for key, (_, each) in found.metrics.items()}
+    assert values.get("rollout/entropy") == entropy
 
 
 def test_early_verl_measures_during_the_updates() -> None:
