@@ -1,9 +1,12 @@
 # The released code of arXiv 2504.11343 with its own settings: RAFT, RAFT++, GRPO, Reinforce-Rej and PPO on 8 GPUs.
 # An example of a custom trainer. Needs a clone of github.com/RLHFlow/Minimal-RL with its data in data/ and its packages
-# in the environment .venv: set MINIMAL_RL to the clone.
+# in the environment .venv, also tensorboard and math-verify: set MINIMAL_RL to the clone.
+# The seed changes only the order of the data. That code seeds sampling by rank, and PPO's value head not at all.
+# It deletes a checkpoint before it writes the next, so two are kept. Hydra needs the inner quotes around paths.
 name: minimal_rl
 command: &train >-
-  cd "$MINIMAL_RL" && VLLM_ATTENTION_BACKEND=XFORMERS .venv/bin/python -m verl.trainer.main_ppo
+  python minimal_rl_check.py && cd "$MINIMAL_RL" &&
+  VLLM_ATTENTION_BACKEND=XFORMERS .venv/bin/python -m verl.trainer.main_ppo
   algorithm.adv_estimator={estimator}
   algorithm.kl_ctrl.kl_coef=0.001
   data.train_files=data/numina_math/train.parquet
@@ -46,9 +49,10 @@ command: &train >-
   trainer.total_epochs=1
   trainer.test_freq=5
   trainer.save_freq=5
-  trainer.max_actor_ckpt_to_keep=1
-  trainer.max_critic_ckpt_to_keep=1
-  trainer.default_local_dir={dir}/checkpoints
+  trainer.max_actor_ckpt_to_keep=2
+  trainer.max_critic_ckpt_to_keep=2
+  trainer.default_local_dir="'{dir}/checkpoints'"
+  hydra.run.dir="'{dir}/hydra'"
 resume: *train # it continues from its last checkpoint by itself
 metrics: tensorboard
 variants:

@@ -6,7 +6,10 @@ Needs `pip install --no-deps verl==0.9.1`; for the other sweep, MINIMAL_RL names
 from __future__ import annotations
 
 import os
+import re
 import shlex
+import subprocess
+import sys
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -37,8 +40,22 @@ def test_every_setting_of_a_sweep_exists_in_verl(sweep: str) -> None:
         for trial in trials:
             program = trial.config.program
             assert program.command is not None
-            command = filled(program.command, {**program.values, "seed": "3", "dir": "there", "variant": "a"})
-            _, _, settings = command.partition(" verl.trainer.main_ppo ")
+            command = filled(program.command, {**program.values, "seed": "3", "dir": "lr=1e-6", "variant": "a"})
+            _, settings = re.split(r" verl\.trainer\.main_ppo | verl_main\.py ", command)
             config = compose("ppo_trainer", shlex.split(settings))
+            assert config.trainer.default_local_dir == "lr=1e-6/checkpoints"
             assert config.data.seed == 3
             assert config.algorithm.adv_estimator == program.values["estimator"]
+
+
+def test_the_workers_of_a_trial_have_its_own_job_id() -> None:
+    script = """
+import os, ray, verl_main
+verl_main.use_own_job_id()
+ray.init(address="local", num_cpus=1, include_dashboard=False)
+class Worker:
+    def job_id(self):
+        return ray.get_runtime_context().get_job_id()
+assert ray.get(ray.remote(Worker).remote().job_id.remote()) == ray.JobID.from_int(os.getpid()).hex()
+"""
+    subprocess.run([sys.executable, "-c", script], cwd=SPECS_DIR, check=True)

@@ -85,7 +85,7 @@ def test_an_id_changes_only_if_the_earlier_quoting_changed_the_value(tmp_path: P
 
 def test_built_in_sweeps_pass_what_they_passed_before() -> None:
     trials = expand(load_spec(SPECS_DIR / "verl_advantages.yaml"))
-    values = {"estimator": "grpo", "normalize": "true", "average": "token-mean"}
+    values = {"estimator": "grpo", "normalize": "true", "average": "token-mean", "divisor": "null"}
     assert trials[0].config.program.values == values
     command = trials[0].config.program.command
     assert trials[0].identity.trial_id == digest({"command": command, "files": {}, "values": values, "seed": 0})
