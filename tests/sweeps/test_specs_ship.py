@@ -38,11 +38,12 @@ TRIALS = {  # variants x axis values x seeds
     "uniform_groups": 4 * 1 * 10,
     "staleness": 8 * 1 * 10,
     "trl_normalization": 2 * 3,
+    "trl_calculator": 2 * 3,
     "trl_parity": 5,
     "verl_advantages": 3 * 5,
     "minimal_rl": 5 * 3,
 }
-OTHER_TRAINERS = ("trl_normalization", "trl_parity", "verl_advantages", "minimal_rl")
+OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
 FOR_ONE_SCALE = ("quickstart", "group_size", "lora", "word_problems", *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null"}
 
