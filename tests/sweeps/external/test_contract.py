@@ -161,6 +161,25 @@ def test_every_process_gets_the_signal_and_time_to_save(tmp_path, command):
     assert sweep.record.status().state is State.interrupted
 
 
+@pytest.mark.parametrize("command", [f"exec {TRAIN} alone", TRAIN])
+def test_a_signal_to_all_processes_is_no_end_of_the_training(tmp_path, command):
+    sweep = Sweep(tmp_path, "log([1, 2])" + SAVING, command)
+    running = sweep.until("up")
+    trainer = psutil.Process(int((tmp_path / "pid").read_text()))
+    for process in [
+        trainer,
+        *(
+            each
+            for each in trainer.parents()
+            if each in psutil.Process().children(recursive=True) and guard.__file__ in each.cmdline()
+        ),
+    ]:
+        process.terminate()
+    with pytest.raises(RankDiedError):
+        list(running)
+    assert (tmp_path / "saved").exists()
+
+
 def test_a_process_that_ignores_the_signal_is_killed_after_the_grace(tmp_path):
     Sweep(tmp_path, SAVING.replace("0.5", "60"), grace="0.3 s").until("up").close()
     assert (is_gone(tmp_path / "pid"), (tmp_path / "saved").exists()) == (True, False)
@@ -414,7 +433,9 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
     script = "log([1, 2], 0.9 - abs(float(sys.argv[3]) - float(sys.argv[4])))"
     variants = {"a": {"best": 0.2}, "b": {"best": 0.3}}
     Sweep(tmp_path, script, TRAIN + " {lr} {best} {note}", variants=variants, overrides={"lr": 1, "note": "1.10"})
-    code, printed = minrl_process("tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command")
+    code, printed = minrl_process(
+        "tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command"
+    )
     assert code == 0, printed
     values = [trial.config.program.values for trial in expand(load_spec(tmp_path / "s_tuned.yaml"))]
     assert [(each["lr"], each["note"]) for each in values] == [("0.2", "1.10"), ("0.3", "1.10")]
