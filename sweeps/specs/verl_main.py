@@ -27,7 +27,7 @@ def check(arguments: list[str]) -> None:
 
 def use_own_job_id() -> None:
     """Makes the id of this process Ray's job id. Ray has no public setting for it."""
-    import ray
+    import ray  # here, so that `check` can report that it is missing
 
     if not hasattr(ray._private.state, "next_job_id"):
         sys.exit(f"cannot set the job id of Ray {ray.__version__}: install Ray 2.60")

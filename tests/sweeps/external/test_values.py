@@ -20,6 +20,7 @@ from sweeps.spec import SPECS_DIR, SweepSpec, load_spec
 from tests.in_process import run_minrl
 from tests.trainer.config.test_program import odd_values
 from trainer.errors import ConfigError
+from trainer.record.contents import hashes
 from trainer.record.directory import TrialRecord
 from trainer.record.identity import digest
 
@@ -87,8 +88,8 @@ def test_built_in_sweeps_pass_what_they_passed_before() -> None:
     trials = expand(load_spec(SPECS_DIR / "verl_advantages.yaml"))
     values = {"estimator": "grpo", "normalize": "true", "average": "token-mean", "divisor": "null"}
     assert trials[0].config.program.values == values
-    command = trials[0].config.program.command
-    assert trials[0].identity.trial_id == digest({"command": command, "files": {}, "values": values, "seed": 0})
+    command, files = trials[0].config.program.command, hashes({"verl_main.py": SPECS_DIR / "verl_main.py"})
+    assert trials[0].identity.trial_id == digest({"command": command, "files": files, "values": values, "seed": 0})
 
 
 @pytest.mark.parametrize(
