@@ -33,7 +33,8 @@ from trainer import keys
 from trainer.record.directory import State, TrialRecord
 from trainer.record.reevaluation import final_metrics
 
-STEPS, PROBLEMS, PATIENCE_S = 40, 8, 60
+STEPS, PROBLEMS = 40, 8
+PATIENCE_S = 90  # after SIGKILL, Ray's agents need a minute to end
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGKILL)
 AT_STEPS = range(12, 30)  # after a checkpoint, and well before the end
 MARK = "INTERRUPTED_TRL"  # a variable that all processes of the sweep inherit
