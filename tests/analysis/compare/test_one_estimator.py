@@ -35,7 +35,7 @@ def included() -> list[str]:
 
 def named(sentence: str, names: dict[str, str]) -> dict[str, str]:
     """The variants in a finding, with the text in their brackets."""
-    if not re.search(r"(?:is|are) (?:above|below) ", sentence):
+    if not re.search(r"(?:is|are) (?:above|below) ", sentence) or "than repeats do" in sentence:
         return {}
     found = {
         name: re.search(rf"(?:, | and ){re.escape(shown)} \(([-+][^)]*)\)", sentence) for name, shown in names.items()
@@ -58,6 +58,7 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
         halves = {
             of: f" {PM} {(row.high - row.low) / 2:.{digits}f}" if row.n >= 3 else "" for of, row in rows.iterrows()
         }
+        halves |= {of: f" (repeats {PM} {half:.{digits}f})" for of, half in rows["repeat_range"].dropna().items()}
         return {of: f"{row.effect:+.{digits}f}{halves[of]}{' *' * row.significant}" for of, row in rows.iterrows()}
 
     starred = {of: cell.removesuffix(" *") for of, cell in cells(3).items() if cell.endswith("*")}
