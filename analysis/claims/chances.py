@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from analysis.claims.verdicts import Verdict
+from analysis.compare.accounts import listed
 from analysis.measures.cost import about, duration
 from analysis.measures.numbers import percent as percent
 from analysis.statistics.forecast import MORE
@@ -70,9 +71,3 @@ def units(verdict: Verdict) -> str:
 def claims(ids: Sequence[int]) -> str:
     """``claim 3`` or ``claims 3, 6 and 7``."""
     return f"claim{'s' if len(ids) > 1 else ''} {listed(ids)}"
-
-
-def listed(items: Iterable[object], last: str = "and") -> str:
-    """``a, b and c``."""
-    *first, final = map(str, items)
-    return f"{', '.join(first)} {last} {final}" if first else final

@@ -174,6 +174,7 @@ def merged(by_endpoint: Mapping[str, Iterable[str]]) -> list[str]:
     return [f"{kind}{endpoints}: {'; '.join(runs)}".removesuffix(": ") for (kind, endpoints), runs in groups.items()]
 
 
-def listed(words: Sequence[str]) -> str:
+def listed(items: Iterable[object], last: str = "and") -> str:
     """``a, b and c``."""
-    return " and ".join([", ".join(words[:-1]), words[-1]] if len(words) > 1 else words)
+    words = [*map(str, items)]
+    return f" {last} ".join([", ".join(words[:-1]), words[-1]] if len(words) > 1 else words)
