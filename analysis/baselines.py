@@ -35,7 +35,6 @@ from trainer.files import write_atomically
 from trainer.values import few, plural
 
 VERSION = 1
-STORED = "baseline_file"  # marks the plan of the runs from such a file
 _DESCRIBED = ("model", "task")
 
 
@@ -125,7 +124,7 @@ def read_baseline(path: Path) -> Runs:
         if not cells or len({(cell.seed, *cell.run.settings.values()) for cell in cells}) < len(cells):
             raise ValueError("it has no run, or a seed twice")
         names, described = dict(content["names"]), {name: content.get(name) for name in _DESCRIBED}
-        plan = {STORED: True, "benchmarks": dict(content["benchmarks"]), "names": names}
+        plan = {"benchmarks": dict(content["benchmarks"]), "names": names}
     except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
@@ -147,13 +146,3 @@ def _cell(path: Path, number: int, stored: Mapping[str, Any]) -> Cell:
     seed = stored["seed"]
     run = LoggedRun(path.stem, str(path), settings, metrics)
     return Cell(run, path.stem, number if seed is None else int(seed), {}, has_seed=seed is not None)
-
-
-def stored_variant(sources: Sequence[Runs]) -> str | None:
-    """The variant of the only baseline file among the sources. Raises `ConfigError` if other runs have its name."""
-    stored = [runs for runs in sources if ((runs.plan or {}).get(IMPORTED) or {}).get(STORED)]
-    for runs in stored:
-        name = str(runs.runs["variant"].iloc[0])
-        if any(other is not runs and name in set(other.runs["variant"]) for other in sources):
-            raise ConfigError(f"the baseline {runs.source} has the name of other runs, {name}: rename the file")
-    return str(stored[0].runs["variant"].iloc[0]) if len(stored) == 1 else None

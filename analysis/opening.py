@@ -70,10 +70,10 @@ class Sources:
     ) -> list[Runs]:
         """minrl's own runs as `open_sources` returns them, then the others."""
         found = open_sources(self.own, self.runs_dir, self.tracking_uri, metric_keys, progress, environments)
-        if self.baselines:
-            from analysis.baselines import stored_variant  # only here, because it needs the readers
-
-            stored_variant([*found, *self.others])  # raises if names clash
+        for stored in self.baselines:
+            name = stored.runs["variant"].iloc[0]
+            if any(other is not stored and name in set(other.runs["variant"]) for other in (*found, *self.others)):
+                raise ConfigError(f"the baseline {stored.source} has the name of other runs, {name}: rename the file")
         return [*found, *self.others]
 
 

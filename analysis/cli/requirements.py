@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def only_other(sources: Sequence[Runs], against: str | None, purpose: str = "--require tests") -> str:
-    """The only variant beside the baseline."""
+    """The only variant other than the baseline."""
     from analysis.compare.beside import everyone
 
     others = sorted(set(everyone(sources, against or "")) - {against or ""})
