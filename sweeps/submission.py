@@ -121,12 +121,10 @@ def _submit_locked(
     settle_changed(left, submission, console)
     taken = _take_finished(submission, to_run, archived, console)
     shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
-    is_left = [submission.has_to_run(row) for row in submission.rows(to_run)] if taken else [True] * len(to_run)
-    to_run = [
-        it
-        for it, has in zip(to_run, is_left, strict=True)
-        if it.identity.trial_id not in taken or (has and it.config.program.evaluate)
-    ]
+    # A trial that is taken over may still lack the results of `evaluate`.
+    due = [trial for trial in to_run if trial.identity.trial_id in taken and trial.config.program.evaluate]
+    done = {*taken} - {row.trial_id for row in submission.rows(due) if submission.has_to_run(row)}
+    to_run = [trial for trial in to_run if trial.identity.trial_id not in done]
     to_run = first_wanted(submission.spec, to_run)
     errors: dict[str, str] = {}
     if to_run:
