@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import re
 import time
@@ -24,6 +25,8 @@ from trainer.values import few
 _ACCURACY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
 _MOST_RESPONSES = 256
 
+log = logging.getLogger(__name__)
+
 
 def record_results(record: TrialRecord, folder: Path, step: int, asked: Mapping[str, str]) -> None:
     """Each metric gets the prefix final/. Raises `ConfigError` unless the folder has the results of one model.
@@ -39,11 +42,16 @@ def record_results(record: TrialRecord, folder: Path, step: int, asked: Mapping[
         raise ConfigError(f"{folder} has the results of {len(study.cells)} models ({names}): evaluate only one")
     logged = study.runs().metrics.drop_duplicates("key", keep="last")
     values = {str(key): float(value) for key, value in zip(logged["key"], logged["value"], strict=True)}
-    values = {key: value for key, value in values.items() if math.isfinite(value)}
+    if broken := [key for key, value in values.items() if not math.isfinite(value)]:
+        log.warning("left out of the final evaluation, because they are not finite: %s", ", ".join(broken))
+    values = {key: value for key, value in values.items() if key not in broken}
     metrics = {f"final/{key.removeprefix('val/')}": value for key, value in values.items()}
     sets = {found["set"]: found for key in values if (found := _ACCURACY.fullmatch(key))}
     parts = {name: found for name, found in sets.items() if name != keys.VAL_ALL} or sets
-    solved = _solved(study.problems(), {name: found[0] for name, found in parts.items()})
+    problems = study.problems()
+    solved = _solved(problems, {name: found[0] for name, found in parts.items()})
+    if solved is None and problems is not None:
+        log.warning("the results for each problem are not kept: each benchmark needs an accuracy for every problem")
     if sets and keys.VAL_ALL not in sets:
         sizes = None if solved is None else [(solved["split_set"] == name).sum() for name in sets]
         overall = keys.final(keys.VAL_ALL, keys.average_at(min(int(found["k"]) for found in sets.values())))
