@@ -1,8 +1,8 @@
 """Every name that users and their programs rely on: commands, settings, metrics, keys of files, columns, functions.
 
-    PYTHONPATH=CHECKOUT python tests/compatibility/surface.py RUNS.tar.xz [RECORD.json] > names_COMMIT.json
+    PYTHONPATH=CHECKOUT python tests/compatibility/surface.py RUNS.tar.xz [RECORD.json ...] > names_COMMIT.json
 
-records the names of another checkout, as far back as 6d0a0c2, without those that RECORD.json has already. RUNS.tar.xz
+records the names of another checkout, as far back as 6d0a0c2, without those that other records have. RUNS.tar.xz
 are runs that the checkout wrote (`cut_runs.py`). Records never lose entries.
 """
 
@@ -28,6 +28,10 @@ import yaml
 Names = dict[str, list[str]]  # by kind
 
 DOCUMENTED = {  # module: what the documentation says to import from there
+    "minrl": (
+        *("open_study", "Study", "PairedDifference", "Problem", "Verdict", "Graded"),
+        *("AdvantageInputs", "LossInputs", "compares_responses"),
+    ),
     "analysis": ("open_study", "Study", "PairedDifference"),
     "analysis.notebook": ("open_study",),
     "trainer.errors": ("ConfigError",),
@@ -182,7 +186,7 @@ def _members(name: str, found: Any) -> Iterator[str]:
             yield f"{name}.{member}"
 
 
-def _record(sample: Path, known: Names) -> Names:
+def _record(sample: Path, known: list[Names]) -> Names:
     """With the columns that the checkout's own commands write; without what is `known`."""
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary)
@@ -194,10 +198,10 @@ def _record(sample: Path, known: Names) -> Names:
             subprocess.run(command, cwd=folder, check=True, stdout=subprocess.DEVNULL)
 
         found = {**surface(), "columns": columns(run, folder / "written")}
-    return {kind: [name for name in names if name not in known.get(kind, ())] for kind, names in found.items()}
+    return {kind: [name for name in names if all(name not in each[kind] for each in known)] for kind, names in found.items()}
 
 
 if __name__ == "__main__":
     sample, *records = map(Path, sys.argv[1:])
-    json.dump(_record(sample, json.loads(records[0].read_text()) if records else {}), sys.stdout, indent=1)
+    json.dump(_record(sample, [json.loads(each.read_text()) for each in records]), sys.stdout, indent=1)
     print()

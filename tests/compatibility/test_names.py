@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.conftest import HERE, RELEASES, Stored
+from tests.compatibility.conftest import HERE, Stored
 from tests.compatibility.surface import Names, columns, surface
 
 WITHDRAWN = {  # with the corrected result that stands behind it
@@ -36,7 +36,7 @@ def names() -> Names:
     return surface()
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", sorted(file.stem.removeprefix("names_") for file in HERE.glob("names_*.json")))
 def test_no_name_is_gone(names: Names, release: str) -> None:
     for kind, now in names.items():
         check(kind, release, now)

@@ -1,0 +1,56 @@
+"""Trials keep their ids, so that a sweep of an earlier release is found done. `ids.json` has the recorded ones."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from sweeps.plan import expand
+from sweeps.spec import find_spec, load_spec
+from tests.in_process import own_modules
+from trainer.config.compose import compose
+from trainer.record.identity import digest, ids_of
+
+RECORDED = json.loads(Path(__file__).with_name("ids.json").read_text())
+
+CUSTOM = {
+    "own_loss.py": "from trainer.algorithm.methods.cispo import loss as theirs\n\ndef loss(x):\n    return theirs(x)\n",
+    "own_environment.py": "class Set:\n    pass\n",
+    "own_task.py": "from minrl import Problem\nfrom trainer.tasks.arithmetic import ArithmeticTask\n\n"
+    "class Own(ArithmeticTask):\n    kind = Problem\n",
+}
+
+
+def of_settings(settings: str) -> str:
+    ids = ids_of(compose(settings.split()))
+    return f"{ids.trial} {ids.base}"
+
+
+def of_sweep(name: str) -> str:
+    return digest([trial.identity.trial_id for trial in expand(load_spec(find_spec(name)), [0])])
+
+
+@pytest.mark.parametrize("group", RECORDED["presets"])
+def test_presets(group: str) -> None:
+    if group == "with reasoning-gym":
+        pytest.importorskip("reasoning_gym")
+    recorded = RECORDED["presets"][group]
+    assert {settings: of_settings(settings) for settings in recorded} == recorded
+
+
+@pytest.mark.long
+def test_built_in_sweeps() -> None:
+    pytest.importorskip("reasoning_gym")
+    assert {name: of_sweep(name) for name in RECORDED["sweeps"]} == RECORDED["sweeps"]
+
+
+@pytest.mark.parametrize("settings", RECORDED["modules"])
+def test_settings_that_name_modules(settings: str, tmp_path: Path) -> None:
+    for name, text in CUSTOM.items():
+        (tmp_path / name).write_text(text)
+    with own_modules():
+        sys.path.append(str(tmp_path))
+        assert of_settings(settings) == RECORDED["modules"][settings]
