@@ -67,6 +67,7 @@ quickstart: $(STAMP) ## Install, run 5 variants x 5 seeds on the CPU, draw the f
 lint: $(DEVELOP)
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/lint-imports --no-cache --no-logo
 	$(BIN)/mypy
 
 test: $(DEVELOP) ## Lint, types and the fast tests, at the same time
@@ -90,7 +91,7 @@ test-package: ## Build the wheel, install it in PACKAGE_VENV, and use it without
 
 .PHONY: check-package
 check-package: $(TORCH)
-	$(BIN)/python tests/package_check.py
+	$(BIN)/python tools/package_check.py
 
 test-all: lint ## Every test that this machine can run
 	$(BIN)/python -m pytest
@@ -102,17 +103,17 @@ test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a faili
 	$(PYTEST) tests/upstream
 
 chaos: $(DEVELOP) ## 540 runs stopped, killed and damaged at random moments: docs/reliability.md (50 minutes)
-	OMP_NUM_THREADS=1 $(BIN)/python -m tests.chaos --page docs/reliability.md
+	OMP_NUM_THREADS=1 $(BIN)/python -m tools.chaos --page docs/reliability.md
 
 bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/benchmarks.md (25 minutes)
 	$(BIN)/python -m benchmarks.bench --runs-dir $(RUNS)
 
 docs: $(DEVELOP) ## Rewrite the references in docs/ from the code
-	$(BIN)/python -m tests.documented --references
+	$(BIN)/python -m tools.documented --references
 
 notebooks: $(DEVELOP) ## Rewrite the references, the result tables and the notebooks (a minute; needs Chrome)
-	$(BIN)/python -m tests.documented
-	$(BIN)/python -m tests.analysis.refresh_notebooks
+	$(BIN)/python -m tools.documented
+	$(BIN)/python -m tools.refresh_notebooks
 
 # Its own Python, if VENV is not there: the script needs little, and a card's machine may have nothing to install from.
 gpu-report: ## What the trainer does on a card: docs/gpu_benchmarks.md (10 minutes)

@@ -16,23 +16,23 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.require import Fit, fit_for
-from analysis.imports import LoggedRun
-from analysis.imports.baseline_file import FORMAT, is_baseline
-from analysis.imports.study import Cell, as_study
-from analysis.measures.benchmarks import MEAN, benchmarks
-from analysis.measures.conditions import FAILED, Condition, run_conditions
-from analysis.measures.headlines import columns, is_shown_by, leading
-from analysis.measures.numbers import number
-from analysis.runs import IMPORTED, Runs, without_seed
-from analysis.runs.replicates import BASE_SEED, bases
-from analysis.statistics.means import LEAST
-from trainer import keys
-from trainer.encodings import decoded
-from trainer.errors import ConfigError
-from trainer.files import write_atomically
-from trainer.values import few, plural
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.require import Fit, fit_for
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.baseline_file import FORMAT, is_baseline
+from minrl.analysis.imports.study import Cell, as_study
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.conditions import FAILED, Condition, run_conditions
+from minrl.analysis.measures.headlines import columns, is_shown_by, leading
+from minrl.analysis.measures.numbers import number
+from minrl.analysis.runs import IMPORTED, Runs, without_seed
+from minrl.analysis.runs.replicates import BASE_SEED, bases
+from minrl.analysis.statistics.means import LEAST
+from minrl.core import keys
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.core.values import few, plural
 
 VERSION = 1
 _DESCRIBED = ("model", "task")

@@ -13,22 +13,22 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from analysis.imports.baseline_file import is_baseline
-from analysis.imports.options import ReadOptions as ReadOptions  # commands import it from here
-from analysis.runs import ALL_KEYS, IMPORTED, Runs
-from analysis.runs.archive import ENDING
-from analysis.runs.load import PLAN, Progress
-from analysis.runs.manifest import is_folder_name
-from analysis.runs.source import imported_study, label, open_sources, split_archive
-from analysis.stores.open import open_store, readable
-from trainer.addresses import default_uri, public, sqlite_file
-from trainer.commands import command as full_command
-from trainer.errors import ConfigError, nearest
-from trainer.files import local_path, read_json
-from trainer.values import few
+from minrl.analysis.imports.baseline_file import is_baseline
+from minrl.analysis.imports.options import ReadOptions as ReadOptions  # commands import it from here
+from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs
+from minrl.analysis.runs.archive import ENDING
+from minrl.analysis.runs.load import PLAN, OnRead
+from minrl.analysis.runs.manifest import is_folder_name
+from minrl.analysis.runs.source import imported_study, label, open_sources, split_archive
+from minrl.analysis.stores.open import open_store, readable
+from minrl.core.addresses import default_uri, public, sqlite_file
+from minrl.core.commands import command as full_command
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import local_path, read_json
+from minrl.core.values import few
 
 if TYPE_CHECKING:
-    from analysis.imports.reading import Reading
+    from minrl.analysis.imports.reading import Reading
 
 PYTHON = "open_study"  # in place of a command, for advice
 _JOINED = 3  # more sources are named after the first
@@ -66,7 +66,7 @@ class Sources:
         return ",".join(filter(None, (label(self.own), *(runs.sweep for runs in self.others))))
 
     def runs(
-        self, metric_keys: Sequence[str] = ALL_KEYS, progress: Progress | None = None, environments: bool = False
+        self, metric_keys: Sequence[str] = ALL_KEYS, progress: OnRead | None = None, environments: bool = False
     ) -> list[Runs]:
         """minrl's own runs as `open_sources` returns them, then the others."""
         found = open_sources(self.own, self.runs_dir, self.tracking_uri, metric_keys, progress, environments)
@@ -83,7 +83,7 @@ def find_sources(
     tracking_uri: str | None = None,
     options: ReadOptions | None = None,
     command: str = "compare",
-    progress: Progress | None = None,
+    progress: OnRead | None = None,
 ) -> Sources:
     """Sorts the names into minrl's own and others, and reads all others as one study. Advice names `command`.
 
@@ -101,7 +101,7 @@ def find_sources(
     )
     if not stored:
         return found
-    from analysis.baselines import read_baseline  # only here, because it needs the readers
+    from minrl.analysis.baselines import read_baseline  # only here, because it needs the readers
 
     baselines = tuple(read_baseline(local_path(each, "SOURCE")) for each in dict.fromkeys(stored))
     return replace(found, arguments=(*found.arguments, *stored), baselines=baselines)
@@ -118,7 +118,7 @@ def _sources(
     tracking_uri: str | None,
     options: ReadOptions,
     command: str,
-    progress: Progress | None,
+    progress: OnRead | None,
 ) -> Sources:
     sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
     names = [sorter.own_name(each) for each in given]
@@ -139,10 +139,10 @@ def _sources(
 
 
 def read_files(
-    given: Sequence[str], options: ReadOptions, name: str, command: str, progress: Progress | None = None
+    given: Sequence[str], options: ReadOptions, name: str, command: str, progress: OnRead | None = None
 ) -> Reading:
     """Files, folders and servers of other tools as one study. Raises `ConfigError` if they form none."""
-    from analysis.imports.reading import read_study
+    from minrl.analysis.imports.reading import read_study
 
     paths = [each for each in given if not _is_address(each) and not each.endswith(ENDING)]  # archives may be built in
     places = [os.path.realpath(_existing(each)) if each in paths else each for each in given]
@@ -268,7 +268,7 @@ def _is_pattern(given: str) -> bool:
     """Whether it names files by ``*``, or a part of a file by ``#``."""
     if not re.search(r"[*?#[]", given) or Path(given).exists():
         return False
-    from analysis.imports.sources import exists
+    from minrl.analysis.imports.sources import exists
 
     return exists(given)
 

@@ -6,12 +6,12 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from analysis.imports.cells import variant_named
-from analysis.measures.metric_words import endpoint_named, imported_names, is_logged
-from analysis.runs import Runs, is_imported, slices
-from analysis.runs.untrained import UNTRAINED
-from trainer import former
-from trainer.errors import ConfigError, nearest
+from minrl.analysis.imports.cells import variant_named
+from minrl.analysis.measures.metric_words import endpoint_named, imported_names, is_logged
+from minrl.analysis.runs import Runs, is_imported, slices
+from minrl.analysis.runs.untrained import UNTRAINED
+from minrl.core import former
+from minrl.core.errors import ConfigError, nearest
 
 log = logging.getLogger(__name__)
 

@@ -27,14 +27,14 @@ from benchmarks.peer.ours import fixed_length
 from benchmarks.peer.turns import Answer, rounds, sides
 from benchmarks.peer.work import MIDDLE, SMALL, Work
 from benchmarks.results import PEAK, PROCESSOR, WALL, Writer, ratios, read, summary, values
-from sweeps.plan import expand
-from sweeps.spec import find_spec, load_spec
-from trainer.bases.ensure import ensure_base
-from trainer.bases.given import fetch
-from trainer.config import ModelConfig
-from trainer.config.compose import compose
-from trainer.config.machine import multiplies_bfloat16
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import find_spec, load_spec
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.bases.given import fetch
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.machine import multiplies_bfloat16
 
 TRL = "TRL"
 BFLOAT16 = "grpo in bfloat16"

@@ -22,13 +22,13 @@ from rich.console import Console
 from rich.table import Table
 from scipy.special import betaincinv
 
-from analysis.claims.catalogue import Claim, Comparison, Direction, Kind
-from analysis.claims.decision import decide
-from analysis.claims.reading import load_claims
-from analysis.measures.endpoints import Curves, late
-from analysis.statistics.estimators import bootstrap_band
-from analysis.statistics.looks import Looks
-from analysis.statistics.means import Array, Estimate, estimate, subject
+from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.decision import decide
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.measures.endpoints import Curves, late
+from minrl.analysis.statistics.estimators import bootstrap_band
+from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.means import Array, Estimate, estimate, subject
 
 # Standard deviation of a paired difference on one base model, in relevant differences. In the built-in runs it is 0.008
 # for late accuracy.

@@ -21,18 +21,18 @@ from pathlib import Path
 
 import numpy as np
 
-from analysis.claims.catalogue import Claim, Comparison, Direction, Kind
-from analysis.claims.decision import Status, decide
-from analysis.claims.literature import judge_literature
-from analysis.claims.outlook import Undecided, outlooks
-from analysis.claims.reading import load_claims
-from analysis.claims.verdicts import Verdict
-from analysis.runs.source import open_sources
-from analysis.statistics.forecast import MORE, correlation_of
-from analysis.statistics.means import ALPHA, Array, estimate
 from benchmarks.calibration import SD, Rate, wrong
 from benchmarks.page import table
-from trainer.errors import ConfigError
+from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.decision import ClaimStatus, decide
+from minrl.analysis.claims.outlook import Undecided, outlooks
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.analysis.judging.literature import judge_literature
+from minrl.analysis.runs.source import open_sources
+from minrl.analysis.statistics.forecast import MORE, correlation_of
+from minrl.analysis.statistics.means import ALPHA, Array, estimate
+from minrl.core.errors import ConfigError
 
 EDGES = (0.0, 0.1, 0.3, 0.5, 0.7, 1.0)  # of the bins of predicted chances
 INCLUDED = (("word_problems.zip",), ("tuned.zip", "recipe.zip", "papers.zip", "methods.zip"))
@@ -66,11 +66,13 @@ def cases(claim: Claim, first: Array, new: Array, family: int) -> list[Case]:
 
     first, new: differences [tests, seeds].
     """
-    if _status(claim, first, family) is not Status.undecided:
+    if _status(claim, first, family) is not ClaimStatus.undecided:
         return []
     chances = outlooks([_undecided(claim, first)])[claim.id].chances
     possible = [more for more in MORE if more <= new.shape[1]]
-    return [Case(more, chances[more], _status(claim, new[:, :more], 1) is not Status.undecided) for more in possible]
+    return [
+        Case(more, chances[more], _status(claim, new[:, :more], 1) is not ClaimStatus.undecided) for more in possible
+    ]
 
 
 def simulated(studies: int, effect: float, least: float, rng: np.random.Generator) -> Iterator[Case]:
@@ -87,7 +89,7 @@ def simulated(studies: int, effect: float, least: float, rng: np.random.Generato
         yield from cases(claim, values[:, :n], values[:, n:], FAMILY)
 
 
-def real(verdicts: Sequence[Verdict], splits: int, rng: np.random.Generator) -> Iterator[Case]:
+def real(verdicts: Sequence[ClaimVerdict], splits: int, rng: np.random.Generator) -> Iterator[Case]:
     """Cases from random halves of the seeds, for claims with ten or more independent pairs of runs."""
     for verdict in verdicts:
         units = {(each.pairs.bases, each.pairs.seeds) for each in verdict.findings}
@@ -131,7 +133,7 @@ def follow(
         errors.append(bool(wrong(tests, estimate)))
         pairs = zip(claims, drawn, strict=True)
         found = outlooks(
-            [_undecided(c, rows) for c, rows in pairs if _status(c, rows, len(claims)) is Status.undecided]
+            [_undecided(c, rows) for c, rows in pairs if _status(c, rows, len(claims)) is ClaimStatus.undecided]
         )
         advised = {number: each.seeds for number, each in found.items() if each.seeds}
         if not advised:
@@ -144,7 +146,7 @@ def _undecided(claim: Claim, values: Array) -> Undecided:
     return Undecided(claim, [estimate(row) for row in values], correlation_of(values))
 
 
-def _status(claim: Claim, values: Array, family: int) -> Status:
+def _status(claim: Claim, values: Array, family: int) -> ClaimStatus:
     return decide([[(test, estimate(row)) for test, row in zip(claim.tests, values, strict=True)]], family).status(0)
 
 
@@ -187,12 +189,12 @@ def main() -> None:
     rng = np.random.default_rng(0)
     normal = {name: [*simulated(given.studies, *sizes, rng)] for name, sizes in EFFECTS.items()}
     print(_chances_table(normal), end="\n\n", flush=True)
-    verdicts: list[Verdict] = []
+    verdicts: list[ClaimVerdict] = []
     try:
         for archives in [given.archives] if given.archives else INCLUDED:
             judged = judge_literature(open_sources(archives, Path("runs"))).values()
             verdicts += [
-                verdict for each in judged for verdict in each.verdicts if verdict.status is not Status.not_tested
+                verdict for each in judged for verdict in each.verdicts if verdict.status is not ClaimStatus.not_tested
             ]
     except ConfigError as error:
         parser.error(str(error))

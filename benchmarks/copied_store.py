@@ -16,17 +16,17 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
-from sweeps.plan import read_plan
-from sweeps.progress.ledger import read_ledger
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.files import write_sealed
-from trainer.record.directory import MIRROR, TrialRecord
-from trainer.record.reevaluation import all_lines
-from trainer.tracking.contents import end_of, end_tags, files_of, params_of, points_of, read_mark, tags_of
-from trainer.tracking.database import ARTIFACTS
-from trainer.tracking.parent import ensure_parent, finish_parent, mirror_sweep, prepare_store
-from trainer.tracking.store import Tracking
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.files import write_sealed
+from minrl.sweeps.ledger import read_ledger
+from minrl.sweeps.plan import read_plan
+from minrl.trainer.record.directory import MIRROR, TrialRecord
+from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.tracking.contents import end_of, end_tags, files_of, params_of, points_of, read_mark, tags_of
+from minrl.trainer.tracking.database import ARTIFACTS
+from minrl.trainer.tracking.parent import ensure_parent, finish_parent, mirror_sweep, prepare_store
+from minrl.trainer.tracking.store import Tracking
 
 Row = Mapping[str, Any]
 

@@ -15,18 +15,18 @@ from pathlib import Path
 
 import yaml
 
-from analysis.runs.archive import BUILT_IN, read_archive
-from sweeps.plan import Trial, describe, expand, of_what, write_plan
-from sweeps.recorded import settings_of
-from sweeps.spec import load_spec
-from trainer import keys
-from trainer.record.directory import HELDOUT, MetricLine, State, Status, TrialRecord
-from trainer.record.reevaluation import write as write_final
-from trainer.record.results import code_hash
-from trainer.record.samples import SampleRow, write_samples
-from trainer.record.solved import write_solved
-from trainer.record.sums import write_sums
-from trainer.rollout import Group, Problem, Verdict
+from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.core import keys
+from minrl.sweeps.plan import Trial, describe, expand, of_what, write_plan
+from minrl.sweeps.reuse.recorded import settings_of
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.record.directory import HELDOUT, MetricLine, State, Status, TrialRecord
+from minrl.trainer.record.reevaluation import write as write_final
+from minrl.trainer.record.results import code_hash
+from minrl.trainer.record.samples import SampleRow, write_samples
+from minrl.trainer.record.solved import write_solved
+from minrl.trainer.record.sums import write_sums
+from minrl.trainer.rollout import Group, Problem, Verdict
 
 SEEDS = 10
 EVALUATIONS = 5  # in addition to that at step 0

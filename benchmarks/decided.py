@@ -19,18 +19,18 @@ from pathlib import Path
 
 import numpy as np
 
-from analysis.claims.decision import Status, decide
-from analysis.claims.literature import judge_literature
-from analysis.claims.verdicts import Finding, Verdict
-from analysis.measures.ends import ENDS
-from analysis.measures.evaluation_time import evaluation_seconds, evaluations, final_seconds
-from analysis.measures.spent import by_step
-from analysis.runs import Runs
-from analysis.runs.source import open_sources
-from analysis.statistics.means import LEAST, Estimate, estimate, subject
 from benchmarks.page import table
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.claims.decision import ClaimStatus, decide
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.judging.literature import judge_literature
+from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.measures.evaluation_time import evaluation_seconds, evaluations, final_seconds
+from minrl.analysis.measures.spent import by_step
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.source import open_sources
+from minrl.analysis.statistics.means import LEAST, Estimate, estimate, subject
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 HEAD = ("Processor hours", "Final accuracy from", "Seeds")
 SUBSETS = 50
@@ -69,27 +69,27 @@ def _without_final(source: Runs) -> Runs:
     return replace(source, metrics=source.metrics[source.metrics["key"].isin(during)])
 
 
-def _tested(sources: Sequence[Runs]) -> list[Verdict]:
+def _tested(sources: Sequence[Runs]) -> list[ClaimVerdict]:
     """The verdicts on all built-in claims that these sweeps can test."""
     found = [verdict for judged in judge_literature(sources).values() for verdict in judged.verdicts]
-    return [verdict for verdict in found if verdict.status is not Status.not_tested]
+    return [verdict for verdict in found if verdict.status is not ClaimStatus.not_tested]
 
 
-def _share(verdict: Verdict, seeds: float, subsets: int) -> float:
+def _share(verdict: ClaimVerdict, seeds: float, subsets: int) -> float:
     """How often the claim is decided with this number of seeds."""
     low, part = divmod(seeds, 1)
     found = _decided(verdict, int(low), subsets)
     return found if part == 0 else (1 - part) * found + part * _decided(verdict, int(low) + 1, subsets)
 
 
-def _decided(verdict: Verdict, seeds: int, subsets: int) -> float:
+def _decided(verdict: ClaimVerdict, seeds: int, subsets: int) -> float:
     rng, known = np.random.default_rng(seeds), _seeds(verdict)  # the same subsets for all claims
     drawn = [rng.choice(known, seeds, replace=False).tolist() for _ in range(subsets if seeds < len(known) else 1)]
     tests = ([(each.comparison, _estimate(each, chosen)) for each in verdict.findings] for chosen in drawn)
-    return float(np.mean([decide([each], verdict.family).status(0) is not Status.undecided for each in tests]))
+    return float(np.mean([decide([each], verdict.family).status(0) is not ClaimStatus.undecided for each in tests]))
 
 
-def _seeds(verdict: Verdict) -> list[int]:
+def _seeds(verdict: ClaimVerdict) -> list[int]:
     """The seeds that all tests of the claim have."""
     return sorted(set.intersection(*(set(finding.pairs.seeds) for finding in verdict.findings)))
 

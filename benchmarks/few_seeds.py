@@ -17,23 +17,23 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from analysis.compare.advice import chances, has_star
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PairedDifference, paired_difference
-from analysis.compare.estimator import Differences, Sample, Samples
-from analysis.compare.over_problems import ByProblem
-from analysis.compare.ranking import corrected
-from analysis.compare.require import Answer, Requirement, decided
-from analysis.compare.subtraction import Subtraction
-from analysis.measures.endpoints import ENDPOINTS
-from analysis.measures.histories import Histories
-from analysis.measures.x_axis import XAxis
-from analysis.runs import ALL_KEYS, Runs
-from analysis.runs.archive import BUILT_IN
-from analysis.runs.source import open_sources
-from analysis.statistics.forecast import MORE
-from analysis.statistics.looks import ONE_LOOK
-from analysis.statistics.means import LEAST, Array, estimate
+from minrl.analysis.compare.advice import chances, has_star
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PairedDifference, paired_difference
+from minrl.analysis.compare.estimator import Differences, Sample, Samples
+from minrl.analysis.compare.over_problems import ByProblem
+from minrl.analysis.compare.ranking import corrected
+from minrl.analysis.compare.require import Answer, Requirement, decided
+from minrl.analysis.compare.subtraction import Subtraction
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import ALL_KEYS, Runs
+from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.source import open_sources
+from minrl.analysis.statistics.forecast import MORE
+from minrl.analysis.statistics.looks import ONE_LOOK
+from minrl.analysis.statistics.means import LEAST, Array, estimate
 
 SEEDS = (2, 3, 5, 10)
 EFFECT = 3.0  # the difference behind each power, and the margin of the gate

@@ -17,8 +17,8 @@ from statistics import median
 
 import yaml
 
-from benchmarks.peer.turns import ROOT, environment
-from trainer.record.directory import TrialRecord
+from benchmarks.peer.turns import environment
+from minrl.trainer.record.directory import TrialRecord
 
 
 def first_step(folder: Path, seed: int) -> float:
@@ -31,7 +31,11 @@ def first_step(folder: Path, seed: int) -> float:
     kept = {key: value for key, value in environment().items() if key != "PYTHONDONTWRITEBYTECODE"}
     begun = time.time()
     subprocess.run(
-        [sys.executable, ROOT / "minrl.py", "sweep", file], cwd=folder, env=kept, check=True, stdout=subprocess.DEVNULL
+        [sys.executable, "-P", "-m", "minrl", "sweep", file],
+        cwd=folder,
+        env=kept,
+        check=True,
+        stdout=subprocess.DEVNULL,
     )
     [trial] = folder.glob(f"runs/{name}/grpo*")
     return next(line.timestamp_ms for line in TrialRecord(trial).metric_lines() if line.step == 1) / 1000 - begun

@@ -25,13 +25,13 @@ from rich.table import Table
 
 from benchmarks.peer.work import never_ending
 from benchmarks.results import PROCESSOR, WALL, Writer
-from trainer.config import TrialConfig
-from trainer.config.compose import compose
-from trainer.config.device import pick_device
-from trainer.generators import Generator
-from trainer.generators.build import build_generator
-from trainer.policy.model import build_model, character_tokenizer, load_policy
-from trainer.rollout import Problem
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.generators import Generator
+from minrl.trainer.generators.build import build_generator
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
+from minrl.trainer.rollout import Problem
 
 BACKENDS = ("transformers", "native", "vllm")
 

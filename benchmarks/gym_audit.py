@@ -24,12 +24,12 @@ from itertools import pairwise
 from pathlib import Path
 from unittest.mock import patch
 
-from trainer.answers.processes import ProcessPool
-from trainer.errors import ConfigError
-from trainer.tasks.environments import SAME_EVERYWHERE, gym_items
-from trainer.tasks.environments.gym_audit import AUDIT
-from trainer.tasks.environments.gym_items import Item, Part, make
-from trainer.tasks.environments.reasoning_gym import SCORER
+from minrl.core.errors import ConfigError
+from minrl.trainer.answers.processes import ProcessPool
+from minrl.trainer.tasks.environments import SAME_EVERYWHERE, gym_items
+from minrl.trainer.tasks.environments.gym_audit import AUDIT
+from minrl.trainer.tasks.environments.gym_items import Item, Part, make
+from minrl.trainer.tasks.environments.reasoning_gym import SCORER
 
 VERSION = "0.1.25"
 ITEMS, AGAIN = 40, 10

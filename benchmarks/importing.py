@@ -38,7 +38,7 @@ def write_study(folder: Path, runs: int, steps: int) -> None:
 
 def cost(checkout: Path, arguments: list[str], folder: Path) -> tuple[float, float]:
     """Processor time in seconds, and peak memory in GB."""
-    command = [sys.executable, str(checkout / "minrl.py"), *arguments]
+    command = [sys.executable, "-P", "-m", "minrl", *arguments]
     variables = os.environ | {
         "PYTHONPATH": str(checkout),
         "OMP_NUM_THREADS": "1",

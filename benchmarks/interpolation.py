@@ -10,11 +10,11 @@ import argparse
 import numpy as np
 import pandas as pd
 
-from analysis.compare.comparisons import compare
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.statistics.means import ALPHA
-from trainer import keys
+from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.means import ALPHA
+from minrl.core import keys
 
 STEPS, EVERY, SEEDS = 50, 10, 10
 NOISE = 0.01  # of one evaluation

@@ -28,10 +28,10 @@ import yaml
 from tokenizers import Regex, Tokenizer, decoders, models, pre_tokenizers
 from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
 
-from sweeps.spec import SPECS_DIR
-from trainer import keys
-from trainer.record.directory import State, TrialRecord
-from trainer.record.reevaluation import final_metrics
+from minrl.core import keys
+from minrl.sweeps.spec import SPECS_DIR
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.record.reevaluation import final_metrics
 
 STEPS, PROBLEMS = 40, 8
 PATIENCE_S = 90  # after SIGKILL, Ray's agents need a minute to end

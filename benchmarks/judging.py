@@ -16,12 +16,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from trainer.answers import Expects, Reference
-from trainer.answers.forms import near_misses, other_forms
-from trainer.answers.pool import CheckerPool
-from trainer.prepare.judge import versions
-from trainer.rollout import Verdict
-from trainer.tasks.prepared import read_expects, read_prepared
+from minrl.trainer.answers import Expects, Reference
+from minrl.trainer.answers.forms import near_misses, other_forms
+from minrl.trainer.answers.pool import CheckerPool
+from minrl.trainer.prepare.judge import versions
+from minrl.trainer.rollout import Verdict
+from minrl.trainer.tasks.prepared import read_expects, read_prepared
 
 JUDGEMENTS = Path(__file__).parents[1] / "tests" / "trainer" / "answers" / "judgements.csv"
 

@@ -59,7 +59,7 @@ def cost(arguments: Sequence[str], folder: Path, limit_s: float) -> Cost:
     """Runs minrl in `folder`. Raises `RuntimeError` with the end of its output if it fails."""
     with tempfile.TemporaryFile("w+") as told:
         begun = time.monotonic()
-        command = [sys.executable, str(ROOT / "minrl.py"), *arguments]
+        command = [sys.executable, "-P", "-m", "minrl", *arguments]
         process = subprocess.Popen(command, cwd=folder, env=environment(), stdout=told, stderr=subprocess.STDOUT)
         timer = threading.Timer(limit_s, process.kill)
         timer.start()

@@ -25,12 +25,12 @@ from rich.table import Table
 from transformers import PreTrainedModel
 
 from benchmarks.results import PEAK, Writer
-from trainer.config import ModelConfig
-from trainer.forecast.memory import LOGITS_BYTES
-from trainer.policy.collate import TokenBatch, collate
-from trainer.policy.logprob import logprobs_and_entropies, response_states
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.forecast.memory import LOGITS_BYTES
+from minrl.trainer.policy.collate import TokenBatch, collate
+from minrl.trainer.policy.logprob import logprobs_and_entropies, response_states
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 SHAPE = ModelConfig(hidden_size=128, intermediate_size=128, num_layers=1, num_heads=2)
 RESPONSE = 256

@@ -11,11 +11,11 @@ from statistics import median
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing, sheet
-from analysis.figures.files import browser, export
-from analysis.figures.style import BLUE, GREEN, GREY, INK, VERMILLION
 from benchmarks.page import PEER, PHASES, Found, found_in
 from benchmarks.results import PROCESSOR, ratios, summary
+from minrl.analysis.figures.canvas import Drawing, sheet
+from minrl.analysis.figures.files import browser, write_drawings
+from minrl.analysis.figures.style import BLUE, GREEN, GREY, INK, VERMILLION
 
 COLOURS = {"sampling": BLUE, "scoring": GREEN, "updating": VERMILLION, "verifying": GREY}
 CAPTION = (
@@ -31,7 +31,7 @@ def draw(folder: Path, figures: Path) -> None:
         return
     with tempfile.TemporaryDirectory() as scratch:
         data = pd.DataFrame([asdict(row) for row in found.rows])
-        *_, picture = export([Drawing("benchmarks", figure(found), data)], Path(scratch))
+        *_, picture = write_drawings([Drawing("benchmarks", figure(found), data)], Path(scratch))
         figures.mkdir(parents=True, exist_ok=True)
         shutil.copy(picture, figures)
 

@@ -17,18 +17,18 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from analysis.claims.catalogue import Comparison, Direction, Kind
-from analysis.claims.decision import Status
-from analysis.claims.measured import measure
-from analysis.claims.needed import units_for_noise
-from analysis.claims.precision import fastest
-from analysis.claims.verdicts import Finding
-from analysis.compare.pairs import Differences
-from analysis.measures.cost import Cost
-from analysis.measures.evaluations import Drawn, by_problem
-from analysis.statistics.means import ALPHA, Array, estimate
 from benchmarks.calibration import LOOKS, Rate, wrong
 from benchmarks.page import table
+from minrl.analysis.claims.catalogue import Comparison, Direction, Kind
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.measured import measure
+from minrl.analysis.claims.verdicts import Finding
+from minrl.analysis.compare.pairs import Differences
+from minrl.analysis.measures.cost import Cost
+from minrl.analysis.measures.evaluations import Drawn, by_problem
+from minrl.analysis.planning.needed import units_for_noise
+from minrl.analysis.planning.precision import fastest
+from minrl.analysis.statistics.means import ALPHA, Array, estimate
 
 PROBLEMS, FIRST_K = 96, 4
 TRAINING = 0.01  # standard deviation of a run's accuracy between training seeds
@@ -63,7 +63,7 @@ def choose(counts: NDArray[np.int64]) -> int:
     drawn = [[Drawn(names, each[None].astype(float), None, FIRST_K, 1) for each in variant] for variant in counts]
     noise = np.mean([by_problem(pair, [1, -1]).noise for pair in zip(*drawn, strict=True)])
     pairs = Differences(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
-    finding = Finding(TEST, pairs, Status.undecided, measure(TEST, pairs, LOOKS))
+    finding = Finding(TEST, pairs, ClaimStatus.undecided, measure(TEST, pairs, LOOKS))
     return fastest(units_for_noise([finding], ALPHA / 2, [float(noise)]), FIRST_K, COST, counts.shape[1])
 
 

@@ -14,10 +14,10 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from analysis.runs.archive import read_beside
-from analysis.runs.source import open_source
-from analysis.statistics.power import power_t, units_needed
-from trainer.errors import ConfigError
+from minrl.analysis.runs.archive import read_beside
+from minrl.analysis.runs.source import open_source
+from minrl.analysis.statistics.power import power_t, units_needed
+from minrl.core.errors import ConfigError
 
 DIFFERENCES = (0.01, 0.02, 0.03, 0.05)
 ONE_SIDED = 0.025  # of a two-sided test at 5%

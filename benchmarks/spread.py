@@ -12,10 +12,10 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from analysis.compare.comparisons import Comparisons, PairedDifference
-from analysis.measures.endpoints import KEY_PATTERNS, endpoint_of
-from analysis.runs.source import open_sources
-from analysis.statistics.means import About, as_float, estimate
+from minrl.analysis.compare.comparisons import Comparisons, PairedDifference
+from minrl.analysis.measures.endpoints import KEY_PATTERNS, endpoint_of
+from minrl.analysis.runs.source import open_sources
+from minrl.analysis.statistics.means import About, as_float, estimate
 
 ENDPOINTS = ("score", "accuracy_late", "entropy_late", "kl_late")
 

@@ -22,23 +22,23 @@ import numpy as np
 import pandas as pd
 import torch
 
-from analysis.measures.endpoints import ENDPOINTS
-from analysis.measures.histories import Histories
-from analysis.runs import ALL_KEYS, Runs
-from analysis.runs.source import open_sources
-from analysis.statistics.means import Array
-from trainer import keys
-from trainer.appraisal.final import final_seed
-from trainer.appraisal.sampling import PROBLEMS
-from trainer.bases.ensure import ensure_base
-from trainer.config.compose import compose
-from trainer.loop import train_step
-from trainer.parts import Parts
-from trainer.parts.assemble import build_parts
-from trainer.ranks.launch import LocalLauncher
-from trainer.record.checkpoint import Progress
-from trainer.seeds import derive, parse_seeds
-from trainer.tasks.verify import verify
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.runs import ALL_KEYS, Runs
+from minrl.analysis.runs.source import open_sources
+from minrl.analysis.statistics.means import Array
+from minrl.core import keys
+from minrl.core.seeds import derive, parse_seeds
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config.compose import compose
+from minrl.trainer.evaluation.final import final_seed
+from minrl.trainer.evaluation.sampling import PROBLEMS
+from minrl.trainer.loop import train_step
+from minrl.trainer.parts import Parts
+from minrl.trainer.parts.assemble import build_parts
+from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.tasks.verify import verify
 
 VARIANTS = ("grpo", "raftpp")
 DECAY = {"grpo": 2.0, "raftpp": 1.3}  # the learning rate at the start, as a multiple of the constant one
@@ -88,7 +88,7 @@ def run(variant: str, seed: int, decay: bool, bases: Path) -> Iterator[Sequence[
     decayed = ["optim.schedule=linear", f"optim.lr_scale={DECAY[variant]}"] if decay else []
     config = compose([f"algorithm={variant}", f"seed={seed}", *decayed])
     parts = build_parts(config, ensure_base(config, bases), LocalLauncher())
-    progress, kept, begun = Progress(), {}, time.process_time()
+    progress, kept, begun = TrialProgress(), {}, time.process_time()
     for step in range(1, config.trainer.steps + 1):
         train_step(step, parts, progress, lambda doing: None)
         kept[step] = {name: weight.detach().clone() for name, weight in parts.engine.weights()}

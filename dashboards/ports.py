@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 HOST = "127.0.0.1"
 PORTS_TRIED = 50

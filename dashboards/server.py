@@ -23,9 +23,9 @@ from starlette.responses import FileResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
-from dashboards.documents import answer
-from dashboards.documents.shown import Shown
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.dashboards.documents import answer
+from minrl.dashboards.documents.session import Session
 
 PAGE = Path(__file__).parent / "page"
 PLOTLY = Path(plotly.__file__).parent / "package_data" / "plotly.min.js"
@@ -44,7 +44,7 @@ OPENED = 3  # other sweeps whose runs stay in memory
 log = logging.getLogger(__name__)
 
 
-def application(shown: Shown) -> Starlette:
+def application(shown: Session) -> Starlette:
     """Serves the page at ``/``, and documents at ``/documents/<name>?<parameters>``.
 
     Documents are JSON. Errors have status 422 and a `problem`. ``/sweeps/<sweep>`` serves the same for another sweep of

@@ -1,3 +1,5 @@
 """Runs many trials, from a sweep file to finished runs."""
 
-from trainer import moved as moved  # makes former names of modules work
+from minrl.core.moved import keep_former_names
+
+keep_former_names(__name__)

@@ -15,23 +15,23 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from sweeps.external import plan as external
-from sweeps.external.named_files import named_files
-from sweeps.external.spec import setting
-from sweeps.spec import SPECS_DIR, Scalar, SweepSpec
-from sweeps.spec_values import MOST_TRIALS
-from trainer.config import ProgramConfig, TrialConfig, is_trained_first
-from trainer.config.compose import compose_seeds, flatten
-from trainer.config.effect import refuse_unread, unread_in
-from trainer.config.names import Names, told
-from trainer.config.preset_files import GROUPS, foresee
-from trainer.errors import ConfigError, DamagedError, MissingError
-from trainer.files import FORMAT, read_sealed, write_sealed
-from trainer.preflight import checks, names_before
-from trainer.record.directory import TrialIdentity
-from trainer.record.identity import ids_of
-from trainer.tasks.permission import check_algorithm_code, check_code
-from trainer.values import written
+from minrl.core.errors import ConfigError, DamagedError, MissingError
+from minrl.core.files import FORMAT, read_sealed, write_sealed
+from minrl.core.values import written
+from minrl.sweeps.program import plan as external
+from minrl.sweeps.program.named_files import named_files
+from minrl.sweeps.program.spec import setting
+from minrl.sweeps.spec import SPECS_DIR, Scalar, SweepSpec
+from minrl.sweeps.spec_values import MOST_TRIALS
+from minrl.trainer.config import ProgramConfig, TrialConfig, is_trained_first
+from minrl.trainer.config.compose import compose_seeds, flatten
+from minrl.trainer.config.effect import refuse_unread, unread_in
+from minrl.trainer.config.names import Names, told
+from minrl.trainer.config.preset_files import GROUPS, precompose
+from minrl.trainer.record.directory import TrialIdentity
+from minrl.trainer.record.identity import ids_of
+from minrl.trainer.tasks.permission import check_algorithm_code, check_code
+from minrl.trainer.trial.preflight import checks, names_before
 
 PLAN_FILE = "plan.json"
 PLAN_COPY = ".plan.json"
@@ -119,7 +119,7 @@ def _points(
         return
     settings += spec.stop.settings
     before = checks(runs_dir)  # of models, packages and tasks
-    foresee(item.removeprefix("algorithm=") for overrides in spec.variants.values() for item in overrides)
+    precompose(item.removeprefix("algorithm=") for overrides in spec.variants.values() for item in overrides)
     for variant, overrides in spec.variants.items():
         for values in itertools.product(*spec.axes.values()):
             axes = dict(zip(spec.axes, values, strict=True))

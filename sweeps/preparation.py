@@ -9,27 +9,27 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
-from sweeps.plan import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
-from sweeps.progress.ledger import FINISHED, Row, fold
-from sweeps.progress.needs import duration_here
-from sweeps.progress.table import duration
-from sweeps.recorded import settings_of, with_kept_bases, with_recorded
-from sweeps.repair.leftovers import SUPERSEDED, can_continue, set_aside
-from sweeps.running.bases import missing_bases
-from sweeps.running.job import Job
-from sweeps.running.storage import Storage
-from sweeps.spec import SweepSpec
-from trainer.config.machine import available_cores, check_gpus
-from trainer.custom_code import looked_beside
-from trainer.errors import ConfigError
-from trainer.record.directory import TrialRecord
-from trainer.record.inputs import inputs
-from trainer.record.results import code_hash, computed_otherwise
-from trainer.tracking.parent import ensure_parent
-from trainer.tracking.store import Tracking
+from minrl.core.errors import ConfigError
+from minrl.sweeps.bases import missing_bases
+from minrl.sweeps.estimate.needs import duration_here
+from minrl.sweeps.ledger import FINISHED, TrialRow, read_rows
+from minrl.sweeps.plan import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
+from minrl.sweeps.progress.table import duration
+from minrl.sweeps.repair.leftovers import SUPERSEDED, can_continue, set_aside
+from minrl.sweeps.reuse.recorded import settings_of, with_kept_bases, with_recorded
+from minrl.sweeps.running.job import Job
+from minrl.sweeps.spec import SweepSpec
+from minrl.sweeps.storage.objects import Storage
+from minrl.trainer.config.machine import available_cores, check_gpus
+from minrl.trainer.custom_code import looked_beside
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.inputs import inputs
+from minrl.trainer.record.results import code_hash, computed_otherwise
+from minrl.trainer.tracking.parent import ensure_parent
+from minrl.trainer.tracking.store import Tracking
 
 if TYPE_CHECKING:
-    from sweeps.reuse import Archived
+    from minrl.sweeps.reuse.archives import Archived
 
 PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 
@@ -52,7 +52,7 @@ class Submission:
     notify: a web address or a command (`sweeps.progress.notice`).
     storage: shared by the nodes of a cluster or the workers, if they do not share the runs folder.
     reuse: archives whose finished trials are not trained again.
-    confirms: set if the sweep is a confirmation (`sweeps.confirming`).
+    confirms: set if the sweep is a confirmation (`sweeps.claims.confirming`).
     """
 
     spec: SweepSpec
@@ -85,15 +85,15 @@ class Submission:
         trials = with_recorded(self.spec, trials, began)
         return with_kept_bases(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
 
-    def rows(self, trials: Sequence[Trial]) -> list[Row]:
-        """The current state of the trials (`fold`)."""
-        return fold(self.sweep_dir, entries(trials))
+    def rows(self, trials: Sequence[Trial]) -> list[TrialRow]:
+        """The current state of the trials (`read_rows`)."""
+        return read_rows(self.sweep_dir, entries(trials))
 
     def archived(self, trials: Sequence[Trial]) -> Mapping[str, Archived]:
         """Which of the trials are finished in the archives of `reuse`, by trial id."""
         if not self.reuse:
             return {}
-        from sweeps.reuse import archived_trials  # only here, because pandas takes a second to import
+        from minrl.sweeps.reuse.archives import archived_trials  # only here, because pandas takes a second to import
 
         return archived_trials(self.reuse, trials)
 
@@ -108,7 +108,7 @@ class Submission:
         first = ", once its base models are trained" if missing else ""
         return f"it takes about {duration(seconds)} here{first}"
 
-    def has_to_run(self, row: Row) -> bool:
+    def has_to_run(self, row: TrialRow) -> bool:
         return row.standing not in FINISHED or (self.rerun_changed and bool(row.other_code))
 
 
@@ -127,7 +127,7 @@ def check_machine(submission: Submission, trials: Sequence[Trial]) -> None:
             )
 
 
-def settle_changed(to_run: Sequence[Row], submission: Submission, console: Console) -> None:
+def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:
     """Reports trials that an earlier version of the trainer started, and moves away those that are trained again."""
     changed = [row for row in to_run if row.other_code]
     again = [row for row in changed if submission.rerun_changed or not can_continue(row)]

@@ -12,20 +12,20 @@ from typing import Any
 
 from rich.console import Console
 
-from sweeps.progress.ledger import Row, Standing, named_sweep, read_ledger
-from sweeps.progress.table import duration
-from sweeps.repair.leftovers import locked
-from sweeps.running.stopping import StopRequest
-from sweeps.running.storage import Copy, Storage
-from trainer.appraisal.settings import configure, with_sampling
-from trainer.appraisal.size import Size
-from trainer.config import TrialConfig
-from trainer.custom_code import looked_beside
-from trainer.errors import ConfigError
-from trainer.record.directory import AVERAGED_POLICY, RESTORED, TrialRecord
-from trainer.record.reevaluation import FILE, asked
-from trainer.tasks import load_task
-from trainer.tasks.verify import close
+from minrl.core.errors import ConfigError
+from minrl.sweeps.ledger import TrialRow, TrialState, named_sweep, read_ledger
+from minrl.sweeps.progress.table import duration
+from minrl.sweeps.repair.leftovers import locked
+from minrl.sweeps.stopping import StopRequest
+from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code import looked_beside
+from minrl.trainer.evaluation.settings import configure, with_sampling
+from minrl.trainer.evaluation.size import Size
+from minrl.trainer.record.directory import AVERAGED_POLICY, RESTORED, TrialRecord
+from minrl.trainer.record.reevaluation import FILE, asked
+from minrl.trainer.tasks import load_task
+from minrl.trainer.tasks.verify import close
 
 PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 WAIT_S = 0.5
@@ -69,7 +69,7 @@ def reevaluate(
     try:
         with locked(sweep_dir):
             rows = read_ledger(sweep_dir)
-            ended = [row for row in rows if row.standing is Standing.done or _stopped_with_policy(row)]
+            ended = [row for row in rows if row.standing is TrialState.done or _stopped_with_policy(row)]
             if not ended:
                 raise ConfigError(f"no trial of {sweep} is done: run `minrl sweep {sweep}` first")
             first = TrialRecord(ended[0].path)
@@ -98,11 +98,11 @@ def reevaluate(
     return 1 if errors else 0
 
 
-def _stopped_with_policy(row: Row) -> bool:
-    return row.standing is Standing.stopped and (row.path / "policy").is_dir()
+def _stopped_with_policy(row: TrialRow) -> bool:
+    return row.standing is TrialState.stopped and (row.path / "policy").is_dir()
 
 
-def _is_from_archive(row: Row) -> bool:
+def _is_from_archive(row: TrialRow) -> bool:
     """Whether the trial was restored by --reuse, and so has no model."""
     return bool(TrialRecord(row.path).environment().get(RESTORED))
 
@@ -115,7 +115,7 @@ def _check(size: Size, record: TrialRecord, allowed_code: Sequence[str]) -> None
 
 def _run(
     jobs: Sequence[Job],
-    rows: Sequence[Row],
+    rows: Sequence[TrialRow],
     concurrency: int | None,
     address: str | None,
     stop: StopRequest,
@@ -124,14 +124,14 @@ def _run(
     """Evaluates the trials, and returns how many failed. Each failure is printed with its reason."""
     import ray  # only here, because an evaluated sweep should not wait for Ray
 
-    from sweeps.running.connection import connected  # as above
+    from minrl.sweeps.running.connection import connected  # as above
 
     configs = [TrialRecord(job.path).config() for job in jobs]
     errors, begun = 0, time.monotonic()
     with connected(address, stop, configs, concurrency), console.status("starting Ray") as shown:
         evaluate = ray.remote(max_retries=1)(evaluate_job)
         waiting = list(zip(jobs, rows, configs, strict=True))
-        running: dict[ray.ObjectRef, Row] = {}
+        running: dict[ray.ObjectRef, TrialRow] = {}
         done = 0
         while waiting or running:
             while waiting and len(running) < (concurrency or len(jobs)):
@@ -148,7 +148,7 @@ def _run(
     return errors
 
 
-def _report(row: Row, result: object, console: Console) -> int:
+def _report(row: TrialRow, result: object, console: Console) -> int:
     """Prints the warnings or the error of a trial's process. Returns 1 for an error."""
     import ray  # as above
 
@@ -171,8 +171,8 @@ def _resources(config: TrialConfig) -> dict[str, float]:
 
 def evaluate_job(job: Job) -> list[str]:
     """Evaluates one trial in a Ray process, stores the result in its folder, and returns warnings."""
-    from trainer.appraisal.policy import evaluate_policy  # only here, because the driver needs no PyTorch
-    from trainer.custom_code import hide_no_package, look_beside
+    from minrl.trainer.custom_code import hide_no_package, look_beside
+    from minrl.trainer.evaluation.policy import evaluate_policy  # only here, because the driver needs no PyTorch
 
     hide_no_package()
     if job.beside is not None:

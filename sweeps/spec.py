@@ -12,8 +12,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from sweeps.external.spec import program_of, with_settings
-from sweeps.spec_values import (
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import local_path
+from minrl.core.seeds import LARGEST_SEED
+from minrl.core.seeds import parse_seeds as parse_seeds  # scripts import it from here
+from minrl.core.values import read_yaml
+from minrl.sweeps.program.spec import program_of, with_settings
+from minrl.sweeps.spec_values import (
     MOST_RETRIES,
     MOST_TRIALS,
     RETRIES,
@@ -29,13 +35,7 @@ from sweeps.spec_values import (
     tuned,
     whole,
 )
-from trainer.config.program import ProgramConfig
-from trainer.encodings import decoded
-from trainer.errors import ConfigError, nearest
-from trainer.files import local_path
-from trainer.seeds import LARGEST_SEED
-from trainer.seeds import parse_seeds as parse_seeds  # scripts import it from here
-from trainer.values import read_yaml
+from minrl.trainer.config.program import ProgramConfig
 
 SPECS_DIR = Path(__file__).parent / "specs"
 LABEL = re.compile(r"[A-Za-z0-9_.+-]+")

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from trainer.errors import ConfigError, nearest
-from trainer.values import scalar
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import scalar
 
 LARGEST = 1e12
 RETRIES, MOST_RETRIES = 3, 100

@@ -8,36 +8,37 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from sweeps.clusters.checks import check_cluster
-from sweeps.outcome import outcome
-from sweeps.plan import Trial, argument, bases_of, entries, first_wanted, of_what
-from sweeps.preparation import PLAIN, Submission, announce, check_machine, job_of, settle_changed
-from sweeps.progress.conclusion import end_run, print_end, with_error
-from sweeps.progress.gpu_sharing import gpus_to_reserve
-from sweeps.progress.ledger import FINISHED, CachedLedger, Row
-from sweeps.progress.needs import print_cautions
-from sweeps.progress.notice import news, tell
-from sweeps.progress.pace import at_once
-from sweeps.progress.views import Following, LiveView, PlainView, view
-from sweeps.repair.leftovers import SweepRunningError, is_run, locked, what_was_left, without_orphans
-from sweeps.repair.sharing import sent_in_background, take_over
-from sweeps.running.bases import BaseTraining
-from sweeps.running.gathering import Gathering
-from sweeps.running.stopping import StopRequest
-from sweeps.workers.presence import workers
-from sweeps.workers.shared_folder import SharedFolder, StoredFolder
-from trainer.addresses import sqlite_file
-from trainer.errors import ConfigError
-from trainer.signals import unheard
-from trainer.tracking.store import Tracking, prepare_store
-from trainer.values import plural
+from minrl.core.addresses import sqlite_file
+from minrl.core.errors import ConfigError, MachineError
+from minrl.core.signals import signals_blocked
+from minrl.core.values import plural
+from minrl.sweeps.bases import BaseTraining
+from minrl.sweeps.clusters.checks import check_cluster
+from minrl.sweeps.estimate.gpu_sharing import gpus_to_reserve
+from minrl.sweeps.estimate.needs import print_cautions
+from minrl.sweeps.ledger import FINISHED, CachedLedger, TrialRow
+from minrl.sweeps.plan import Trial, argument, bases_of, entries, first_wanted, of_what
+from minrl.sweeps.preparation import PLAIN, Submission, announce, check_machine, job_of, settle_changed
+from minrl.sweeps.progress.conclusion import end_run, print_end, with_error
+from minrl.sweeps.progress.notice import news, tell
+from minrl.sweeps.progress.pace import at_once
+from minrl.sweeps.progress.table import Outcome
+from minrl.sweeps.progress.views import LiveView, PlainView, SweepProgress, view
+from minrl.sweeps.repair.leftovers import SweepRunningError, is_run, locked, what_was_left, without_orphans
+from minrl.sweeps.reuse.sharing import sent_in_background, take_over
+from minrl.sweeps.stopping import StopRequest
+from minrl.sweeps.storage.presence import workers
+from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
+from minrl.sweeps.storage.sync import StorageSync
+from minrl.trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
-    from sweeps.reuse import Archived
+    from minrl.sweeps.reuse.archives import Archived
 
 
 def submit(submission: Submission, console: Console) -> int:
@@ -64,7 +65,7 @@ def submit(submission: Submission, console: Console) -> int:
     try:
         with ExitStack() as ray_runs:
             # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
-            with unheard(), console.status("starting Ray"):
+            with signals_blocked(), console.status("starting Ray"):
                 to_train = [trial for trial in trials if trial.identity.trial_id not in archived]
                 ray_runs.enter_context(_ray_ahead(submission, to_train, stop))
             if submission.uri is not None:
@@ -88,7 +89,7 @@ def _ray_ahead(submission: Submission, trials: Sequence[Trial], stop: StopReques
     elsewhere = submission.address or submission.storage  # may add trials, or contain finished ones
     if not to_run or elsewhere or is_run(SharedFolder(submission.sweep_dir)):
         return nullcontext()
-    from sweeps.running.connection import connected  # only here, because a finished sweep should not wait for Ray
+    from minrl.sweeps.running.connection import connected  # only here, because a finished sweep should not wait for Ray
 
     return connected(None, stop, to_run, submission.concurrency or submission.spec.concurrency)
 
@@ -98,7 +99,7 @@ def _submit_locked(
 ) -> int:
     gathering = None
     if submission.storage is not None:
-        gathering = Gathering(submission.storage, submission.sweep_dir)
+        gathering = StorageSync(submission.storage, submission.sweep_dir)
         with console.status("reading the sweep from the storage"):
             gathering.bring()
         if workers(StoredFolder(submission.sweep_dir, submission.storage)):
@@ -147,7 +148,7 @@ def _take_finished(
     """Copies the trials that other sweeps or archives have finished, and returns their ids."""
     taken = take_over(to_run, submission.sweep_dir)
     if archived:
-        from sweeps.reuse import restore  # only here, because pandas takes a second to import
+        from minrl.sweeps.reuse.archives import restore  # only here, because pandas takes a second to import
 
         taken |= restore(archived, to_run, submission.sweep_dir)
     elif submission.reuse:
@@ -160,7 +161,7 @@ def _take_finished(
 def conclude(
     submission: Submission,
     trials: Sequence[Trial],
-    rows: Sequence[Row],
+    rows: Sequence[TrialRow],
     of: str,
     tracking: Tracking | None,
     stop: StopRequest,
@@ -193,7 +194,7 @@ def _run(
     gpus = gpus_to_reserve(to_run, submission.address is not None, console)
     if submission.address is None:
         at_a_time = at_once(to_run[0].config, at_a_time, gpus[to_run[0].identity.trial_id])
-    following = Following(
+    following = SweepProgress(
         CachedLedger(submission.sweep_dir, entries(trials)),
         submission.spec.name,
         of,
@@ -209,7 +210,7 @@ def _run(
         return _run_trials(submission, to_run, gpus, tracking, stop, partial(_tick, shown, following, bases, stop))
 
 
-def _tick(shown: LiveView | PlainView, following: Following, bases: BaseTraining, stop: StopRequest) -> None:
+def _tick(shown: LiveView | PlainView, following: SweepProgress, bases: BaseTraining, stop: StopRequest) -> None:
     """Runs several times per second: starts waiting base models, and shows what the trials are waiting for."""
     if stop.requested():
         shown.tick("stopping: running trials finish their step and write a checkpoint")
@@ -230,8 +231,8 @@ def _run_trials(
     on_tick: Callable[[], None],
 ) -> dict[str, str]:
     # Imported here, because Ray is not needed to show a sweep, or to find that it is finished.
-    from sweeps.running.central_mirror import sent_from_here
-    from sweeps.running.tuner import run_jobs
+    from minrl.sweeps.running.central_mirror import sent_from_here
+    from minrl.sweeps.running.tuner import run_jobs
 
     # several machines must not write to the same SQLite file
     elsewhere = submission.address is not None or submission.storage is not None
@@ -247,3 +248,43 @@ def _run_trials(
     with sent_from_here([job.path for job in jobs], from_here):
         errors = run_jobs(jobs, concurrency, submission.spec.retries, submission.address, stop, on_tick, on_failure)
     return {to_run[index].identity.trial_id: error for index, error in errors.items()}
+
+
+# --- outcome ----------------------------------------------------------------------------------------------------------
+# Summarises a finished sweep, with the numbers and the sentence of `minrl compare`.
+
+
+def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
+    """The results of a sweep. None with a single variant, an axis with several values, or no held-out accuracy."""
+    # Imported here, because this takes a second, and trials should not wait for it.
+    from minrl.analysis.compare.beside import Column, difference_text, marks
+    from minrl.analysis.compare.comparisons import Comparisons
+    from minrl.analysis.compare.dependence import caveat
+    from minrl.analysis.compare.ranking import ranking, told
+    from minrl.analysis.figures.differences import reference
+    from minrl.analysis.measures.ends import STEADY
+    from minrl.analysis.runs.source import open_sources
+
+    try:
+        [runs] = open_sources([sweep], runs_dir, uri)
+        variants = list(map(str, runs.runs["variant"].unique()))
+        if len(variants) < 2 or len(runs.points) > len(variants):
+            return None
+        comparisons, against = Comparisons([runs]), reference(runs)
+        ranked = ranking(comparisons, against, STEADY)
+        names = {variant: variant for variant in comparisons.variants}
+        at_tokens = caveat(comparisons, against, names)
+    except (ConfigError, MachineError):  # `minrl compare` reports these errors
+        return None
+    if not any(each.difference.n for each in ranked):
+        return None
+    shown = (STEADY, "entropy_late", "kl_late")
+    return Outcome(
+        against,
+        {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
+        {each.difference.of: difference_text(each, digits=3) for each in ranked},
+        told(ranked, names),
+        all(each.difference.is_tested for each in ranked if each.difference.n),
+        at_tokens,
+        marks([Column(STEADY, comparisons.level(against, STEADY), ranked)]),
+    )

@@ -24,10 +24,10 @@ SERVER.set_forkserver_preload(
         "mlflow.store.tracking.sqlalchemy_store",
         "transformers.models.llama.modeling_llama",
         "transformers.models.qwen2.modeling_qwen2",
-        "trainer.cli.train",
-        "trainer.run",
-        "sweeps.submission",
-        "sweeps.running.tuner",
+        "minrl.cli.train",
+        "minrl.trainer.run",
+        "minrl.sweeps.submission",
+        "minrl.sweeps.running.tuner",
         __name__,
     ]
 )

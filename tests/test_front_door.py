@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 import minrl
-from minrl import COMMANDS
+from minrl.cli import main
+from minrl.cli.main import COMMANDS
 
 ROOT = Path(__file__).parents[1]
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
@@ -31,7 +32,7 @@ def test_help_lists_every_command_with_what_it_does(minrl: Minrl) -> None:
 @pytest.mark.long
 def test_help_starts_at_once() -> None:
     """The aim is 0.5 s of one free core. Its own processor time counts, whatever else the machine does."""
-    command = [sys.executable, str(ROOT / "minrl.py"), "--help"]  # a process that has nothing imported
+    command = [sys.executable, "-P", "-m", "minrl", "--help"]  # a process that has nothing imported
     subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
     start = os.times()
     subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
@@ -92,9 +93,9 @@ def test_an_error_of_a_disk_or_a_service_is_shown_with_its_text(
     def fail(**_: object) -> None:
         raise error
 
-    monkeypatch.setattr(minrl, "app", fail)
+    monkeypatch.setattr(main, "app", fail)
     with pytest.raises(SystemExit):
-        minrl._run()
+        main._run()
     assert capsys.readouterr().err == f"error: {line}\n"
 
 
@@ -109,7 +110,7 @@ def test_every_command_has_help_with_an_example(minrl: Minrl, command: str) -> N
 @pytest.mark.parametrize("command", COMMANDS)
 def test_help_has_no_brackets_that_rich_would_leave_out(command: str) -> None:
     """pip install 'minrl[models]' would be printed as 'minrl'."""
-    found = minrl._load(command)
+    found = main._load(command)
     commands = [found, *getattr(found, "commands", {}).values()]
     texts = [each.help or "" for each in (*commands, *(option for each in commands for option in each.params))
              if hasattr(each, "help")]  # fmt: skip
@@ -151,6 +152,6 @@ def test_an_unknown_command_names_the_nearest(minrl: Minrl) -> None:
     assert "Did you mean 'train'?" in result.stderr
 
 
-@pytest.mark.parametrize("name", minrl.PUBLIC)
+@pytest.mark.parametrize("name", minrl.__all__)
 def test_scripts_import_public_names_from_the_command(name: str) -> None:
     assert getattr(minrl, name).__name__ == name

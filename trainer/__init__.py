@@ -2,7 +2,9 @@
 
 import logging
 
-from trainer import moved as moved  # so that modules can be imported by their former names
+from minrl.core.moved import keep_former_names
+
+keep_former_names(__name__)
 
 # transformers imports DeepSpeed if it is installed. On a machine without a GPU, DeepSpeed then prints this line.
 logging.getLogger("DeepSpeed").addFilter(lambda record: "Setting accelerator to CPU" not in str(record.msg))

@@ -9,11 +9,13 @@ import importlib
 import importlib.util
 import os
 import sys
+from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import Any
 
-from trainer.errors import ConfigError, nearest
-from trainer.files import is_module_name
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import is_module_name
+from minrl.core.moved import PACKAGES, own_module, users_spec
 
 BESIDE = "MINRL_BESIDE"  # an environment variable, so that child processes inherit it
 
@@ -69,6 +71,11 @@ def module_file(module: str, folder: Path) -> Path | None:
     return next((file for file in (place / "__init__.py", place.with_name(f"{place.name}.py")) if file.is_file()), None)
 
 
+def package_spec(package: str) -> ModuleSpec | None:
+    """Where Python finds a package or a module without dots in its name. Imports nothing."""
+    return users_spec(package) if package in PACKAGES else importlib.util.find_spec(package)
+
+
 def custom_file(name: str) -> tuple[str, Path]:
     """The module of ``module:name``, and the file that Python would import for it. Imports nothing.
 
@@ -76,7 +83,7 @@ def custom_file(name: str) -> tuple[str, Path]:
     """
     module = name.partition(":")[0]
     make_importable()
-    package = importlib.util.find_spec(module.partition(".")[0]) if is_module_name(module) else None
+    package = package_spec(module.partition(".")[0]) if is_module_name(module) else None
     places = [Path(each).parent for each in (package.submodule_search_locations or ())] if package else []
     origin = [Path(package.origin).parent] if package and package.origin and not places else []
     found = next((file for place in (*places, *origin) if (file := module_file(module, place)) is not None), None)
@@ -97,7 +104,7 @@ def load_custom(setting: str, name: str, wanted: str) -> Any:
 def attribute_of(given: str, module_name: str, attribute: str) -> Any:
     """An attribute of a module. `given` is the setting as the user wrote it, for one-line error messages."""
     try:
-        module = importlib.import_module(module_name)
+        module = importlib.import_module(own_module(module_name) or module_name)
     except ModuleNotFoundError as error:
         raise ConfigError(f"{given}: there is no module {error.name!r} here or on PYTHONPATH") from error
     except (Exception, SystemExit) as error:  # a user's file may raise anything

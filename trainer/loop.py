@@ -12,19 +12,19 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from statistics import fmean
 
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import cut, with_gradient
-from trainer.algorithm.critic import critique
-from trainer.algorithm.kl_reward import kl_penalties
-from trainer.algorithm.zero_variance import weigh_zero_variance
-from trainer.collect import collect
-from trainer.config import TrialConfig
-from trainer.config.choices import Schedule
-from trainer.measure import measure
-from trainer.parts import Parts
-from trainer.record.checkpoint import Progress
-from trainer.seeds import derive
+from minrl.core import keys
+from minrl.core.seeds import derive
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import cut, with_gradient
+from minrl.trainer.algorithm.critic import critique
+from minrl.trainer.algorithm.kl_reward import kl_penalties
+from minrl.trainer.algorithm.zero_variance import weigh_zero_variance
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Schedule
+from minrl.trainer.parts import Parts
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.step.collect import collect
+from minrl.trainer.step.measure import measure
 
 OnPhase = Callable[[str], None]
 DOING = {
@@ -36,7 +36,7 @@ DOING = {
 }
 
 
-def train_step(step: int, parts: Parts, progress: Progress, on_phase: OnPhase) -> dict[str, float]:
+def train_step(step: int, parts: Parts, progress: TrialProgress, on_phase: OnPhase) -> dict[str, float]:
     """Takes step 1, 2, ... and returns its metrics. Updates `progress`.
 
     `on_phase` is called at the start of each phase with a text to show: "sampling", "updating 2 of 4".

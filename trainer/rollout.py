@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Self
 
-from trainer.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, nearest
 
 if TYPE_CHECKING:
     from torch import Tensor

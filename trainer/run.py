@@ -18,44 +18,45 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from trainer import keys, memory
-from trainer.averaging import WeightAverage
-from trainer.bases.answers import BaseAnswers
-from trainer.bases.ensure import ensure_base
-from trainer.canary import check_sync
-from trainer.checkpoints import Saver
-from trainer.config import TrialConfig
-from trainer.config.evaluation import average_power
-from trainer.ending import End, check_rules, end_of
-from trainer.errors import ConfigError, DivergedError, MachineError
-from trainer.evaluate import evaluate, recorded_samples
-from trainer.files import write_json
-from trainer.final import finish_policies
-from trainer.generators.evaluating import evaluating
-from trainer.loop import Clock, train_step
-from trainer.parts import Parts
-from trainer.parts.assemble import build_parts
-from trainer.policy.model import load_tokenizer
-from trainer.policy.prompts import recorded_frame
-from trainer.ranks.launch import Launcher, LocalLauncher
-from trainer.record.base import describe_base
-from trainer.record.checkpoint import Progress, drop_checkpoints, load_checkpoint
-from trainer.record.continuing import GIVEN, resume_with
-from trainer.record.directory import DIED, MODEL_CONTENTS, State, Status, TrialIdentity, TrialRecord
-from trainer.record.environment import environment, with_commit
-from trainer.record.identity import base_hash, given_hash
-from trainer.record.owner import heartbeat, owned
-from trainer.record.repair import repair
-from trainer.record.samples import write_samples
-from trainer.record.solved import write_solved
-from trainer.record.sums import write_sums
-from trainer.rehearsal import NOT_CHECKED, rehearse
-from trainer.rollout import Problem
-from trainer.seeds import derive
-from trainer.tasks.sample import evaluated_in_training
-from trainer.tasks.verify import close as close_task
-from trainer.tracking.background import background_mirror
-from trainer.tracking.store import Tracking
+from minrl.core import keys
+from minrl.core.errors import ConfigError, DivergedError, MachineError
+from minrl.core.files import write_json
+from minrl.core.seeds import derive
+from minrl.trainer.bases.answers import BaseAnswers
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.evaluation import average_power
+from minrl.trainer.generators.evaluating import evaluating
+from minrl.trainer.loop import Clock, train_step
+from minrl.trainer.parts import Parts
+from minrl.trainer.parts.assemble import build_parts
+from minrl.trainer.policy.model import load_tokenizer
+from minrl.trainer.policy.prompts import recorded_frame
+from minrl.trainer.ranks.launch import Launcher, LocalLauncher
+from minrl.trainer.record.base import describe_base
+from minrl.trainer.record.checkpoint import TrialProgress, drop_checkpoints, load_checkpoint
+from minrl.trainer.record.continuing import GIVEN, resume_with
+from minrl.trainer.record.directory import DIED, MODEL_CONTENTS, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.environment import environment, with_commit
+from minrl.trainer.record.identity import base_hash, given_hash
+from minrl.trainer.record.owner import heartbeat, owned
+from minrl.trainer.record.repair import repair
+from minrl.trainer.record.samples import write_samples
+from minrl.trainer.record.solved import write_solved
+from minrl.trainer.record.sums import write_sums
+from minrl.trainer.rollout import Problem
+from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.tasks.sample import evaluated_in_training
+from minrl.trainer.tasks.verify import close as close_task
+from minrl.trainer.tracking.background import background_mirror
+from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.trial import memory
+from minrl.trainer.trial.averaging import WeightAverage
+from minrl.trainer.trial.checkpoints import Saver
+from minrl.trainer.trial.determinism_check import NOT_CHECKED, check_determinism
+from minrl.trainer.trial.ending import End, check_rules, end_of
+from minrl.trainer.trial.evaluate import evaluate, recorded_samples
+from minrl.trainer.trial.final import finish_policies
 
 log = logging.getLogger(__name__)
 
@@ -146,7 +147,7 @@ class _Trial:
         self._launcher, self._on_phase = launcher, on_phase
         self._lines = {line.step: line for line in record.repair_metrics()}
         self._mirror = background_mirror(tracking, record)
-        self._progress, self._average = Progress(), WeightAverage(average_power(config.evaluation))
+        self._progress, self._average = TrialProgress(), WeightAverage(average_power(config.evaluation))
         self._started_at = before.started_at if before else time.time()
         self._reached = before.step if before else 0  # shown until a resumed trial has come as far again
         self._shown = dict(before.metrics) if before else {}
@@ -240,7 +241,7 @@ class _Trial:
         if not self._config.trainer.deterministic:
             return {"deterministic": NOT_CHECKED}
         self._tell(0, "taking a step twice")
-        rehearsal = rehearse(parts)
+        rehearsal = check_determinism(parts)
         if rehearsal.differs:
             log.warning("trainer.deterministic: a step taken twice %s", rehearsal)
         return {"deterministic": str(rehearsal), "rehearsal_s": round(rehearsal.seconds, 3)}

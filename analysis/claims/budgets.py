@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from analysis.claims.decision import Status
-from analysis.claims.shown import shown
-from analysis.claims.verdicts import Finding, Verdict
-from analysis.compare.dependence import caveat, changes
-from analysis.measures.x_axis import XAxis
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.shown import shown
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.compare.dependence import caveat, changes
+from minrl.analysis.measures.x_axis import XAxis
 
 __all__ = ["COMPARED", "at_other_budgets", "caveat", "changes", "with_budget"]
 
@@ -16,9 +16,9 @@ __all__ = ["COMPARED", "at_other_budgets", "caveat", "changes", "with_budget"]
 COMPARED = (XAxis.generated_tokens, XAxis.trained_tokens, XAxis.samples)
 
 
-def with_budget(verdict: Verdict, other: Verdict, budget: XAxis) -> Verdict:
+def with_budget(verdict: ClaimVerdict, other: ClaimVerdict, budget: XAxis) -> ClaimVerdict:
     """Adds `other`, the verdict on the same claim at equal `budget`, if it is different."""
-    tested = Status.not_tested not in (verdict.status, other.status)
+    tested = ClaimStatus.not_tested not in (verdict.status, other.status)
     moved = any(_has_moved(each, there) for each, there in zip(verdict.findings, other.findings, strict=True))
     if not tested or verdict.status is other.status or not moved:
         return verdict
@@ -30,7 +30,7 @@ def _has_moved(steps: Finding, other: Finding) -> bool:
     return steps.effect < low or steps.effect > high
 
 
-def at_other_budgets(verdict: Verdict) -> list[str]:
+def at_other_budgets(verdict: ClaimVerdict) -> list[str]:
     """One sentence for each verdict that other budgets give. If it is against the claim, the sentence says why."""
     found: dict[str, list[XAxis]] = {}
     for budget, other in verdict.at_budgets.items():
@@ -38,7 +38,7 @@ def at_other_budgets(verdict: Verdict) -> list[str]:
     sentences = []
     for name, budgets in found.items():
         other = verdict.at_budgets[budgets[0]]
-        why = "".join(f": {each.text}" for each in shown(other)[:1] if other.status is Status.contradicted)
+        why = "".join(f": {each.text}" for each in shown(other)[:1] if other.status is ClaimStatus.contradicted)
         why = why.replace(budgets[0].at_equal, "") if len(budgets) == 1 else why
         sentences.append(f'At equal {" or ".join(each.label for each in budgets)}, the verdict is "{name}"{why}.')
     return sentences

@@ -8,8 +8,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from analysis.compare.request import Comparison, Direction, Kind
-from analysis.measures.x_axis import XAxis
+from minrl.analysis.compare.request import Comparison, Direction, Kind
+from minrl.analysis.measures.x_axis import XAxis
 
 __all__ = ["Catalogue", "Claim", "Comparison", "Direction", "Kind"]
 

@@ -5,18 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from analysis.claims.verdicts import Verdict
-from analysis.compare.accounts import listed
-from analysis.measures.cost import about, duration
-from analysis.measures.numbers import percent as percent
-from analysis.statistics.forecast import MORE
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.analysis.compare.accounts import listed
+from minrl.analysis.measures.cost import about, duration
+from minrl.analysis.measures.numbers import percent as percent
+from minrl.analysis.statistics.forecast import MORE
 
 HEADING = f"chance with {', '.join(map(str, MORE))} new seeds"
 NOISY = 0.5  # the share of the variance from which evaluation noise is mentioned
 _COMMAND = re.compile(r"`([^`]+)`(?: for (about [^,]+))?")
 
 
-def next_step(verdict: Verdict) -> str:
+def next_step(verdict: ClaimVerdict) -> str:
     """Sentences with the chances of a verdict and the commands; "" if more seeds are no remedy."""
     run = f": {verdict.more_seeds}." if verdict.more_seeds else "."
     if verdict.unfinished:
@@ -38,32 +38,32 @@ def next_step(verdict: Verdict) -> str:
     return f"{said} {confirmation(verdict)}{run}"
 
 
-def confirmation(verdict: Verdict) -> str:
+def confirmation(verdict: ClaimVerdict) -> str:
     """``Confirm claims 3 and 6 on 10 new seeds of grpo and raftpp``, for a claim with advised seeds."""
     outlook = verdict.outlook
     assert outlook is not None
     return f"Confirm {claims(outlook.claims)} on {outlook.seeds} new {units(verdict)} of {listed(outlook.variants)}"
 
 
-def commands(verdict: Verdict) -> list[tuple[str, str]]:
+def commands(verdict: ClaimVerdict) -> list[tuple[str, str]]:
     """The commands of `more_seeds`, each with its time, such as ``about 5 min``, or ""."""
     return _COMMAND.findall(verdict.more_seeds or "")
 
 
-def _noise(verdict: Verdict) -> str:
+def _noise(verdict: ClaimVerdict) -> str:
     width = verdict.deciding.width
     if width is None or width.noise < NOISY:
         return ""
     return f" {width.noise:.0%} of the variance is evaluation noise, which a larger evaluation.final_k would reduce."
 
 
-def cell(verdict: Verdict) -> str:
+def cell(verdict: ClaimVerdict) -> str:
     """``9%, 31%, 64%``, in the order of `MORE`; a dash for a claim without a confirmation."""
     outlook = verdict.outlook
     return ", ".join(map(percent, outlook.chances.values())) if outlook and outlook.claims else "-"
 
 
-def units(verdict: Verdict) -> str:
+def units(verdict: ClaimVerdict) -> str:
     """What must be added: seeds, unless the verdict is about base models that each have several."""
     return "base models" if verdict.needs_new_bases else "seeds"
 

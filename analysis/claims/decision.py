@@ -22,13 +22,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from analysis.claims.catalogue import Claim, Comparison, Direction, Kind
-from analysis.statistics.means import ALPHA, Array, Estimate
+from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
+from minrl.analysis.statistics.means import ALPHA, Array, Estimate
 
 AT_ONCE = 2  # statements about one claim that can be wrong at the same time
 
 
-class Status(StrEnum):
+class ClaimStatus(StrEnum):
     """A verdict.
 
     partial: some tests of the claim show no relevant difference, but not all of them.
@@ -44,11 +44,11 @@ class Status(StrEnum):
 
 
 # Labels for claims of papers. A few runs of one model show a direction; they cannot contradict a paper.
-OF_PAPERS: Mapping[str, str] = {Status.supported: "same direction", Status.contradicted: "opposite direction"}
+OF_PAPERS: Mapping[str, str] = {ClaimStatus.supported: "same direction", ClaimStatus.contradicted: "opposite direction"}
 NOT_EQUIVALENT, FAILS = "not equivalent", "a test fails"
 
 
-def label(status: Status, claim: Claim, failed: Comparison | None = None) -> str:
+def label(status: ClaimStatus, claim: Claim, failed: Comparison | None = None) -> str:
     """The verdict as shown to readers. Files contain the status itself.
 
     failed: the test that contradicts the claim, if known. A claim of equivalence has no direction, so its opposite is
@@ -57,7 +57,7 @@ def label(status: Status, claim: Claim, failed: Comparison | None = None) -> str
     if not claim.paper:
         return str(status)
     equivalences = [test.test is Kind.equivalence for test in (claim.tests if failed is None else [failed])]
-    if status is Status.contradicted and any(equivalences):
+    if status is ClaimStatus.contradicted and any(equivalences):
         return NOT_EQUIVALENT if all(equivalences) else FAILS
     return OF_PAPERS.get(status, str(status))
 
@@ -105,15 +105,15 @@ class Decision:
     irrelevant: NDArray[np.bool_]
     partial: NDArray[np.bool_]
 
-    def status(self, claim: int) -> Status:
+    def status(self, claim: int) -> ClaimStatus:
         """The verdict on the claim with this index in a real study, where the arrays have the shape [claims]."""
         shown = {
-            Status.supported: self.supported,
-            Status.contradicted: self.contradicted,
-            Status.irrelevant: self.irrelevant,
-            Status.partial: self.partial,
+            ClaimStatus.supported: self.supported,
+            ClaimStatus.contradicted: self.contradicted,
+            ClaimStatus.irrelevant: self.irrelevant,
+            ClaimStatus.partial: self.partial,
         }
-        return next((status for status, claims in shown.items() if claims[claim]), Status.undecided)
+        return next((status for status, claims in shown.items() if claims[claim]), ClaimStatus.undecided)
 
 
 def decide(claims: Sequence[Sequence[tuple[Comparison, Estimate]]], family: int | None = None) -> Decision:

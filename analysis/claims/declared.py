@@ -10,11 +10,11 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from analysis.claims.catalogue import Catalogue
-from analysis.runs import Runs
-from analysis.runs.replicates import seed_range
-from trainer.errors import ConfigError
-from trainer.seeds import parse_seeds
+from minrl.analysis.claims.catalogue import Catalogue
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.replicates import seed_range
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import parse_seeds
 
 log = logging.getLogger(__name__)
 

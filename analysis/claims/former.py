@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from analysis.claims.catalogue import Kind
-from analysis.claims.verdicts import Finding, Verdict
-from analysis.statistics.means import ALPHA, as_float
-from trainer.former import hint
-from trainer.values import read_yaml
+from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.statistics.means import ALPHA, as_float
+from minrl.core.former import hint
+from minrl.core.values import read_yaml
 
 SECTIONS = {"roles", "reference", "questions", "claims"}  # those files had to have all of them
 _GONE = {"crossover_step": {"difference": 1, "because": "a curve is logged once a step"}}  # no built-in claim tests it
@@ -32,7 +32,7 @@ def in_todays_form(content: Any, path: Path, built_in: Path) -> Any:
     return {**content, "relevant": {**_GONE, **usual, **_margins(content["claims"])}}
 
 
-def former_columns(verdict: Verdict) -> dict[str, Any]:
+def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
     """Columns of a claim for programs that were written for earlier releases, computed from today's tests."""
     return {
         "p_claim": max(finding.p for finding in verdict.findings),  # before the correction

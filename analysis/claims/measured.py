@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from analysis.claims.catalogue import Comparison
-from analysis.claims.decision import Evidence, evidence
-from analysis.compare.estimator import Checked, Differences, estimated, is_interim, looks_of
-from analysis.statistics.looks import Looks
-from analysis.statistics.means import About, Heterogeneity, heterogeneity, subject
+from minrl.analysis.claims.catalogue import Comparison
+from minrl.analysis.claims.decision import Evidence, evidence
+from minrl.analysis.compare.estimator import Checked, Differences, estimated, is_interim, looks_of
+from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.means import About, Heterogeneity, heterogeneity, subject
 
 __all__ = ["Measured", "is_interim", "looks_of", "measure"]
 

@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from analysis.claims.catalogue import Claim
-from analysis.claims.decision import decide
-from analysis.statistics.forecast import MORE, WORTH, new_studies_together
-from analysis.statistics.means import ALPHA, Array, Estimate
-from analysis.statistics.power import POWER
+from minrl.analysis.claims.catalogue import Claim
+from minrl.analysis.claims.decision import decide
+from minrl.analysis.statistics.forecast import MORE, WORTH, new_studies_together
+from minrl.analysis.statistics.means import ALPHA, Array, Estimate
+from minrl.analysis.statistics.power import POWER
 
 
 @dataclass(frozen=True)

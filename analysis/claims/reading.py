@@ -1,31 +1,35 @@
 """Reads a claims file, and reports the first mistake in one line.
 
-Nothing in the file is executed, except for custom endpoints (`analysis.claims.own_endpoints`).
+Nothing in the file is executed, except for custom endpoints (`analysis.claims.reading`).
 """
 
 from __future__ import annotations
 
 import difflib
-from collections.abc import Collection, Mapping, Sequence
+import runpy
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.declared import first_sweep
-from analysis.claims.former import in_todays_form
-from analysis.claims.own_endpoints import FIELDS, own_endpoint
-from analysis.measures.budget import is_measurable
-from analysis.measures.endpoints import ENDPOINTS, Endpoint, endpoint_of
-from analysis.measures.pair_endpoints import PAIR_ENDPOINTS
-from analysis.measures.x_axis import XAxis, budget_named
-from analysis.runs.tuning import TUNED
-from trainer.config import defaults
-from trainer.config.metrics import unlogged
-from trainer.errors import ConfigError, nearest
-from trainer.files import local_path
-from trainer.former import metric
-from trainer.values import read_yaml
+import numpy as np
+
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.declared import first_sweep
+from minrl.analysis.claims.former import in_todays_form
+from minrl.analysis.measures.budget import is_measurable
+from minrl.analysis.measures.endpoints import ENDPOINTS, Curves, Endpoint, endpoint_of
+from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
+from minrl.analysis.measures.x_axis import XAxis, budget_named
+from minrl.analysis.runs.tuning import TUNED
+from minrl.analysis.statistics.means import Array
+from minrl.core import former
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import local_path
+from minrl.core.former import metric
+from minrl.core.values import read_yaml
+from minrl.trainer.config import defaults
+from minrl.trainer.config.metrics import unlogged
 
 CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 # Claims of other papers. Each file has the name of the sweep that creates its runs.
@@ -255,3 +259,69 @@ def _known(given: Any, known: Collection[str], place: str) -> None:
         near = difflib.get_close_matches(str(given), list(known), n=1)
         hint = f"did you mean {near[0]!r}?" if near else f"one of {', '.join(known)}"
         raise ConfigError(f"{place} {given!r} is not known: {hint}")
+
+
+# --- own endpoints ----------------------------------------------------------------------------------------------------
+# Custom endpoints of a claims file: functions in a Python file next to it.
+#
+#     endpoints:
+#       rises: {metric: rollout/entropy, measure: "mine:rises", words: steps with rising entropy, unit: steps}
+#
+# uses the function `rises` of ``mine.py``. This file is executed, so read it first if somebody else has written it.
+# Nothing else in a claims file is executed. Installed modules and files in other folders are not searched.
+
+
+FIELDS = ("metric", "measure", "words", "unit")
+
+
+def own_endpoint(entry: dict[str, Any], folder: Path, place: str) -> Endpoint:
+    """The endpoint that `entry` describes. Its function gets `Curves` and returns one number per run.
+
+    Raises `ConfigError`, with `place` in the message, if there is no such function next to the claims file.
+    """
+    name = str(entry["measure"])
+    module, _, function = name.partition(":")
+    path = folder / f"{module}.py"
+    if not (module.isidentifier() and function.isidentifier()):
+        raise ConfigError(f"{place}: measure must be module:function, e.g. mine:rises, not {name!r}")
+    if not path.is_file():
+        raise ConfigError(f"{place}: measure {name!r}: there is no {module}.py next to the claims file")
+    metric = former.metric(str(entry["metric"]))
+    if (unknown := unlogged(metric)) is not None:
+        raise ConfigError(f"{place}: metric: {unknown}")
+    measure = _run(path, place).get(function)
+    if not callable(measure):
+        raise ConfigError(f"{place}: measure {name!r}: {path} has no function {function}")
+    return Endpoint(str(entry["words"]), str(entry["unit"]), metric, _checked(measure, path, place))
+
+
+def _run(path: Path, place: str) -> dict[str, Any]:
+    """Executes `path` and returns its names. It is not added to `sys.modules`, so it cannot replace another module."""
+    try:
+        return runpy.run_path(str(path))
+    except (Exception, SystemExit) as error:
+        raise ConfigError(f"{place}: {path} {_raised(error, path)}") from error
+
+
+def _checked(measure: Callable[[Curves], Any], path: Path, place: str) -> Callable[[Curves], Array]:
+    """Checks that `measure` returns one number per run. Errors become one line with the line number in `path`."""
+
+    def checked(curves: Curves) -> Array:
+        try:
+            found = np.asarray(measure(curves), dtype=float)
+        except Exception as error:
+            raise ConfigError(f"{place}: its measure {_raised(error, path)}") from error
+        if found.shape != (runs := len(curves.values),):
+            raise ConfigError(f"{place}: its measure must return one number a run, {runs}, not {found.shape}")
+        return found
+
+    return checked
+
+
+def _raised(error: BaseException, path: Path) -> str:
+    """``raised ValueError in line 7: ...``, with the last executed line of `path`."""
+    line, trace = getattr(error, "lineno", None), error.__traceback__
+    while trace is not None:
+        line = trace.tb_lineno if trace.tb_frame.f_code.co_filename == str(path) else line
+        trace = trace.tb_next
+    return f"raised {type(error).__name__} in line {line}: {str(error).splitlines()[0] if str(error) else ''}".rstrip()

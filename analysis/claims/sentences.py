@@ -5,38 +5,38 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
-from analysis.claims.budgets import at_other_budgets
-from analysis.claims.catalogue import Kind
-from analysis.claims.chances import claims, next_step
-from analysis.claims.decision import Status
-from analysis.claims.shown import shown
-from analysis.claims.verdicts import Finding, Verdict
-from analysis.measures.endpoints import STEPS
-from analysis.statistics.means import About, as_float
-from analysis.statistics.skewness import is_skewed
+from minrl.analysis.claims.budgets import at_other_budgets
+from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.chances import claims, next_step
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.shown import shown
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.measures.endpoints import STEPS
+from minrl.analysis.statistics.means import About, as_float
+from minrl.analysis.statistics.skewness import is_skewed
 
 FEW = 5  # with fewer pairs, a verdict mentions that it assumes normally distributed differences
 
 
-def sentence(verdict: Verdict) -> str:
+def sentence(verdict: ClaimVerdict) -> str:
     """The verdict, the base models that it applies to, and the reasons."""
-    if verdict.status is Status.not_tested:
+    if verdict.status is ClaimStatus.not_tested:
         return found(verdict)
     return f"{verdict.label.capitalize()} {subject(verdict.deciding)}: {found(verdict)}"
 
 
-def found(verdict: Verdict) -> str:
+def found(verdict: ClaimVerdict) -> str:
     """The deciding test with its numbers, or what an undecided claim shows, and what else readers must know."""
-    if verdict.status is Status.not_tested:
+    if verdict.status is ClaimStatus.not_tested:
         return (
             f"Not tested: {'; '.join(verdict.missing)}. {verdict.to_run[:1].upper()}{verdict.to_run[1:]} would test it."
         )
     deciding = verdict.deciding
-    said = shown(verdict) if verdict.status is Status.undecided else []
+    said = shown(verdict) if verdict.status is ClaimStatus.undecided else []
     if said:
         parts = [*(f"{_capital(each.text)}." for each in said), f"Joint intervals; {units(deciding)}."]
     else:
-        weakest = "weakest" if verdict.status in (Status.supported, Status.undecided) else "clearest"
+        weakest = "weakest" if verdict.status in (ClaimStatus.supported, ClaimStatus.undecided) else "clearest"
         which = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
         parts = [f"{which}{fact(deciding)}."]
     parts += filter(None, [confirming([verdict]), next_step(verdict)])
@@ -61,9 +61,9 @@ def _capital(text: str) -> str:
     return f"The{text[3:]}" if text.startswith("the ") else text
 
 
-def holds_at(found: Mapping[str, Status]) -> str:
+def holds_at(found: Mapping[str, ClaimStatus]) -> str:
     """``2 of 3``: at how many values of an axis a claim is supported."""
-    return f"{[*found.values()].count(Status.supported)} of {len(found)}"
+    return f"{[*found.values()].count(ClaimStatus.supported)} of {len(found)}"
 
 
 def subject(finding: Finding) -> str:
@@ -111,7 +111,7 @@ def _relevance(finding: Finding) -> str:
     return f", more than the relevant {relevant:g}" if known else f", perhaps by less than the relevant {relevant:g}"
 
 
-def confirming(verdicts: Sequence[Verdict]) -> str:
+def confirming(verdicts: Sequence[ClaimVerdict]) -> str:
     """A sentence on what the verdicts of a confirmation are corrected for; "" for an ordinary study."""
     ids = next((each.confirms for each in verdicts), ())
     if not ids:
@@ -119,13 +119,13 @@ def confirming(verdicts: Sequence[Verdict]) -> str:
     return f"Confirmation of {claims(ids)}: not corrected for other claims, so valid only if chosen before training."
 
 
-def doubted(verdict: Verdict) -> str:
+def doubted(verdict: ClaimVerdict) -> str:
     """Why a claim with a `doubt` does not have the verdict that its intervals suggest."""
     assert verdict.doubt is not None
     return f"the verdict that the intervals suggest depends on {verdict.doubt}: {verdict.doubt.remedy}"
 
 
-def unusual(verdict: Verdict) -> list[str]:
+def unusual(verdict: ClaimVerdict) -> list[str]:
     """Sentences on a test without pairs, and on what collapsed runs change."""
     found = ["Welch's test: the runs are not paired."] if any(each.is_welch for each in verdict.findings) else []
     for finding in verdict.findings:
@@ -136,18 +136,18 @@ def unusual(verdict: Verdict) -> list[str]:
     return found
 
 
-def method(verdicts: Sequence[Verdict]) -> str:
+def method(verdicts: Sequence[ClaimVerdict]) -> str:
     """``Paired t tests``: the tests behind these verdicts; "" if there are too few runs for any."""
-    tested = [each for verdict in verdicts if verdict.status is not Status.not_tested for each in verdict.findings]
+    tested = [each for verdict in verdicts if verdict.status is not ClaimStatus.not_tested for each in verdict.findings]
     kinds = {each.is_welch for each in tested if each.measured and each.measured.found.is_shown}
     names = [name for is_welch, name in ((False, "Paired"), (True, "Welch's")) if is_welch in kinds]
     return f"{' and '.join(names)} t tests" if names else ""
 
 
-def cautions(verdict: Verdict) -> list[str]:
+def cautions(verdict: ClaimVerdict) -> list[str]:
     """What readers must know about the tests behind a verdict."""
     found = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
-    deciding, decided = verdict.deciding, verdict.status not in (Status.undecided, Status.not_tested)
+    deciding, decided = verdict.deciding, verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
     found += unusual(verdict)
     if decided and deciding.n < FEW:
         runs = "runs on one side" if deciding.is_welch else "pairs of runs"
@@ -191,7 +191,7 @@ def interval(finding: Finding) -> str:
     return "-" if math.isnan(low) else f"{number(low, finding)} to {number(high, finding)}"
 
 
-def corrected_p(verdict: Verdict) -> str:
+def corrected_p(verdict: ClaimVerdict) -> str:
     """The p of a verdict; a dash if there are too few runs for a test."""
     return "-" if verdict.has_few_units else p_value(verdict.p)
 

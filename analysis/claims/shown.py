@@ -1,6 +1,6 @@
 """Says what the tests of a claim show, also if the claim is undecided.
 
-All statements come from joint intervals (`Verdict.joint`), which hold together for all tests of a question.
+All statements come from joint intervals (`ClaimVerdict.joint`), which hold together for all tests of a question.
 """
 
 from __future__ import annotations
@@ -8,45 +8,47 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from analysis.claims.catalogue import Comparison, Kind
-from analysis.claims.decision import Status
-from analysis.claims.verdicts import Finding, Joint, Verdict
-from analysis.measures.endpoints import STEPS
+from minrl.analysis.claims.catalogue import Comparison, Kind
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint
+from minrl.analysis.measures.endpoints import STEPS
 
 
 @dataclass(frozen=True)
-class Shown:
+class Evidence:
     """What one test shows, as a sentence without a full stop."""
 
     joint: Joint
     text: str
 
 
-def shown(verdict: Verdict) -> list[Shown]:
+def shown(verdict: ClaimVerdict) -> list[Evidence]:
     """All tests of an undecided claim, those with a result first. Of other claims, the tests against them."""
-    if verdict.status in (Status.not_tested, Status.supported):
+    if verdict.status in (ClaimStatus.not_tested, ClaimStatus.supported):
         return []
     found = [(finding, verdict.joint(finding)) for finding in verdict.findings]
-    if verdict.status is not Status.undecided:
+    if verdict.status is not ClaimStatus.undecided:
         found = [
-            (finding, joint) for finding, joint in found if joint.status not in (Status.supported, Status.undecided)
+            (finding, joint)
+            for finding, joint in found
+            if joint.status not in (ClaimStatus.supported, ClaimStatus.undecided)
         ]
-    said = [Shown(joint, _text(finding, joint)) for finding, joint in found if math.isfinite(joint.high - joint.low)]
+    said = [Evidence(joint, _text(finding, joint)) for finding, joint in found if math.isfinite(joint.high - joint.low)]
     return sorted(said, key=lambda each: not each.joint.has_result)
 
 
-def progress(verdict: Verdict) -> str:
+def progress(verdict: ClaimVerdict) -> str:
     """``2 of 3 hold`` or ``direction shown`` for an undecided claim; "" if its tests show nothing, or it is decided."""
-    if verdict.status is not Status.undecided:
+    if verdict.status is not ClaimStatus.undecided:
         return ""
     joints = [verdict.joint(finding) for finding in verdict.findings]
-    holding = sum(joint.status is Status.supported for joint in joints)
+    holding = sum(joint.status is ClaimStatus.supported for joint in joints)
     if holding:
         return f"{holding} of {len(joints)} {'holds' if holding == 1 else 'hold'}"
     return "direction shown" if any(joint.direction for joint in joints) else ""
 
 
-def headline(verdict: Verdict) -> str:
+def headline(verdict: ClaimVerdict) -> str:
     """The verdict's label with its `progress`: ``undecided, 2 of 3 hold``."""
     return ", ".join(filter(None, (verdict.label, progress(verdict))))
 
@@ -69,7 +71,7 @@ def _text(finding: Finding, joint: Joint) -> str:
         of, against = f"the {test.name}", "0"
     verb = "is" if test.name is not None or len(test.of) == 1 else "are together"
     text = f"{of} {verb} {relation} {against} in {words} ({ends})"
-    is_open = joint.direction and joint.status is Status.undecided and test.test is not Kind.superiority
+    is_open = joint.direction and joint.status is ClaimStatus.undecided and test.test is not Kind.superiority
     return text + (f"; a gap above {relevant:g} is not shown" if is_open and _nearest(joint) < relevant else "")
 
 

@@ -7,17 +7,17 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from analysis.claims.catalogue import Claim, Comparison, Kind
-from analysis.claims.decision import Evidence, Status, decide, label
-from analysis.claims.measured import Measured, is_interim
-from analysis.claims.outlook import Outlook
-from analysis.compare.accounts import marks
-from analysis.compare.estimator import Checked, Doubt, Method
-from analysis.compare.pairs import Differences, no_run_of, place
-from analysis.compare.width import Width
-from analysis.measures.x_axis import XAxis
-from analysis.runs.names import Names, told
-from analysis.statistics.means import ALPHA, LEVEL, About, Heterogeneity, as_float
+from minrl.analysis.claims.catalogue import Claim, Comparison, Kind
+from minrl.analysis.claims.decision import ClaimStatus, Evidence, decide, label
+from minrl.analysis.claims.measured import Measured, is_interim
+from minrl.analysis.claims.outlook import Outlook
+from minrl.analysis.compare.accounts import marks
+from minrl.analysis.compare.estimator import Checked, Doubt, Method
+from minrl.analysis.compare.pairs import Differences, no_run_of, place
+from minrl.analysis.compare.width import Width
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.names import Names, told
+from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Heterogeneity, as_float
 
 
 @dataclass(frozen=True)
@@ -25,12 +25,12 @@ class Finding:
     """The result of one comparison.
 
     status: the verdict of this test alone, uncorrected. measured: None without pairs.
-    width: the sources of the interval's width, if `analysis.claims.next_step` was used and they are known.
+    width: the sources of the interval's width, if `analysis.planning.next_step` was used and they are known.
     """
 
     comparison: Comparison
     pairs: Differences
-    status: Status
+    status: ClaimStatus
     measured: Measured | None = None
     width: Width | None = None
 
@@ -94,7 +94,7 @@ class Joint:
 
     low: float = -math.inf
     high: float = math.inf
-    status: Status = Status.undecided
+    status: ClaimStatus = ClaimStatus.undecided
 
     @property
     def direction(self) -> int:
@@ -103,11 +103,11 @@ class Joint:
 
     @property
     def has_result(self) -> bool:
-        return bool(self.direction) or self.status is not Status.undecided
+        return bool(self.direction) or self.status is not ClaimStatus.undecided
 
 
 @dataclass(frozen=True)
-class Verdict:
+class ClaimVerdict:
     """A claim with its result.
 
     p: of the best supported statement, corrected for all `family` claims of the question (`analysis.claims.decision`);
@@ -121,18 +121,18 @@ class Verdict:
     kinds: the models and tasks of the runs.
     to_run: what creates the missing runs.
     more_seeds: the commands that train and test more seeds, if any.
-    outlook: what more seeds would add to an undecided claim (`analysis.claims.confirmation`).
+    outlook: what more seeds would add to an undecided claim (`analysis.planning.confirmation`).
     confirms: the ids of all claims that the runs confirm (`analysis.claims.declared`); empty in an ordinary study.
     level: the level at which each statement about the claim is tested.
     at_budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
-    by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
+    by_value: the verdicts at each value of each axis that the claim does not name (`analysis.judging.sensitivity`).
     tuned: the settings that `minrl tune` has chosen for each variant.
     unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
     doubt: what takes away the verdict that the intervals alone would give.
     """
 
     claim: Claim
-    status: Status
+    status: ClaimStatus
     findings: tuple[Finding, ...]
     beside: tuple[Finding, ...]
     p: float
@@ -143,15 +143,15 @@ class Verdict:
     kinds: tuple[Names, ...]
     to_run: str
     more_seeds: str | None
-    without_carrying: Status | None = None
+    without_carrying: ClaimStatus | None = None
     p_opposite: float = math.nan
     family: int = 1
     level: float = math.nan
     needed_if_reevaluated: int | None = None
     outlook: Outlook | None = None
     confirms: tuple[int, ...] = ()
-    at_budgets: Mapping[XAxis, Verdict] = field(default_factory=dict)
-    by_value: Mapping[str, Mapping[str, Status]] = field(default_factory=dict)
+    at_budgets: Mapping[XAxis, ClaimVerdict] = field(default_factory=dict)
+    by_value: Mapping[str, Mapping[str, ClaimStatus]] = field(default_factory=dict)
     tuned: tuple[str, ...] = ()
     unfinished: bool = False
     doubt: Doubt | None = None
@@ -167,20 +167,20 @@ class Verdict:
         return label(self.status, self.claim, self.deciding.comparison)
 
     @property
-    def budgets(self) -> dict[XAxis, Status]:
+    def budgets(self) -> dict[XAxis, ClaimStatus]:
         """The status of each verdict in `at_budgets`."""
         return {budget: other.status for budget, other in self.at_budgets.items()}
 
     def joint(self, finding: Finding) -> Joint:
         """What one of `findings` shows. The intervals of all tests of a question hold together with 95%."""
-        if finding.measured is None or self.status is Status.not_tested:
+        if finding.measured is None or self.status is ClaimStatus.not_tested:
             return Joint()
         return joint(finding.comparison, finding.measured.found, self.family * len(self.findings))
 
     @property
     def is_open(self) -> bool:
         """Whether more seeds could decide the claim. They do not remove a doubt."""
-        return self.status is Status.undecided and self.doubt is None
+        return self.status is ClaimStatus.undecided and self.doubt is None
 
     @property
     def has_few_units(self) -> bool:
@@ -209,9 +209,11 @@ class Verdict:
         tested = [finding for finding in self.findings if finding.measured is not None]
         if not tested:
             return self.findings[0]
-        if self.status is Status.contradicted:
-            return min(tested, key=lambda each: (each.status is not Status.contradicted, float(_evidence(each).fails)))
-        if self.status in (Status.irrelevant, Status.partial):
+        if self.status is ClaimStatus.contradicted:
+            return min(
+                tested, key=lambda each: (each.status is not ClaimStatus.contradicted, float(_evidence(each).fails))
+            )
+        if self.status in (ClaimStatus.irrelevant, ClaimStatus.partial):
             return min(tested, key=lambda each: float(_evidence(each).negligible))
         return max(tested, key=lambda finding: finding.p)
 
@@ -253,14 +255,14 @@ def _evidence(finding: Finding) -> Evidence:
     return finding.measured.evidence
 
 
-def counted(verdicts: Sequence[Verdict]) -> list[tuple[Status, str]]:
-    """``4 supported`` for each label that occurs, with its status, in the order of `Status`."""
+def counted(verdicts: Sequence[ClaimVerdict]) -> list[tuple[ClaimStatus, str]]:
+    """``4 supported`` for each label that occurs, with its status, in the order of `ClaimStatus`."""
     counts = Counter((verdict.status, verdict.label) for verdict in verdicts)
-    order = sorted(counts, key=lambda each: ([*Status].index(each[0]), -counts[each], each[1]))
+    order = sorted(counts, key=lambda each: ([*ClaimStatus].index(each[0]), -counts[each], each[1]))
     return [(status, f"{counts[status, name]} {name}") for status, name in order]
 
 
-def all_of(verdicts: Sequence[Verdict]) -> str:
+def all_of(verdicts: Sequence[ClaimVerdict]) -> str:
     """A description of the runs behind all verdicts."""
     of = told(kind for verdict in verdicts for kind in verdict.kinds)
     if of and all(verdict.tuned for verdict in verdicts):
@@ -268,7 +270,7 @@ def all_of(verdicts: Sequence[Verdict]) -> str:
     return of
 
 
-def heading(verdicts: Sequence[Verdict]) -> str:
+def heading(verdicts: Sequence[ClaimVerdict]) -> str:
     """The header of the column of verdicts."""
     return heading_for(all_of(verdicts))
 

@@ -1,4 +1,1 @@
-"""Compares variants: the one estimator behind all tables, figures and verdicts.
-
-May import: common, `statistics`, `runs`, `measures`.
-"""
+"""Compares variants: the one estimator behind all tables, figures and verdicts."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from analysis.measures.collapses import Collapse
-from analysis.measures.conditions import Condition, counted
-from analysis.runs import MARK
-from analysis.runs.replicates import seed_range
+from minrl.analysis.measures.collapses import Collapse
+from minrl.analysis.measures.conditions import Condition, counted
+from minrl.analysis.runs import MARK
+from minrl.analysis.runs.replicates import seed_range
 
 NO_PARTNER, NOT_MEASURED = "without a partner", "not measured"
 _LEFT_OUT, _USED, COLLAPSED = "left out", "used although not complete", "collapsed"

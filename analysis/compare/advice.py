@@ -9,17 +9,17 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PairedDifference, written
-from analysis.compare.estimator import Method, is_interim
-from analysis.compare.methods import not_excluded
-from analysis.compare.ranking import Ranked
-from analysis.measures.conditions import FAILED, Condition
-from analysis.measures.cost import duration
-from analysis.measures.numbers import percent
-from analysis.statistics.forecast import MORE, WORTH, new_studies
-from analysis.statistics.means import ALPHA, LEAST, Estimate
-from trainer.values import plural
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PairedDifference, written
+from minrl.analysis.compare.estimator import Method, is_interim
+from minrl.analysis.compare.methods import not_excluded
+from minrl.analysis.compare.ranking import Ranked
+from minrl.analysis.measures.conditions import FAILED, Condition
+from minrl.analysis.measures.cost import duration
+from minrl.analysis.measures.numbers import percent
+from minrl.analysis.statistics.forecast import MORE, WORTH, new_studies
+from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate
+from minrl.core.values import plural
 
 
 class Action(StrEnum):

@@ -10,19 +10,28 @@ from math import nan
 import pandas as pd
 from rich.table import Table
 
-from analysis.compare import accounts
-from analysis.compare.comparisons import Comparisons, NoPairError
-from analysis.compare.contrast import plain_table
-from analysis.compare.difference import PairedDifference, written
-from analysis.compare.methods import collapse_lines, method_lines
-from analysis.compare.ranking import PLUS_MINUS, SINGLE, Ranked, are_single, main_rankings, ranking, sentences, size
-from analysis.measures import headlines
-from analysis.measures.benchmarks import MEAN
-from analysis.measures.budget import explained, has_budget
-from analysis.measures.endpoints import SHARE
-from analysis.measures.ends import ENDS
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
+from minrl.analysis.compare import accounts
+from minrl.analysis.compare.comparisons import Comparisons, NoPairError
+from minrl.analysis.compare.contrast import plain_table
+from minrl.analysis.compare.difference import PairedDifference, written
+from minrl.analysis.compare.methods import collapse_lines, method_lines
+from minrl.analysis.compare.ranking import (
+    PLUS_MINUS,
+    SINGLE,
+    Ranked,
+    are_single,
+    main_rankings,
+    ranking,
+    sentences,
+    size,
+)
+from minrl.analysis.measures import headlines
+from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.budget import explained, has_budget
+from minrl.analysis.measures.endpoints import SHARE
+from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
 
 LATE = headlines.LATE
 LATE_NOTE = "Late: mean over the last quarter of the steps."

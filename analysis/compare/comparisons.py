@@ -8,29 +8,29 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
-from analysis.compare.difference import PairedDifference, paired_difference
-from analysis.compare.estimator import Differences, Method, looks_of
-from analysis.compare.over_problems import ByProblem
-from analysis.compare.pairs import Pairing, Variants
-from analysis.compare.request import Comparison, Kind
-from analysis.compare.width import Width, Widths
-from analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
-from analysis.measures.budget import check_budget
-from analysis.measures.cost import cost_of
-from analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
-from analysis.measures.ends import END, ENDS, STEADY
-from analysis.measures.headlines import headlines, is_accuracy, meaning
-from analysis.measures.lookup import look_up
-from analysis.measures.metric_words import WORDS, imported_names, is_logged
-from analysis.measures.numbers import TINY, scale_of
-from analysis.measures.outcomes import at_end
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported, slices
-from analysis.runs.comparability import studied
-from analysis.runs.pool import pool
-from analysis.runs.tuning import refuse_tuning
-from analysis.runs.untrained import UNTRAINED, with_untrained
-from trainer.errors import ConfigError, nearest
+from minrl.analysis.compare.difference import PairedDifference, paired_difference
+from minrl.analysis.compare.estimator import Differences, Method, looks_of
+from minrl.analysis.compare.over_problems import ByProblem
+from minrl.analysis.compare.pairs import Pairing, Variants
+from minrl.analysis.compare.request import Comparison, Kind
+from minrl.analysis.compare.width import Width, Widths
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
+from minrl.analysis.measures.budget import check_budget
+from minrl.analysis.measures.cost import cost_of
+from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
+from minrl.analysis.measures.ends import END, ENDS, STEADY
+from minrl.analysis.measures.headlines import headlines, is_accuracy, meaning
+from minrl.analysis.measures.lookup import look_up
+from minrl.analysis.measures.metric_words import WORDS, imported_names, is_logged
+from minrl.analysis.measures.numbers import TINY, scale_of
+from minrl.analysis.measures.outcomes import at_end
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported, slices
+from minrl.analysis.runs.comparability import studied
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.tuning import refuse_tuning
+from minrl.analysis.runs.untrained import UNTRAINED, with_untrained
+from minrl.core.errors import ConfigError, nearest
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare"]
 

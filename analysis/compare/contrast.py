@@ -6,25 +6,25 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from rich.table import Table
 
-from analysis.compare import accounts
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PairedDifference, spread, written
-from analysis.compare.estimator import Method
-from analysis.compare.methods import collapse_lines, collapsed_variants, method_lines
-from analysis.compare.ranking import Ranked, told
-from analysis.measures import headlines
-from analysis.measures.budget import explained
-from analysis.measures.endpoints import ENDPOINTS, SHARE
-from analysis.measures.ends import END, STEADY
-from analysis.measures.metric_words import is_logged
-from analysis.measures.outcomes import has_single_runs
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
-from analysis.runs.comparability import Difference
-from analysis.runs.settings import Switch, no_switch, switches
-from analysis.runs.untrained import has_untrained
-from analysis.statistics.means import ALPHA
-from trainer.errors import ConfigError
+from minrl.analysis.compare import accounts
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PairedDifference, spread, written
+from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.methods import collapse_lines, collapsed_variants, method_lines
+from minrl.analysis.compare.ranking import Ranked, told
+from minrl.analysis.measures import headlines
+from minrl.analysis.measures.budget import explained
+from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE
+from minrl.analysis.measures.ends import END, STEADY
+from minrl.analysis.measures.metric_words import is_logged
+from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.comparability import Difference
+from minrl.analysis.runs.settings import Switch, no_switch, switches
+from minrl.analysis.runs.untrained import has_untrained
+from minrl.analysis.statistics.means import ALPHA
+from minrl.core.errors import ConfigError
 
 # The rows of the table for minrl's trainer. For other runs, their headlines come first.
 TOLD = (

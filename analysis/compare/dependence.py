@@ -10,16 +10,16 @@ from collections.abc import Mapping, Sequence
 
 from rich.table import Table
 
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.contrast import plain_table
-from analysis.compare.difference import written
-from analysis.compare.ranking import Ranked, are_single, ranking
-from analysis.measures.ends import STEADY
-from analysis.measures.metric_words import is_logged
-from analysis.measures.x_axis import XAxis
-from analysis.runs.frames import as_written
-from analysis.runs.slices import averaged_axes
-from trainer.values import few
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.contrast import plain_table
+from minrl.analysis.compare.difference import written
+from minrl.analysis.compare.ranking import Ranked, are_single, ranking
+from minrl.analysis.measures.ends import STEADY
+from minrl.analysis.measures.metric_words import is_logged
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.core.values import few
 
 # These show whether a difference moves. The final evaluation has no value at another budget, so its own noise would
 # look like a change.

@@ -7,16 +7,16 @@ from math import inf, isfinite, nan
 
 import pandas as pd
 
-from analysis.compare import accounts
-from analysis.compare.accounts import Account
-from analysis.compare.estimator import Checked, Differences, Doubt, Method, estimated, two_sided
-from analysis.compare.over_problems import OverProblems
-from analysis.measures.endpoints import Endpoint
-from analysis.measures.headlines import more_is_better
-from analysis.measures.numbers import number
-from analysis.measures.x_axis import XAxis
-from analysis.statistics.looks import Looks
-from analysis.statistics.means import ALPHA, LEAST, as_float, estimate, subject
+from minrl.analysis.compare import accounts
+from minrl.analysis.compare.accounts import Account
+from minrl.analysis.compare.estimator import Checked, Differences, Doubt, Method, estimated, two_sided
+from minrl.analysis.compare.over_problems import OverProblems
+from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.headlines import more_is_better
+from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.means import ALPHA, LEAST, as_float, estimate, subject
 
 RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused", "collapsed"]
 PLUS_MINUS = "\N{PLUS-MINUS SIGN}"

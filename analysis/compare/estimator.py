@@ -14,12 +14,12 @@ from functools import cached_property
 import numpy as np
 import pandas as pd
 
-from analysis.compare.accounts import Account, left_out, notes
-from analysis.runs import Runs
-from analysis.runs.replicates import BASE_SEED as BASE
-from analysis.statistics.looks import Looks
-from analysis.statistics.means import LEAST, About, Array, Estimate, as_float, estimate, subject
-from analysis.statistics.unpaired import like_repeats, subject_of_both, welch
+from minrl.analysis.compare.accounts import Account, left_out, notes
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.replicates import BASE_SEED as BASE
+from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.means import LEAST, About, Array, Estimate, as_float, estimate, subject
+from minrl.analysis.statistics.unpaired import like_repeats, subject_of_both, welch
 
 SEED = "seed"
 

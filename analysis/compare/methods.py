@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from analysis.compare.accounts import NO_PARTNER, collapse_count, listed
-from analysis.compare.difference import PairedDifference, size
-from analysis.compare.estimator import Method
-from analysis.measures.conditions import Condition
-from analysis.statistics.falls import highest_rate
-from analysis.statistics.means import LEAST
-from trainer.values import few
+from minrl.analysis.compare.accounts import NO_PARTNER, collapse_count, listed
+from minrl.analysis.compare.difference import PairedDifference, size
+from minrl.analysis.compare.estimator import Method
+from minrl.analysis.measures.conditions import Condition
+from minrl.analysis.statistics.falls import highest_rate
+from minrl.analysis.statistics.means import LEAST
+from minrl.core.values import few
 
 
 def method_lines(found: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 
 import pandas as pd
 
-from analysis.compare.subtraction import Subtraction
-from analysis.measures.endpoints import WINDOW_SHARE, Endpoint, late
-from analysis.measures.problems import ProblemResults
-from analysis.runs import Runs
-from analysis.runs.problems import reproduces
-from analysis.statistics.means import LEAST, Estimate, as_float, estimate
-from analysis.statistics.unpaired import mean_of
+from minrl.analysis.compare.subtraction import Subtraction
+from minrl.analysis.measures.endpoints import WINDOW_SHARE, Endpoint, late
+from minrl.analysis.measures.problems import ProblemResults
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.problems import reproduces
+from minrl.analysis.statistics.means import LEAST, Estimate, as_float, estimate
+from minrl.analysis.statistics.unpaired import mean_of
 
 
 @dataclass(frozen=True)

@@ -15,29 +15,29 @@ from typing import Any, Protocol
 import numpy as np
 import pandas as pd
 
-from analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out
-from analysis.compare.estimator import SEED, Cells, Differences
-from analysis.compare.request import Comparison
-from analysis.compare.samples import apart
-from analysis.compare.subtraction import Sides, Subtraction, by_unit
-from analysis.measures.budget import is_measurable
-from analysis.measures.collapses import Collapses
-from analysis.measures.conditions import Condition, planned_point
-from analysis.measures.endpoints import Endpoint
-from analysis.measures.ends import Ends
-from analysis.measures.histories import AfterStop, Histories
-from analysis.measures.pair_endpoints import PairEndpoint
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported, without_seed
-from analysis.runs.comparability import check_comparable
-from analysis.runs.frames import means
-from analysis.runs.names import Names, kinds_of
-from analysis.runs.replicates import BASE_SEED as BASE
-from analysis.runs.slices import would_be_at
-from analysis.runs.untrained import is_untrained, with_untrained
-from analysis.statistics.means import LEAST
-from trainer import keys
-from trainer.errors import ConfigError, nearest
+from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out
+from minrl.analysis.compare.estimator import SEED, Cells, Differences
+from minrl.analysis.compare.request import Comparison
+from minrl.analysis.compare.samples import apart
+from minrl.analysis.compare.subtraction import Sides, Subtraction, by_unit
+from minrl.analysis.measures.budget import is_measurable
+from minrl.analysis.measures.collapses import Collapses
+from minrl.analysis.measures.conditions import Condition, planned_point
+from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.ends import Ends
+from minrl.analysis.measures.histories import AfterStop, Histories
+from minrl.analysis.measures.pair_endpoints import PairEndpoint
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported, without_seed
+from minrl.analysis.runs.comparability import check_comparable
+from minrl.analysis.runs.frames import means
+from minrl.analysis.runs.names import Names, kinds_of
+from minrl.analysis.runs.replicates import BASE_SEED as BASE
+from minrl.analysis.runs.slices import would_be_at
+from minrl.analysis.runs.untrained import is_untrained, with_untrained
+from minrl.analysis.statistics.means import LEAST
+from minrl.core import keys
+from minrl.core.errors import ConfigError, nearest
 
 __all__ = ["SEED", "Cells", "Design", "Differences", "Pairing", "Variants", "has_value", "no_run_of", "place"]
 

@@ -7,16 +7,16 @@ from dataclasses import dataclass
 from math import inf, isnan
 from typing import Any
 
-from analysis.compare.accounts import is_single, listed
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PLUS_MINUS as PLUS_MINUS
-from analysis.compare.difference import PairedDifference, written
-from analysis.compare.difference import size as size
-from analysis.compare.methods import collapsed_variants
-from analysis.measures.headlines import leading
-from analysis.statistics.holm import holm
-from analysis.statistics.means import ALPHA, LEAST
-from trainer.values import few
+from minrl.analysis.compare.accounts import is_single, listed
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PLUS_MINUS as PLUS_MINUS
+from minrl.analysis.compare.difference import PairedDifference, written
+from minrl.analysis.compare.difference import size as size
+from minrl.analysis.compare.methods import collapsed_variants
+from minrl.analysis.measures.headlines import leading
+from minrl.analysis.statistics.holm import holm
+from minrl.analysis.statistics.means import ALPHA, LEAST
+from minrl.core.values import few
 
 SINGLE = "One run for each variant cannot show whether a difference is more than chance"
 TOO_FEW = f"Fewer than {LEAST} runs of a variant cannot show whether a difference is more than chance"

@@ -9,16 +9,16 @@ from collections.abc import Sequence
 from math import isfinite
 from typing import Any
 
-from analysis.compare import require
-from analysis.compare.accounts import Account
-from analysis.compare.advice import NextStep, most_useful, next_step
-from analysis.compare.beside import beside
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PairedDifference
-from analysis.compare.ranking import Ranked
-from analysis.compare.require import Answer, Judged, Requirement, judge, overall
-from analysis.runs import without_seed
-from analysis.statistics.falls import highest_rate
+from minrl.analysis.compare import require
+from minrl.analysis.compare.accounts import Account
+from minrl.analysis.compare.advice import NextStep, most_useful, next_step
+from minrl.analysis.compare.beside import beside
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PairedDifference
+from minrl.analysis.compare.ranking import Ranked
+from minrl.analysis.compare.require import Answer, Judged, Requirement, judge, overall
+from minrl.analysis.runs import without_seed
+from minrl.analysis.statistics.falls import highest_rate
 
 FORMAT, VERSION = "minrl-compare", 1
 Record = dict[str, Any]

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
-from analysis.measures.endpoints import Endpoint, endpoint_of
-from analysis.measures.ends import ENDS
-from analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
-from analysis.measures.x_axis import XAxis
+from minrl.analysis.measures.endpoints import Endpoint, endpoint_of
+from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
+from minrl.analysis.measures.x_axis import XAxis
 
 
 class Kind(StrEnum):

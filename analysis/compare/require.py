@@ -19,18 +19,18 @@ from enum import IntEnum
 
 import numpy as np
 
-from analysis.compare.accounts import NO_PARTNER, Account, described
-from analysis.compare.advice import Action, Chance, NextStep, as_text, chances, repeats_needed
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.difference import PairedDifference, spread, written
-from analysis.compare.estimator import Doubt, Method, is_interim
-from analysis.measures.conditions import Condition
-from analysis.measures.ends import EVALUATED_AFTER
-from analysis.statistics.forecast import WORTH
-from analysis.statistics.means import ALPHA, LEAST, Array, Estimate, as_float
-from analysis.statistics.power import POWER, power_at, shift_needed
-from trainer.errors import ConfigError
-from trainer.values import plural
+from minrl.analysis.compare.accounts import NO_PARTNER, Account, described
+from minrl.analysis.compare.advice import Action, Chance, NextStep, as_text, chances, repeats_needed
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PairedDifference, spread, written
+from minrl.analysis.compare.estimator import Doubt, Method, is_interim
+from minrl.analysis.measures.conditions import Condition
+from minrl.analysis.measures.ends import EVALUATED_AFTER
+from minrl.analysis.statistics.forecast import WORTH
+from minrl.analysis.statistics.means import ALPHA, LEAST, Array, Estimate, as_float
+from minrl.analysis.statistics.power import POWER, power_at, shift_needed
+from minrl.core.errors import ConfigError
+from minrl.core.values import plural
 
 _FORM = re.compile(r"\s*(?P<metric>.+?)\s*(?P<sign>>=|<=)\s*(?P<margin>[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?)\s*")
 

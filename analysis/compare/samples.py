@@ -8,14 +8,14 @@ from dataclasses import dataclass, replace
 import numpy as np
 import pandas as pd
 
-from analysis.compare.estimator import SEED, Check, Doubt, Sample, Samples
-from analysis.compare.request import Comparison
-from analysis.compare.subtraction import Sides, Subtraction, by_unit, of_one_run
-from analysis.measures.endpoints import Endpoint
-from analysis.measures.headlines import more_is_better
-from analysis.runs.replicates import BASE_SEED as BASE
-from analysis.runs.untrained import is_untrained
-from analysis.statistics.unpaired import are_confounded
+from minrl.analysis.compare.estimator import SEED, Check, Doubt, Sample, Samples
+from minrl.analysis.compare.request import Comparison
+from minrl.analysis.compare.subtraction import Sides, Subtraction, by_unit, of_one_run
+from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.headlines import more_is_better
+from minrl.analysis.runs.replicates import BASE_SEED as BASE
+from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.statistics.unpaired import are_confounded
 
 
 @dataclass(frozen=True)

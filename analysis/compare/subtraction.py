@@ -9,20 +9,20 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from analysis.compare.estimator import SEED, Check, Doubt
-from analysis.compare.request import Comparison
-from analysis.measures.budget import AT_THE_END, Budget, Units
-from analysis.measures.conditions import conditions
-from analysis.measures.endpoints import Endpoint
-from analysis.measures.headlines import more_is_better
-from analysis.measures.histories import Histories
-from analysis.measures.pair_endpoints import PairEndpoint
-from analysis.measures.x_axis import XAxis
-from analysis.runs.replicates import BASE_SEED as BASE
-from analysis.runs.untrained import is_untrained
-from analysis.statistics.means import Array
-from trainer.errors import ConfigError
-from trainer.values import plural
+from minrl.analysis.compare.estimator import SEED, Check, Doubt
+from minrl.analysis.compare.request import Comparison
+from minrl.analysis.measures.budget import AT_THE_END, Budget, Units
+from minrl.analysis.measures.conditions import conditions
+from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.headlines import more_is_better
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.pair_endpoints import PairEndpoint
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.replicates import BASE_SEED as BASE
+from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.statistics.means import Array
+from minrl.core.errors import ConfigError
+from minrl.core.values import plural
 
 Sides = tuple[Sequence[str], Sequence[str]]  # the variants `of` and `against`
 

@@ -8,12 +8,12 @@ from statistics import median
 
 import numpy as np
 
-from analysis.compare.estimator import Differences
-from analysis.measures.evaluations import RECORDED, ByProblem, Drawn, Evaluations, by_problem
-from analysis.runs import Runs, is_custom, is_imported
-from analysis.runs.archive import ENDING
-from analysis.statistics.components import Components, components
-from analysis.statistics.means import About, subject
+from minrl.analysis.compare.estimator import Differences
+from minrl.analysis.measures.evaluations import RECORDED, ByProblem, Drawn, Evaluations, by_problem
+from minrl.analysis.runs import Runs, is_custom, is_imported
+from minrl.analysis.runs.archive import ENDING
+from minrl.analysis.statistics.components import Components, components
+from minrl.analysis.statistics.means import About, subject
 
 RESPONSES = 64  # per problem: the default of `minrl reevaluate`
 WORTH = 0.1  # advice is given only if it would narrow the interval by this share

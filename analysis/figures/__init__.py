@@ -1,41 +1,37 @@
-"""The figures, one file each.
-
-May import: common, `statistics`, `paper`, `runs`, `measures`, `compare`.
-"""
+"""The figures, one file each."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from functools import partial
 
-from analysis.figures.ablation import ablation
-from analysis.figures.canvas import Drawing
-from analysis.figures.composition import composition
-from analysis.figures.differences import differences, no_difference
-from analysis.figures.divergence import divergence
-from analysis.figures.effects import effects, no_effect
-from analysis.figures.frontier import frontier
-from analysis.figures.learning import learning_curves, no_curves
-from analysis.figures.needs import Figure, Needs, Summary, prepared
-from analysis.figures.overlay import PAPER_PAIR, overlay, too_many
-from analysis.figures.panels import kl_panel
-from analysis.figures.paper_figure_1 import paper_figure_1
-from analysis.figures.paper_figure_2 import VARIANTS as FIGURE_2
-from analysis.figures.paper_figure_2 import paper_figure_2
-from analysis.figures.paper_figure_3 import paper_figure_3
-from analysis.figures.paper_figure_4 import VARIANTS as FIGURE_4
-from analysis.figures.paper_figure_4 import paper_figure_4
-from analysis.figures.passk import pass_at_k, unsolved
-from analysis.figures.scores import no_scores, scores
-from analysis.figures.sensitivity import no_axis, sensitivity
-from analysis.figures.spaghetti import spaghetti
-from analysis.figures.spread import seed_spread, too_few
-from analysis.figures.trajectories import trajectories
-from analysis.measures.outcomes import has_single_runs
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
-from trainer import keys
-from trainer.terminal import followed
+from minrl.analysis.figures.ablation import ablation
+from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.composition import composition
+from minrl.analysis.figures.differences import differences, no_difference
+from minrl.analysis.figures.divergence import divergence
+from minrl.analysis.figures.effects import effects, no_effect
+from minrl.analysis.figures.learning import learning_curves, no_curves
+from minrl.analysis.figures.needs import Figure, Needs, Summary, prepared
+from minrl.analysis.figures.overlay import PAPER_PAIR, overlay, too_many
+from minrl.analysis.figures.panels import kl_panel
+from minrl.analysis.figures.paper_figure_1 import paper_figure_1
+from minrl.analysis.figures.paper_figure_2 import VARIANTS as FIGURE_2
+from minrl.analysis.figures.paper_figure_2 import paper_figure_2
+from minrl.analysis.figures.paper_figure_3 import paper_figure_3
+from minrl.analysis.figures.paper_figure_4 import VARIANTS as FIGURE_4
+from minrl.analysis.figures.paper_figure_4 import paper_figure_4
+from minrl.analysis.figures.passk import pass_at_k, unsolved
+from minrl.analysis.figures.plane import frontier, trajectories
+from minrl.analysis.figures.scores import no_scores, scores
+from minrl.analysis.figures.sensitivity import no_axis, sensitivity
+from minrl.analysis.figures.spaghetti import spaghetti
+from minrl.analysis.figures.spread import seed_spread, too_few
+from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported
+from minrl.core import keys
+from minrl.core.terminal import followed
 
 # Metrics that the figures need, as patterns for `analysis.runs.load.load`.
 METRIC_KEYS = (

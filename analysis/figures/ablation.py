@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from analysis.figures.canvas import Drawing, Heading
-from analysis.figures.findings import levels
-from analysis.figures.panels import (
+from minrl.analysis.figures.canvas import Drawing, Heading
+from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
     MEASURED_ON,
@@ -16,8 +16,8 @@ from analysis.figures.panels import (
     kl_panel,
     names_of_levels,
 )
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
 
 # The paper's reward axis is (1 + mean of the -1/+1 reward) / 2, which equals the share correct.
 REWARD = replace(ACCURACY, title="Reward (training accuracy)")

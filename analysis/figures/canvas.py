@@ -14,8 +14,8 @@ import pandas as pd
 import plotly.graph_objects as go
 from plotly.subplots import make_subplots
 
-from analysis.figures.style import FAINT_INK, FONT, GRID, INK, Look
-from trainer.escapes import as_plotly_text
+from minrl.analysis.figures.style import FAINT_INK, FONT, GRID, INK, Look
+from minrl.core.escapes import as_plotly_text
 
 WIDTH = 1080  # pixels; fits two columns of a paper at twice the resolution, or the window of a laptop
 _LEFT, _LEGEND_ROW, _ROW_GAP = 66, 21, 62

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from analysis.figures.style import looks
-from analysis.measures.conditions import marks
-from analysis.measures.curves import BAND, BAND_OVER_BASES
-from analysis.measures.outcomes import has_single_runs
-from analysis.runs import Runs, is_imported
-from analysis.runs.frames import as_written
-from analysis.runs.names import describe
-from analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.conditions import marks
+from minrl.analysis.measures.curves import BAND, BAND_OVER_BASES
+from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.names import describe
+from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
 
 
 def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False) -> str:

@@ -5,16 +5,16 @@ from __future__ import annotations
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
-from analysis.figures.caption import caption
-from analysis.figures.findings import by_variant, mean_by_point, means_of, when_ended
-from analysis.figures.panels import drawn_looks
-from analysis.figures.style import BLUE, ORANGE, SKY, Look
-from analysis.measures.curves import curves
-from analysis.measures.outcomes import late_by_run
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from trainer import keys
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import by_variant, mean_by_point, means_of, when_ended
+from minrl.analysis.figures.panels import drawn_looks
+from minrl.analysis.figures.style import BLUE, ORANGE, SKY, Look
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core import keys
 
 MOST_COLUMNS = 4
 

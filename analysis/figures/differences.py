@@ -13,25 +13,31 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
-from analysis.figures.caption import caption
-from analysis.figures.findings import difference_from, names_of
-from analysis.figures.needs import labels_of
-from analysis.figures.panels import SMOOTHING, Panel, add_curves, compared, drawn_looks, measured_on
-from analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
-from analysis.figures.style import INK, Look, is_built_in, looks, variant_of
-from analysis.measures.benchmarks import MEAN, base_variant, benchmarks
-from analysis.measures.conditions import marks
-from analysis.measures.differences import SINGLE, mean_differences, pairs_of_runs, single_differences, without_pairs
-from analysis.measures.headlines import columns, headlines, is_shown_by
-from analysis.measures.histories import Histories
-from analysis.measures.outcomes import has_single_runs
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
-from analysis.runs.replicates import bases
-from analysis.statistics.means import LEAST
-from trainer.escapes import for_figure
-from trainer.values import plural
+from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import difference_from, names_of
+from minrl.analysis.figures.needs import labels_of
+from minrl.analysis.figures.panels import SMOOTHING, Panel, add_curves, compared, drawn_looks, measured_on
+from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
+from minrl.analysis.figures.style import INK, Look, is_built_in, looks, variant_of
+from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks
+from minrl.analysis.measures.conditions import marks
+from minrl.analysis.measures.differences import (
+    SINGLE,
+    mean_differences,
+    pairs_of_runs,
+    single_differences,
+    without_pairs,
+)
+from minrl.analysis.measures.headlines import columns, headlines, is_shown_by
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.replicates import bases
+from minrl.analysis.statistics.means import LEAST
+from minrl.core.escapes import for_figure
+from minrl.core.values import plural
 
 USUAL = "grpo"  # most methods are changes of GRPO
 _CONTROL = {"baseline", "control", "vanilla"}

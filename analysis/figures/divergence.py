@@ -6,15 +6,15 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.figures.canvas import Drawing, Heading, sheet
-from analysis.figures.caption import caption
-from analysis.figures.dots import add_dots, labels_width, name_rows
-from analysis.figures.findings import names_of, when_ended
-from analysis.figures.panels import drawn_looks
-from analysis.measures.outcomes import late_by_run
-from analysis.runs import Runs
-from analysis.statistics.intervals import wilson_interval
-from trainer import keys
+from minrl.analysis.figures.canvas import Drawing, Heading, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.dots import add_dots, labels_width, name_rows
+from minrl.analysis.figures.findings import names_of, when_ended
+from minrl.analysis.figures.panels import drawn_looks
+from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.intervals import wilson_interval
+from minrl.core import keys
 
 DIVERGED, COLLAPSED = "Diverged", "Collapsed"
 COLLAPSE = 0.5  # collapsed: late accuracy is below this share of that in the first steps

@@ -10,7 +10,7 @@ from typing import Any
 import pandas as pd
 import plotly.graph_objects as go
 
-from trainer.escapes import LONGEST_LABEL, for_figure
+from minrl.core.escapes import LONGEST_LABEL, for_figure
 
 COLUMNS = ["panel", "label", "value", "low", "high", "n"]  # the data for `add_dots`, one row per dot
 SHARES, UNBOUNDED = (0.0, 1.0), (-math.inf, math.inf)

@@ -17,11 +17,11 @@ from pathlib import Path
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing
-from analysis.figures.page import PLOTLY, figure_page
-from trainer.escapes import to_csv
-from trainer.files import write_atomically
-from trainer.terminal import followed
+from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.page import PLOTLY, figure_page
+from minrl.core.escapes import to_csv
+from minrl.core.files import write_atomically
+from minrl.core.terminal import followed
 
 NO_BROWSER = (
     "no pictures: no Chrome or Chromium found; install one with `apt-get install chromium` or `plotly_get_chrome`"
@@ -29,7 +29,7 @@ NO_BROWSER = (
 SCALE = 2  # pixels of an image per pixel of the figure
 
 
-def export(
+def write_drawings(
     drawings: Sequence[Drawing],
     folder: Path,
     suffix: str = "",

@@ -11,18 +11,18 @@ from typing import Concatenate, ParamSpec
 import numpy as np
 import pandas as pd
 
-from analysis.compare import accounts
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.estimator import Method
-from analysis.compare.ranking import PLUS_MINUS, SINGLE, main_rankings, ranking, sentences
-from analysis.figures.style import looks
-from analysis.measures.headlines import columns, headlines
-from analysis.measures.numbers import LARGE, TINY
-from analysis.measures.outcomes import has_single_runs, late_by_run
-from analysis.runs import Runs, is_imported
-from analysis.runs.slices import averaged_axes
-from analysis.runs.tuning import is_tuning
-from analysis.statistics.means import LEAST
+from minrl.analysis.compare import accounts
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.ranking import PLUS_MINUS, SINGLE, main_rankings, ranking, sentences
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.headlines import columns, headlines
+from minrl.analysis.measures.numbers import LARGE, TINY
+from minrl.analysis.measures.outcomes import has_single_runs, late_by_run
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.statistics.means import LEAST
 
 P = ParamSpec("P")
 SIGNS = f"{PLUS_MINUS} half of the 95% interval"

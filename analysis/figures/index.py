@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 
-from analysis.figures.page import STYLE, head_of
-from trainer.files import write_atomically
+from minrl.analysis.figures.page import STYLE, head_of
+from minrl.core.files import write_atomically
 
 NAME = "index.html"
 OWN_STYLE = """

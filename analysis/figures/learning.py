@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
-from analysis.figures.canvas import Drawing, Heading
-from analysis.figures.differences import reference
-from analysis.figures.findings import by_variant, levels, mean_by_point, means_of, remarks, when_ended, written
-from analysis.figures.needs import Needs
-from analysis.figures.panels import ACCURACY, ENTROPY, MEASURED_ON, curve_panels, held_out, kl_panel, studied_panels
-from analysis.measures.outcomes import base_values, late_by_run
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
+from minrl.analysis.figures.canvas import Drawing, Heading
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.findings import by_variant, levels, mean_by_point, means_of, remarks, when_ended, written
+from minrl.analysis.figures.needs import Needs
+from minrl.analysis.figures.panels import (
+    ACCURACY,
+    ENTROPY,
+    MEASURED_ON,
+    curve_panels,
+    held_out,
+    kl_panel,
+    studied_panels,
+)
+from minrl.analysis.measures.outcomes import base_values, late_by_run
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported
 
 
 def learning_curves(runs: Runs, x: XAxis) -> Drawing:

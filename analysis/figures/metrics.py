@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from analysis.figures.canvas import Drawing, Heading
-from analysis.figures.findings import levels
-from analysis.figures.panels import curve_panels, held_out, metric_panel
-from analysis.measures.benchmarks import with_mean
-from analysis.measures.endpoints import HELD_OUT, endpoint_of
-from analysis.measures.lookup import look_up
-from analysis.measures.metric_words import imported_names
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from trainer.errors import ConfigError, nearest
+from minrl.analysis.figures.canvas import Drawing, Heading
+from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.panels import curve_panels, held_out, metric_panel
+from minrl.analysis.measures.benchmarks import with_mean
+from minrl.analysis.measures.endpoints import HELD_OUT, endpoint_of
+from minrl.analysis.measures.lookup import look_up
+from minrl.analysis.measures.metric_words import imported_names
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core.errors import ConfigError, nearest
 
 
 def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:

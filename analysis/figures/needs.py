@@ -6,14 +6,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
-from analysis.figures.canvas import Drawing
-from analysis.figures.style import canonical
-from analysis.measures.benchmarks import with_mean
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
-from analysis.runs.frames import as_written
-from analysis.runs.pool import pool
-from analysis.runs.slices import where_most_are
+from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.style import canonical
+from minrl.analysis.measures.benchmarks import with_mean
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.slices import where_most_are
 
 
 @dataclass(frozen=True)

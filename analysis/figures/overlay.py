@@ -8,11 +8,11 @@ from typing import Any
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
-from analysis.figures.caption import caption
-from analysis.figures.findings import levels
-from analysis.figures.needs import labels_of
-from analysis.figures.panels import (
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.needs import labels_of
+from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
     SMOOTHED,
@@ -24,11 +24,11 @@ from analysis.figures.panels import (
     names_of_levels,
     other_kl,
 )
-from analysis.figures.ranges import axis_range, ends_of, mark_beyond
-from analysis.figures.style import Look
-from analysis.measures.curves import curves
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
+from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
+from minrl.analysis.figures.style import Look
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
 
 MOST = 3  # points that can be distinguished if each has two lines in a panel
 PAPER_PAIR = ("raftpp", "grpo")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Heading
+from minrl.analysis.figures.canvas import Heading
 
 PLOTLY = "plotly.min.js"
 # Dark mode inverts figures, and then restores the hue of each variant. On narrow screens the figure scrolls, not the

@@ -9,21 +9,21 @@ from itertools import islice
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
-from analysis.figures.caption import caption
-from analysis.figures.ranges import axis_range, by_point, ends_of, mark_beyond
-from analysis.figures.style import Look, looks
-from analysis.measures.benchmarks import MEAN, benchmarks
-from analysis.measures.curves import curves
-from analysis.measures.endpoints import HELD_OUT, endpoint_of
-from analysis.measures.headlines import columns as shown_columns
-from analysis.measures.headlines import headlines
-from analysis.measures.metric_words import imported_names
-from analysis.measures.outcomes import held_out_keys
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
-from trainer import keys
-from trainer.escapes import for_figure
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.ranges import axis_range, by_point, ends_of, mark_beyond
+from minrl.analysis.figures.style import Look, looks
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.endpoints import HELD_OUT, endpoint_of
+from minrl.analysis.measures.headlines import columns as shown_columns
+from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.measures.metric_words import imported_names
+from minrl.analysis.measures.outcomes import held_out_keys
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported
+from minrl.core import keys
+from minrl.core.escapes import for_figure
 
 SHARE = "share correct"
 

@@ -9,21 +9,21 @@ from typing import Any
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
-from analysis.figures.caption import caption
-from analysis.figures.differences import reference
-from analysis.figures.dots import SHARES, add_dots, add_single_runs, cut_off, name_rows
-from analysis.figures.findings import difference_from
-from analysis.figures.needs import labels_of
-from analysis.figures.panels import BANDED, LATE, add_curves, drawn_looks, held_out
-from analysis.figures.paper_rows import RUNS, SHORT
-from analysis.figures.style import Look, looks
-from analysis.measures.curves import curves
-from analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
-from analysis.measures.x_axis import XAxis
-from analysis.paper import ARXIV, LLAMA, QWEN, table_1
-from analysis.runs import Runs
-from analysis.statistics.intervals import t_interval
+from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.dots import SHARES, add_dots, add_single_runs, cut_off, name_rows
+from minrl.analysis.figures.findings import difference_from
+from minrl.analysis.figures.needs import labels_of
+from minrl.analysis.figures.panels import BANDED, LATE, add_curves, drawn_looks, held_out
+from minrl.analysis.figures.paper_rows import RUNS, SHORT
+from minrl.analysis.figures.style import Look, looks
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.paper import ARXIV, LLAMA, QWEN, table_1
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.intervals import t_interval
 
 SHOWN = ("raft", "raftpp", "grpo", "ppo", "dpo", "reinforce", "reinforce_rej")
 FINAL, TABLE_1 = "final", "paper, table 1"  # values of the column `source`, in addition to RUNS

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from analysis.figures.canvas import Drawing, Heading
-from analysis.figures.findings import levels
-from analysis.figures.needs import labels_of
-from analysis.figures.panels import ACCURACY, ENTROPY, MEASURED_ON, SMOOTHED, SMOOTHING, curve_panels
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
+from minrl.analysis.figures.canvas import Drawing, Heading
+from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.needs import labels_of
+from minrl.analysis.figures.panels import ACCURACY, ENTROPY, MEASURED_ON, SMOOTHED, SMOOTHING, curve_panels
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
 
 LEFT = ("raft", "raftpp_no_clip", "raftpp")
 RIGHT = ("raftpp", "raftpp_clip_higher", "grpo")

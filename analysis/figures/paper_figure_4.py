@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pandas as pd
 
-from analysis.figures.ablation import REWARD
-from analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, finish_x, sheet
-from analysis.figures.caption import caption
-from analysis.figures.findings import levels
-from analysis.figures.needs import labels_of
-from analysis.figures.panels import (
+from minrl.analysis.figures.ablation import REWARD
+from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.needs import labels_of
+from minrl.analysis.figures.panels import (
     BANDED,
     ENTROPY,
     KL,
@@ -21,11 +21,11 @@ from analysis.figures.panels import (
     add_panel,
     drawn_looks,
 )
-from analysis.figures.paper_rows import RUNS, SHORT, add_paper_curves, finish_paper_row, paper_curves, paper_note
-from analysis.measures.curves import curves
-from analysis.measures.x_axis import XAxis
-from analysis.paper import LLAMA
-from analysis.runs import Runs
+from minrl.analysis.figures.paper_rows import RUNS, SHORT, add_paper_curves, finish_paper_row, paper_curves, paper_note
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.paper import LLAMA
+from minrl.analysis.runs import Runs
 
 VARIANTS = (
     "grpo",

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.panels import curve_line
-from analysis.figures.style import looks
-from analysis.measures.curves import COLUMNS
-from analysis.paper import ARXIV, LLAMA, QWEN, digitised_curves
+from minrl.analysis.figures.panels import curve_line
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.curves import COLUMNS
+from minrl.analysis.paper import ARXIV, LLAMA, QWEN, digitised_curves
 
 SHORT = {QWEN: "Qwen2.5-Math-7B", LLAMA: "LLaMA-3.2-3B"}
 RUNS, PAPER = "runs", "paper, digitised"  # values of the column `source` in a drawing's table

@@ -8,16 +8,16 @@ import re
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing, Heading, add_legend, sheet
-from analysis.figures.caption import caption
-from analysis.figures.dots import SHARES, cut_off, reaches
-from analysis.figures.findings import by_variant, means_of, when_ended, written
-from analysis.figures.panels import LATE, drawn_looks
-from analysis.figures.style import GREY, Look
-from analysis.measures.outcomes import base_values, bases_of_runs, held_out_keys, is_all, late_by_run
-from analysis.runs import Runs
-from analysis.statistics.intervals import t_interval
-from trainer import keys
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.dots import SHARES, cut_off, reaches
+from minrl.analysis.figures.findings import by_variant, means_of, when_ended, written
+from minrl.analysis.figures.panels import LATE, drawn_looks
+from minrl.analysis.figures.style import GREY, Look
+from minrl.analysis.measures.outcomes import base_values, bases_of_runs, held_out_keys, is_all, late_by_run
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.intervals import t_interval
+from minrl.core import keys
 
 BASE = Look("base model (step 0)", GREY, "dot")
 ROOM = 0.05  # margin beyond the first and the last k, in decades

@@ -10,16 +10,16 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing, Heading, add_legend, sheet
-from analysis.figures.caption import caption
-from analysis.figures.findings import levels
-from analysis.figures.panels import LEVELS, MEASURED_ON, Panel, drawn_looks
-from analysis.figures.ranges import Ends, axis_range, mark_beyond, usual_ends, within
-from analysis.figures.style import Look
-from analysis.measures.curves import curves
-from analysis.measures.outcomes import late_by_run
-from analysis.runs import Runs
-from analysis.runs.replicates import BASE_SEED, bases
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.panels import ACCURACY, ENTROPY, LEVELS, MEASURED_ON, Panel, drawn_looks, kl_panel
+from minrl.analysis.figures.ranges import Ends, axis_range, mark_beyond, usual_ends, within
+from minrl.analysis.figures.style import Look
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.replicates import BASE_SEED, bases
 
 PATH, RUN, MEAN = "mean path", "run, late", "mean of runs, late"  # values of the column `what` in a drawing's table
 
@@ -152,3 +152,21 @@ def _add_ends(figure: go.Figure, ends: pd.DataFrame, look: Look, point: str) -> 
             1,
             2,
         )
+
+
+# --- frontier ---------------------------------------------------------------------------------------------------------
+# Draws accuracy against KL to the base model: how much a variant learns for its distance (KL efficiency).
+
+
+def frontier(runs: Runs) -> Drawing:
+    """Better variants are further up and to the left: more accuracy at the same KL."""
+    return draw_plane("frontier", runs, Plane("Accuracy against KL to the base", kl_panel(runs), ACCURACY))
+
+
+# --- trajectories -----------------------------------------------------------------------------------------------------
+# Draws accuracy against entropy: how much entropy a variant loses for what it learns.
+
+
+def trajectories(runs: Runs) -> Drawing:
+    """Training moves up, and to the left if entropy falls."""
+    return draw_plane("entropy_accuracy", runs, Plane("Accuracy against entropy", ENTROPY, ACCURACY))

@@ -10,10 +10,10 @@ import pandas as pd
 import plotly.graph_objects as go
 from numpy.typing import ArrayLike
 
-from analysis.figures.canvas import add_note
-from analysis.figures.style import Look
-from analysis.runs import Runs
-from analysis.statistics.means import LEAST
+from minrl.analysis.figures.canvas import add_note
+from minrl.analysis.figures.style import Look
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.means import LEAST
 
 Ends = tuple[float, float]
 

@@ -7,18 +7,18 @@ from typing import Any
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.compare.comparisons import Comparisons
-from analysis.figures.canvas import TITLED_GAP, Drawing, Heading, sheet
-from analysis.figures.caption import caption
-from analysis.figures.differences import reference
-from analysis.figures.dots import labels_width, name_rows
-from analysis.figures.findings import difference_from
-from analysis.figures.style import INK, looks
-from analysis.measures.benchmarks import base_variant, benchmarks
-from analysis.measures.headlines import columns, leading
-from analysis.measures.numbers import number
-from analysis.runs import Runs, is_imported
-from trainer.escapes import for_figure
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.dots import labels_width, name_rows
+from minrl.analysis.figures.findings import difference_from
+from minrl.analysis.figures.style import INK, looks
+from minrl.analysis.measures.benchmarks import base_variant, benchmarks
+from minrl.analysis.measures.headlines import columns, leading
+from minrl.analysis.measures.numbers import number
+from minrl.analysis.runs import Runs, is_imported
+from minrl.core.escapes import for_figure
 
 _ROW = 26  # pixels
 _COLUMNS = 3

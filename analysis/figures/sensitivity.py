@@ -6,16 +6,16 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
-from analysis.figures.caption import caption
-from analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
-from analysis.figures.style import Look, looks
-from analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, late_by_run
-from analysis.runs import Runs
-from analysis.runs.frames import as_written
-from analysis.runs.slices import averaged_axes
-from analysis.statistics.intervals import t_interval
-from trainer import keys
+from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
+from minrl.analysis.figures.style import Look, looks
+from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, late_by_run
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.statistics.intervals import t_interval
+from minrl.core import keys
 
 _APART = 0.012  # distance between the variants' intervals at one value, as a share of the panel
 _WIDEST = 0.25  # largest width of the intervals at one value, as a share of the distance between values

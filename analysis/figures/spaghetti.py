@@ -9,17 +9,26 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
-from analysis.figures.caption import caption
-from analysis.figures.findings import when_ended, written
-from analysis.figures.panels import ACCURACY, ENTROPY, MEASURED_ON, Panel, add_curves, drawn_looks, kl_panel, other_kl
-from analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
-from analysis.figures.style import DASHES, Look
-from analysis.measures.curves import curves, run_curves
-from analysis.measures.outcomes import late_by_run
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.replicates import BASE_SEED, bases, own_bases
+from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import when_ended, written
+from minrl.analysis.figures.panels import (
+    ACCURACY,
+    ENTROPY,
+    MEASURED_ON,
+    Panel,
+    add_curves,
+    drawn_looks,
+    kl_panel,
+    other_kl,
+)
+from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
+from minrl.analysis.figures.style import DASHES, Look
+from minrl.analysis.measures.curves import curves, run_curves
+from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases
 
 _HEIGHT, _GAP = 104, 18  # pixels
 

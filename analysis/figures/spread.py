@@ -7,15 +7,15 @@ from collections.abc import Sequence
 import pandas as pd
 import plotly.graph_objects as go
 
-from analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
-from analysis.figures.caption import caption
-from analysis.figures.findings import by_variant, when_ended
-from analysis.figures.panels import Panel, compared, drawn_looks, held_out
-from analysis.figures.ranges import by_point
-from analysis.measures.curves import run_curves
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from trainer.escapes import for_figure
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import by_variant, when_ended
+from minrl.analysis.figures.panels import Panel, compared, drawn_looks, held_out
+from minrl.analysis.figures.ranges import by_point
+from minrl.analysis.measures.curves import run_curves
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core.escapes import for_figure
 
 FEWEST = 3  # runs
 NOTE = (

@@ -3,8 +3,6 @@
 `sources` finds and reads the files. Each gives pieces of runs (`pieces`), by way of `tables` if it has rows. `families`
 groups files of one form, `names` reads variants and seeds from their paths, `joining` joins the pieces of each run,
 and `assemble` makes the study.
-
-May import: common, `stores`, `runs`, `measures`.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from analysis.stores.points import Floats, Ints
+from minrl.analysis.stores.points import Floats, Ints
 
 Column = tuple[str, Ints, Ints, Floats]  # many values of a metric: its name, their positions in the log, steps, values
 Series = tuple[Ints, Floats]  # steps [n], sorted and without duplicates, and their values [n]

@@ -12,18 +12,18 @@ from itertools import takewhile
 from pathlib import Path
 from string import ascii_letters, digits
 
-from analysis.imports.families import Choice
-from analysis.imports.options import ReadOptions
-from analysis.imports.pieces import Family, Note
-from analysis.imports.sheet import shown
-from analysis.imports.sources import NO_NUMBERS, OTHER_FILES, SETTINGS_READ, Found
-from analysis.imports.study import Imported
-from analysis.imports.tables import NoNumbersError
-from analysis.measures.headlines import headlines, is_shown_by
-from analysis.runs.replicates import seed_range
-from trainer.addresses import public
-from trainer.terminal import inert
-from trainer.values import few, plural
+from minrl.analysis.imports.families import Choice
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.pieces import Family, Note
+from minrl.analysis.imports.sheet import shown
+from minrl.analysis.imports.sources import NO_NUMBERS, OTHER_FILES, SETTINGS_READ, Found
+from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports.tables import NoNumbersError
+from minrl.analysis.measures.headlines import headlines, is_shown_by
+from minrl.analysis.runs.replicates import seed_range
+from minrl.core.addresses import public
+from minrl.core.terminal import escape_all
+from minrl.core.values import few, plural
 
 MOST_VARIANTS, MOST_FILES, MOST_OTHERS = 12, 3, 3
 
@@ -44,7 +44,7 @@ def account(
     for note in dict.fromkeys((*of_files, *(note for family in choice.used for note in family.notes), *notes)):
         lines.append(_told(note, command, options))
     lines += [_told(note, command, options) for note in _skipped(found, choice, is_complete=command[0] == "import")]
-    return [inert(lines[0]), *(f"  {inert(line)}" for line in lines[1:])]
+    return [escape_all(lines[0]), *(f"  {escape_all(line)}" for line in lines[1:])]
 
 
 def _summary(study: Imported) -> str:

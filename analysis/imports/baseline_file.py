@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from trainer.encodings import encoding_of
-from trainer.errors import ConfigError
+from minrl.core.encodings import encoding_of
+from minrl.core.errors import ConfigError
 
 FORMAT = "minrl-baseline"
 SKIPPED = "baselines of minrl, which count only if they are named"

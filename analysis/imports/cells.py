@@ -7,10 +7,10 @@ import unicodedata
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 
-from analysis.imports.words import GENERIC, words_of
-from trainer.tables import name_key
-from trainer.terminal import inert
-from trainer.values import few, kept_as_text, only_spelling, written
+from minrl.analysis.imports.words import GENERIC, words_of
+from minrl.core.tables import name_key
+from minrl.core.terminal import escape_all
+from minrl.core.values import few, kept_as_text, only_spelling, written
 
 Named = Sequence[tuple[str, int | None]]  # the variant and seed of each run
 
@@ -47,7 +47,7 @@ def own_words(name: str, shared: Collection[str]) -> str:
 
 def label_of(name: str) -> str:
     """The name as it is written, with accents in one form (NFC) and control characters escaped."""
-    return inert(unicodedata.normalize("NFC", name).strip()) or "unnamed"
+    return escape_all(unicodedata.normalize("NFC", name).strip()) or "unnamed"
 
 
 def variant_named(name: str, known: Collection[str]) -> str:

@@ -7,13 +7,13 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from analysis.imports import LoggedRun
-from analysis.imports.endings import UNFINISHED, reported_state
-from analysis.imports.study import Cell
-from analysis.imports.tables import EMPTY
-from analysis.imports.words import is_accuracy, is_result, words_of
-from analysis.runs.replicates import seed_range
-from trainer.values import few
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.endings import UNFINISHED, reported_state
+from minrl.analysis.imports.study import Cell
+from minrl.analysis.imports.tables import EMPTY
+from minrl.analysis.imports.words import is_accuracy, is_result, words_of
+from minrl.analysis.runs.replicates import seed_range
+from minrl.core.values import few
 
 _OF_TIME = re.compile(r"time|second|_per_|throughput|memory|duration|mfu|perf/", re.IGNORECASE)
 # Settings that differ between all runs: the run's name, folder and state in W&B and Hugging Face.

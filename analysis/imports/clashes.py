@@ -10,9 +10,9 @@ from dataclasses import replace
 import numpy as np
 import numpy.typing as npt
 
-from analysis.imports import Series
-from analysis.imports.pieces import Family, Note, Placed
-from analysis.imports.words import SETTING, UNTRAINED, are_benchmarks, names_method, words_of
+from minrl.analysis.imports import Series
+from minrl.analysis.imports.pieces import Family, Note, Placed
+from minrl.analysis.imports.words import SETTING, UNTRAINED, are_benchmarks, names_method, words_of
 
 _TAKEN = ("model", "task", "state", "scale", "seed", "step", "key", "value", "point", "sweep", "variant", "hardware")
 OWN = re.compile(r"(^|[._/])(id|name|dir|path|time|date|timestamp|notes|status|state|created|host\w*)$", re.I)

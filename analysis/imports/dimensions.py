@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 import numpy as np
 import pandas as pd
 
-from analysis.imports.columns import Frame
-from analysis.imports.words import SETTING, are_benchmarks, are_splits, is_result, names_measure
-from analysis.stores.points import Floats, Ints
-from trainer.tables import name_key
+from minrl.analysis.imports.columns import Frame
+from minrl.analysis.imports.words import SETTING, are_benchmarks, are_splits, is_result, names_measure
+from minrl.analysis.stores.points import Floats, Ints
+from minrl.core.tables import name_key
 
 _POSITION = re.compile(r"rank|idx|index|sample|micro|batch|epoch|worker|gpu|(^|_)(id|i)$|time|date|step")
 OF_ANSWER = re.compile(

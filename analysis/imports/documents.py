@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from analysis.imports.sheet import Sheet
-from analysis.imports.words import (
+from minrl.analysis.imports.sheet import Sheet
+from minrl.analysis.imports.words import (
     FINAL,
     HELD_OUT,
     SETTING,
@@ -24,11 +24,11 @@ from analysis.imports.words import (
     names_method,
     words_of,
 )
-from trainer.encodings import decoded
-from trainer.errors import ConfigError
-from trainer.limits import LINE_BYTES, NESTING, LimitError, lines_of, parsed_json
-from trainer.tables import open_table
-from trainer.tables.json_rows import rows_of
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LINE_BYTES, NESTING, LimitError, lines_of, parsed_json
+from minrl.core.tables import open_table
+from minrl.core.tables.json_rows import rows_of
 
 Row = dict[str, Any]
 _SCALARS = {str, int, float, bool, type(None)}

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import numpy as np
 
-from analysis.imports import LoggedRun
-from analysis.imports.study import STATES, Cell
-from analysis.measures.histories import NEARLY
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.study import STATES, Cell
+from minrl.analysis.measures.histories import NEARLY
 
 FAR = 0.25
 

@@ -9,15 +9,15 @@ from dataclasses import dataclass, field, replace
 from math import log2
 from pathlib import Path
 
-from analysis.imports.cells import core_words, label_of, own_words, shared_words
-from analysis.imports.clashes import only_real_benchmarks
-from analysis.imports.layouts import VALUE
-from analysis.imports.options import ReadOptions
-from analysis.imports.pieces import Family, Note, Part
-from analysis.imports.placing import GENERAL, place
-from analysis.imports.sources import Found
-from analysis.imports.tables import COUNTED, NoNumbersError
-from analysis.imports.words import (
+from minrl.analysis.imports.cells import core_words, label_of, own_words, shared_words
+from minrl.analysis.imports.clashes import only_real_benchmarks
+from minrl.analysis.imports.layouts import VALUE
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.pieces import Family, Note, Part
+from minrl.analysis.imports.placing import GENERAL, place
+from minrl.analysis.imports.sources import Found
+from minrl.analysis.imports.tables import COUNTED, NoNumbersError
+from minrl.analysis.imports.words import (
     BENCHMARK,
     HELD_OUT,
     SETTING,
@@ -29,9 +29,9 @@ from analysis.imports.words import (
     rank,
     words_of,
 )
-from analysis.measures.headlines import Meaning
-from trainer.errors import ConfigError
-from trainer.values import few
+from minrl.analysis.measures.headlines import Meaning
+from minrl.core.errors import ConfigError
+from minrl.core.values import few
 
 _SAMPLE = 20  # fewer problems are examples to look at, and no evaluation
 

@@ -14,17 +14,17 @@ import pandas as pd
 import pyarrow as pa
 from pyarrow import csv, parquet
 
-from analysis.imports.documents import read_json
-from analysis.imports.formats import console
-from analysis.imports.options import ReadOptions
-from analysis.imports.sheet import Sheet, named_part
-from analysis.imports.tables import NoNumbersError
-from analysis.imports.texts import read_markdown, read_printed
-from trainer.errors import ConfigError
-from trainer.limits import LimitError
-from trainer.tables import frame_of, read_table
-from trainer.tables.columnar import read_sheets
-from trainer.tables.sizes import check_parquet, check_text
+from minrl.analysis.imports.documents import read_json
+from minrl.analysis.imports.formats import console
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.sheet import Sheet, named_part
+from minrl.analysis.imports.tables import NoNumbersError
+from minrl.analysis.imports.texts import read_markdown, read_printed
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LimitError
+from minrl.core.tables import frame_of, read_table
+from minrl.core.tables.columnar import read_sheets
+from minrl.core.tables.sizes import check_parquet, check_text
 
 TABLES = (".csv", ".tsv", ".parquet", ".json", ".jsonl", ".ndjson", ".xlsx", ".xls", ".arrow", ".feather")
 LARGE = 20e6  # bytes; smaller files are read in a few seconds in any format

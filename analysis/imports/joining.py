@@ -8,16 +8,16 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from analysis.imports import LoggedRun, Series
-from analysis.imports.cells import axis_values, spellings
-from analysis.imports.clashes import agree, differ, slot
-from analysis.imports.families import is_evaluation, is_side_note
-from analysis.imports.pieces import Family, Placed
-from analysis.imports.scores import ByStep
-from analysis.imports.words import BENCHMARK, HELD_OUT, TRAINING, is_accuracy, words_of
-from trainer.errors import ConfigError
-from trainer.terminal import inert
-from trainer.values import few
+from minrl.analysis.imports import LoggedRun, Series
+from minrl.analysis.imports.cells import axis_values, spellings
+from minrl.analysis.imports.clashes import agree, differ, slot
+from minrl.analysis.imports.families import is_evaluation, is_side_note
+from minrl.analysis.imports.pieces import Family, Placed
+from minrl.analysis.imports.scores import ByStep
+from minrl.analysis.imports.words import BENCHMARK, HELD_OUT, TRAINING, is_accuracy, words_of
+from minrl.core.errors import ConfigError
+from minrl.core.terminal import escape_all
+from minrl.core.values import few
 
 _OWN = ("run_id", "output_dir", "run_name")  # different in every run
 Key = tuple[str, int | None, tuple[tuple[str, str], ...]]  # variant, seed and axes
@@ -184,9 +184,12 @@ def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], i
         of_training = each.split.lower() in TRAINING or (is_training and not {*words_of(each.split)} & HELD_OUT)
         for metric, (steps, values) in run.metrics.items():
             split = "train" if of_training and is_bare[metric] else each.split if metric in ambiguous else ""
-            key = inert("/".join(filter(None, (each.prefix, split, each.benchmark, metric))))
+            key = escape_all("/".join(filter(None, (each.prefix, split, each.benchmark, metric))))
             if each.benchmark:
-                measured[key] = inert(each.benchmark), inert("/".join(filter(None, (each.prefix, split, metric))))
+                measured[key] = (
+                    escape_all(each.benchmark),
+                    escape_all("/".join(filter(None, (each.prefix, split, metric)))),
+                )
             if each.piece.problems:
                 joined.problems[key] = each.piece.problems
             if (scores := each.piece.scores.get(metric)) and each.split.lower() not in TRAINING:
@@ -268,4 +271,4 @@ def _title(family: Family) -> str:
     names = [words_of(part.file.stem) for part in family.parts if part.file is not None]
     shared = [word for word in (names[0] if names else ()) if all(word in each for each in names)]
     title = family.parts[0].title
-    return inert("_".join(shared[:3] or [family.parts[0].kind]) + (f"_{title}" if title else ""))
+    return escape_all("_".join(shared[:3] or [family.parts[0].kind]) + (f"_{title}" if title else ""))

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 
 import pandas as pd
 
-from analysis.imports.columns import Frame
-from analysis.imports.words import (
+from minrl.analysis.imports.columns import Frame
+from minrl.analysis.imports.words import (
     END,
     GENERIC,
     START,
@@ -20,8 +20,8 @@ from analysis.imports.words import (
     names_measure,
     names_method,
 )
-from trainer.errors import ConfigError
-from trainer.tables import name_key
+from minrl.core.errors import ConfigError
+from minrl.core.tables import name_key
 
 VALUE = "value"  # the metric of columns that contain only the name of a run
 _EXTREMES = re.compile(r"__(MIN|MAX)$")

@@ -17,9 +17,9 @@ from dataclasses import replace
 
 import numpy as np
 
-from analysis.imports import LoggedRun
-from trainer import keys
-from trainer.values import few
+from minrl.analysis.imports import LoggedRun
+from minrl.core import keys
+from minrl.core.values import few
 
 _TRL = {  # also ms-swift and LLaMA-Factory
     "reward": keys.REWARD_MEAN,

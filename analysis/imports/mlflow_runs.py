@@ -14,12 +14,12 @@ from typing import Any
 
 import numpy as np
 
-from analysis.imports import Log, LoggedRun, Series, ordered
-from analysis.stores.open import readable
-from analysis.stores.points import Points
-from trainer.addresses import public
-from trainer.errors import ConfigError, nearest
-from trainer.values import read_yaml
+from minrl.analysis.imports import Log, LoggedRun, Series, ordered
+from minrl.analysis.stores.open import readable
+from minrl.analysis.stores.points import Points
+from minrl.core.addresses import public
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import read_yaml
 
 DATABASES = (".db", ".sqlite", ".sqlite3")
 _RUN_NAME = "mlflow.runName"
@@ -75,7 +75,7 @@ def read_folder(folder: Path, experiment: str | None) -> list[LoggedRun]:
 
 def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
     """The runs of an experiment on a tracking server."""
-    from analysis.stores.server import ServerStore  # only here, because reading files needs no requests
+    from minrl.analysis.stores.server import ServerStore  # only here, because reading files needs no requests
 
     with readable(uri):
         store = ServerStore(uri)

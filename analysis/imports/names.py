@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from analysis.imports.cells import core_words
-from analysis.imports.pieces import Note
-from analysis.imports.words import (
+from minrl.analysis.imports.cells import core_words
+from minrl.analysis.imports.pieces import Note
+from minrl.analysis.imports.words import (
     BENCHMARK,
     END,
     FINAL,
@@ -25,7 +25,7 @@ from analysis.imports.words import (
     USUAL_SEEDS,
     words_of,
 )
-from trainer.values import few
+from minrl.core.values import few
 
 _ENDS = "-_./,: "
 _DATE = r"20\d\d-?[01]\d-?[0-3]\d"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from analysis.imports.names import Name, without_shared
-from trainer.errors import ConfigError
+from minrl.analysis.imports.names import Name, without_shared
+from minrl.core.errors import ConfigError
 
 _FIELDS = {"variant": r".+?", "seed": r"\d+", "step": r"\d+", "benchmark": r"[^/]+?", "split": r"[^/]+?"}
 

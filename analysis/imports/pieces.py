@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
-from analysis.imports import LoggedRun
-from analysis.imports.scores import ByStep
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.scores import ByStep
 
 NO_STEP = 1  # the step of values that have none, until they are placed at the end of their run
 

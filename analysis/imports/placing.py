@@ -6,27 +6,32 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import combinations, takewhile
 from pathlib import Path
 
-from analysis.imports import LoggedRun
-from analysis.imports.cells import label_of
-from analysis.imports.clashes import tell_apart, use_dimensions
-from analysis.imports.names import AS_WRITTEN, Name, read_names
-from analysis.imports.options import ReadOptions
-from analysis.imports.patterns import by_pattern
-from analysis.imports.pieces import Family, Note, Part, Piece, Placed
-from analysis.imports.problems import with_benchmarks, without_shards
-from analysis.imports.repeats import number_repeats
-from analysis.imports.roles import COLUMNS, RUNS
-from analysis.imports.words import (
+import numpy as np
+
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.cells import label_of
+from minrl.analysis.imports.clashes import OWN, differ, slot, tell_apart, use_dimensions
+from minrl.analysis.imports.names import AS_WRITTEN, STAMP, Name, read_names
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.patterns import by_pattern
+from minrl.analysis.imports.pieces import Family, Note, Part, Piece, Placed
+from minrl.analysis.imports.roles import COLUMNS, RUNS
+from minrl.analysis.imports.scores import of_shards
+from minrl.analysis.imports.words import (
+    END,
+    GENERIC,
     HELD_OUT,
     SEEDS,
+    START,
     TRAINING,
     VARIANTS,
     names_method,
     words_of,
 )
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 GENERAL = ("table", "json", "jsonl", "markdown", "console")  # kinds of files that any script may have written
 _ENDINGS = re.compile(
@@ -268,3 +273,141 @@ def _seeds(
         next((seed for seed in (own.seed, path.seed, recorded) if seed is not None and seed != recorded), recorded)
         for own, path, recorded in zip(inner, paths, given, strict=True)
     ]
+
+
+# --- repeats ----------------------------------------------------------------------------------------------------------
+# Finds repeated runs of one variant among runs without seeds.
+
+
+_ID = re.compile(r"(run|rep|repeat|trial)[-_ ]?\d+|(?=.*[a-f])(?=.*\d)[\da-f][\da-f-]{7,}", re.IGNORECASE)
+Run = tuple[str, str, int]  # label, source, and the position among the runs that have both in common
+
+
+def number_repeats(family: Family, paths: Sequence[str]) -> None:
+    """Numbers the runs of a variant that have the same settings, and differ in nothing but a start time or an id.
+
+    Results on problems are no repeats, because they may be evaluations of one model. Other results without curves may
+    be that, too, so they count only next to a column of variants, or if several variants have them.
+
+    paths: of the file of each piece.
+    """
+    by_variant: dict[tuple[object, ...], list[int]] = defaultdict(list)
+    for at, each in enumerate(family.placed):
+        by_variant[each.variant, *each.axes.items()].append(at)
+    alike = [places for places in by_variant.values() if len({_without_ids(paths[at]) for at in places}) == 1]
+    found = [(places, runs) for places in alike if (runs := _repeats([family.placed[at] for at in places]))]
+    pieces = [family.placed[at].piece for places, _ in found for at in places]
+    are_runs = any(piece.run.has_curves or piece.variant is not None for piece in pieces)
+    if len(by_variant) < 2 or len(found) < (1 if are_runs else 2):
+        return
+    for places, runs in found:
+        numbers = {run: number for number, run in enumerate(sorted({*runs}))}
+        for at, run in zip(places, runs, strict=True):
+            family.placed[at] = replace(family.placed[at], seed=numbers[run], is_numbered=True)
+        family.in_order.add(family.placed[places[0]].variant)
+    family.notes.append(Note("runs of one name without seeds count as repeats", "For the newest", ("--newest",)))
+
+
+def _repeats(pieces: Sequence[Placed]) -> list[Run]:
+    """The run of each piece; nothing unless they are several repeats."""
+    if any(each.seed is not None or each.piece.problems or not each.piece.run.metrics for each in pieces):
+        return []
+    slots: dict[object, list[Placed]] = defaultdict(list)
+    runs, seen = [], defaultdict[object, int](int)
+    for each in pieces:
+        run = each.label, each.piece.run.source
+        runs.append((*run, seen[run, slot(each)]))
+        seen[run, slot(each)] += 1
+        slots[slot(each)].append(each)
+    count = len({*runs})
+    return runs if count > 1 and all(len(same) == count and _are_repeats(same) for same in slots.values()) else []
+
+
+def _are_repeats(same: Sequence[Placed]) -> bool:
+    """Copies of a log, resumed runs and one complete run next to failed attempts are no repeats."""
+    runs = [each.piece.run for each in same]
+    lengths = sorted(run.last_step for run in runs)
+    if len({max(1, run.first_step) for run in runs}) > 1 or lengths[-1] != lengths[-2]:
+        return False
+    settings = {
+        frozenset(
+            (key, value) for key, value in it.piece.run.settings.items() if value != it.label and not OWN.search(key)
+        )
+        | {("model", it.piece.run.settings.get("model.path", ""))}
+        for it in same
+    }
+    is_alike = len(settings) == 1 and len({_without_ids(each.label) for each in same}) == 1
+    return is_alike and all(differ(one.metrics, other.metrics) for one, other in combinations(runs, 2))
+
+
+def _without_ids(label: str) -> tuple[str, ...]:
+    parts = [part for part in STAMP.sub("", label).split("/") if not _ID.fullmatch(part)]
+    return tuple(word for part in parts for word in words_of(part) if word not in GENERIC | HELD_OUT | TRAINING)
+
+
+# --- problems ---------------------------------------------------------------------------------------------------------
+# Uses the problems of evaluation files: joins shards such as ``shard_0.jsonl``, and finds benchmarks.
+
+
+_SHARD = re.compile(r"[-_.]?" + START + r"(?:shard|part|chunk|gpu|worker)[-_]?\d+(?:[-_]?of[-_]?\d+)?" + END, re.I)
+
+
+def without_shards(parts: Sequence[Part], notes: list[Note]) -> list[Part]:
+    """One part for all shards of an evaluation. Each shard counts with its number of problems."""
+    groups: dict[object, list[Part]] = defaultdict(list)
+    for part in parts:
+        is_plain = len(part.pieces) == 1 and part.pieces[0].problems and not part.pieces[0].run.has_curves
+        groups[_whole(part.named_by) if is_plain and part.named_by else id(part)].append(part)
+    found = []
+    for path, same in groups.items():
+        if isinstance(path, Path) and len({part.named_by for part in same}) == len(same) > 1:
+            found.append(replace(same[0], named_by=path, pieces=[_joined([part.pieces[0] for part in same])]))
+            notes.append(Note("numbered shards of an evaluation count as one"))
+        else:
+            found += same
+    return found
+
+
+def with_benchmarks(parts: Sequence[Part]) -> list[Part]:
+    """Results on the same problems are of one benchmark. Its name is how all of their names begin or end."""
+    pieces = [(part, piece) for part in parts for piece in part.pieces]
+    if not all(piece.problems and not piece.benchmark for _, piece in pieces):
+        return list(parts)
+    groups = defaultdict(list)
+    for part, piece in pieces:
+        name = piece.run.name or (part.named_by.with_suffix("") if part.named_by else "")
+        groups[piece.problems].append(re.split(r"(?<=[-_/])", f"{name}_"))
+    for end in (1, -1):
+        everywhere = _shared(end, [name for names in groups.values() for name in names])
+        own = {problems: _shared(end, names)[len(everywhere) :][::end] for problems, names in groups.items()}
+        titles = {problems: "".join(words).strip("-_/") for problems, words in own.items()}
+        are_titles = all(titles.values()) and len({*titles.values()}) == len(groups) > 1
+        if are_titles and min(map(len, groups.values())) > 1:
+            return [
+                replace(each, pieces=[replace(it, benchmark=titles[it.problems]) for it in each.pieces])
+                for each in parts
+            ]
+    return list(parts)
+
+
+def _shared(end: int, names: Sequence[Sequence[str]]) -> list[str]:
+    """The words with which all names begin, or with -1 those with which they end, from the last one."""
+    places = zip(*(name[::end] for name in names), strict=False)
+    return [words[0] for words in takewhile(lambda words: len({*words}) == 1, places)]
+
+
+def _whole(path: Path) -> Path:
+    name = _SHARD.sub("", path.stem)
+    return path if name == path.stem else path.parent / f"{name or 'results'}{path.suffix}"
+
+
+def _joined(pieces: Sequence[Piece]) -> Piece:
+    metrics, scores = {}, {}
+    for key in dict.fromkeys(key for piece in pieces for key in piece.run.metrics):
+        having = [piece for piece in pieces if key in piece.run.metrics]
+        values, weights = [it.run.metrics[key][1][0] for it in having], [len(it.problems) for it in having]
+        metrics[key] = having[0].run.metrics[key][0], np.array([np.average(values, weights=weights)])
+        shards = [each for it in having for each in it.scores.get(key, {}).values()]
+        scores[key] = dict.fromkeys(having[0].scores.get(key, {}), of_shards(shards)) if shards else {}
+    problems = frozenset(problem for piece in pieces for problem in piece.problems)
+    return replace(pieces[0], run=replace(pieces[0].run, metrics=metrics), problems=problems, scores=scores)

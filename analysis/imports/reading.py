@@ -6,22 +6,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from analysis.imports import LoggedRun
-from analysis.imports.account import account
-from analysis.imports.assemble import assemble
-from analysis.imports.families import Choice, choose
-from analysis.imports.joining import join
-from analysis.imports.options import ReadOptions
-from analysis.imports.patterns import mismatch
-from analysis.imports.pieces import Note
-from analysis.imports.placing import GENERAL
-from analysis.imports.roles import ATTEMPT, COLUMNS, ROW
-from analysis.imports.sources import KINDS, Found, Progress, read_sources
-from analysis.imports.study import Imported
-from analysis.imports.tables import COUNTED, RESTARTED
-from analysis.imports.words import names_measure
-from trainer.errors import ConfigError, nearest
-from trainer.values import few
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.account import account
+from minrl.analysis.imports.assemble import assemble
+from minrl.analysis.imports.families import Choice, choose
+from minrl.analysis.imports.joining import join
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.patterns import mismatch
+from minrl.analysis.imports.pieces import Note
+from minrl.analysis.imports.placing import GENERAL
+from minrl.analysis.imports.roles import ATTEMPT, COLUMNS, ROW
+from minrl.analysis.imports.sources import KINDS, Found, Progress, read_sources
+from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports.tables import COUNTED, RESTARTED
+from minrl.analysis.imports.words import names_measure
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import few
 
 
 @dataclass(frozen=True)

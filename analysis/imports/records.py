@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from analysis.stores.points import Ints
-from trainer.errors import ConfigError
+from minrl.analysis.stores.points import Ints
+from minrl.core.errors import ConfigError
 
 _BLOCK, _HEADER = 32_768, 7  # of LevelDB's log format, which W&B uses
 _START = b":W&B"

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 import numpy as np
 import pandas as pd
 
-from analysis.imports.columns import Frame
-from analysis.imports.dimensions import OF_ANSWER, Roles, count, find_dimensions, is_benchmark
-from analysis.imports.options import ReadOptions
-from analysis.imports.words import (
+from minrl.analysis.imports.columns import Frame
+from minrl.analysis.imports.dimensions import OF_ANSWER, Roles, count, find_dimensions, is_benchmark
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.words import (
     FINAL,
     SEEDS,
     SETTING,
@@ -23,9 +23,9 @@ from analysis.imports.words import (
     names_method,
     words_of,
 )
-from analysis.stores.points import Floats, Ints
-from trainer.errors import ConfigError
-from trainer.tables import name_key
+from minrl.analysis.stores.points import Floats, Ints
+from minrl.core.errors import ConfigError
+from minrl.core.tables import name_key
 
 ROW = "row"  # for --step and --seed: the position of a row among those of its run
 ATTEMPT = "attempt"  # for --variant and --seed: how often the step counter has started again

@@ -12,10 +12,10 @@ import numpy.typing as npt
 import pandas as pd
 import pyarrow as pa
 
-from analysis.imports import Series
-from analysis.imports.words import is_result
-from analysis.runs.problems import SCHEMA, matched_by, position_ids, reproduces
-from analysis.stores.points import Floats, Ints
+from minrl.analysis.imports import Series
+from minrl.analysis.imports.words import is_result
+from minrl.analysis.runs.problems import SCHEMA, matched_by, position_ids, reproduces
+from minrl.analysis.stores.points import Floats, Ints
 
 Ids = npt.NDArray[np.object_]
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from trainer.errors import ConfigError
-from trainer.limits import LimitError, parsed_json
-from trainer.values import only_spelling, read_yaml, written
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LimitError, parsed_json
+from minrl.core.values import only_spelling, read_yaml, written
 
 LONGEST = 300  # characters; longer values are texts, not settings
 _MODEL = ("model", "model_name", "model_name_or_path", "_name_or_path", "model.path", "model/path")

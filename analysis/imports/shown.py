@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from rich.table import Table
 from rich.text import Text
 
-from analysis.imports.assemble import place_of
-from analysis.imports.study import Cell, Imported
-from trainer.values import few
+from minrl.analysis.imports.assemble import place_of
+from minrl.analysis.imports.study import Cell, Imported
+from minrl.core.values import few
 
 MOST_SEEDS = 12  # columns; further seeds are only counted
 MOST_NAMES = 12

@@ -12,22 +12,22 @@ from functools import partial
 from pathlib import Path
 from shlex import quote
 
-from analysis.imports import LoggedRun, baseline_file, trackers
-from analysis.imports.files import READERS, is_table, read_packed_log
-from analysis.imports.formats import FORMATS, console, sidecars
-from analysis.imports.formats.reading import NO_METRICS
-from analysis.imports.mlflow_runs import read_server
-from analysis.imports.options import ReadOptions
-from analysis.imports.pieces import Part, Piece
-from analysis.imports.settings import read_settings, with_model
-from analysis.imports.sheet import Format, Sheet
-from analysis.imports.tables import NoNumbersError, part_of
-from analysis.imports.texts import read_printed
-from analysis.imports.wandb_server import project_of, read_project
-from trainer.errors import ConfigError
-from trainer.files import local_path
-from trainer.limits import VALUES, LimitError
-from trainer.terminal import inert
+from minrl.analysis.imports import LoggedRun, baseline_file, trackers
+from minrl.analysis.imports.files import READERS, is_table, read_packed_log
+from minrl.analysis.imports.formats import FORMATS, console, sidecars
+from minrl.analysis.imports.formats.reading import NO_METRICS
+from minrl.analysis.imports.mlflow_runs import read_server
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.pieces import Part, Piece
+from minrl.analysis.imports.settings import read_settings, with_model
+from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.analysis.imports.tables import NoNumbersError, part_of
+from minrl.analysis.imports.texts import read_printed
+from minrl.analysis.imports.wandb_server import project_of, read_project
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.limits import VALUES, LimitError
+from minrl.core.terminal import escape_all
 
 Progress = Callable[[int, int], None]  # arguments: files read so far, files to read
 
@@ -334,8 +334,8 @@ def _safe(run: LoggedRun, part: Part) -> LoggedRun:
     """The run without control characters in its names, and with the time of its file if it has none."""
     return replace(
         run,
-        name=inert(run.name),
-        settings={inert(key): inert(value) for key, value in with_model(run.settings).items()},
-        metrics={inert(key): series for key, series in run.metrics.items()},
+        name=escape_all(run.name),
+        settings={escape_all(key): escape_all(value) for key, value in with_model(run.settings).items()},
+        metrics={escape_all(key): series for key, series in run.metrics.items()},
         started_ms=run.started_ms or (0 if part.file is None else round(1000 * part.file.stat().st_mtime)),
     )

@@ -12,15 +12,15 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from analysis.imports import LoggedRun
-from analysis.imports.scores import Scores, table_of
-from analysis.runs import WITHOUT_SEED, Runs
-from analysis.runs.frames import metric_table, run_table
-from analysis.runs.replicates import BASE_SEED
-from analysis.runs.untrained import MARK
-from analysis.stores import StoredRun
-from analysis.stores.points import Points, join
-from trainer import keys
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.scores import Scores, table_of
+from minrl.analysis.runs import WITHOUT_SEED, Runs
+from minrl.analysis.runs.frames import metric_table, run_table
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.untrained import MARK
+from minrl.analysis.stores import StoredRun
+from minrl.analysis.stores.points import Points, join
+from minrl.core import keys
 
 STATES = ("done", "diverged", "failed", "interrupted")
 

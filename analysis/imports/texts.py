@@ -11,10 +11,10 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.imports.sheet import Sheet, named_part
-from analysis.imports.words import HELD_OUT, START, is_result, names_measure, words_of
-from trainer.encodings import decoded
-from trainer.limits import lines_of
+from minrl.analysis.imports.sheet import Sheet, named_part
+from minrl.analysis.imports.words import HELD_OUT, START, is_result, names_measure, words_of
+from minrl.core.encodings import decoded
+from minrl.core.limits import lines_of
 
 _RULE = re.compile(r"\s*\|?(\s*:?-+:?\s*\|)+(\s*:?-+:?\s*)?")
 _MARKUP = re.compile(r"\*\*|`|(?<!\w)__|__(?!\w)|</?(?:b|i|u|em|strong|sup|sub|br)\s*/?>|^[*_](?=.*[*_]$)|[*]$")

@@ -10,11 +10,11 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, TypeVar
 
-from analysis.imports import LoggedRun, tensorboard, trainer_state, wandb_files
-from analysis.imports.mlflow_runs import DATABASES, NoStoreError, read_database, read_folder
-from analysis.imports.options import ReadOptions
-from analysis.imports.pieces import Part, Piece
-from trainer.errors import ConfigError
+from minrl.analysis.imports import LoggedRun, tensorboard, trainer_state, wandb_files
+from minrl.analysis.imports.mlflow_runs import DATABASES, NoStoreError, read_database, read_folder
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.pieces import Part, Piece
+from minrl.core.errors import ConfigError
 
 __all__ = ["KINDS", "Item", "NoStoreError", "kind_of", "part_of", "read"]
 

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from analysis.imports import Log, LoggedRun
-from trainer.errors import ConfigError
-from trainer.limits import LimitError, parsed_json
+from minrl.analysis.imports import Log, LoggedRun
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LimitError, parsed_json
 
 NAME = "trainer_state.json"
 _CHECKPOINT = re.compile(r"checkpoint-\d+")

@@ -12,12 +12,12 @@ from typing import Any
 import numpy as np
 from google.protobuf.message import DecodeError
 
-from analysis.imports import Log, LoggedRun, Series, ordered
-from analysis.imports.messages import wandb_record
-from analysis.imports.records import wandb_records
-from analysis.imports.settings import flat
-from trainer.errors import ConfigError
-from trainer.limits import NESTING, parsed_json
+from minrl.analysis.imports import Log, LoggedRun, Series, ordered
+from minrl.analysis.imports.messages import wandb_record
+from minrl.analysis.imports.records import wandb_records
+from minrl.analysis.imports.settings import flat
+from minrl.core.errors import ConfigError
+from minrl.core.limits import NESTING, parsed_json
 
 PATTERN = "*.wandb"
 # Counters of training steps. W&B's own step counts calls of `log`, and a training step may have several.

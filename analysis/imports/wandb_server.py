@@ -8,11 +8,11 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
-from analysis.imports import LoggedRun
-from analysis.imports.settings import flat
-from analysis.imports.wandb_files import log_of
-from trainer.errors import ConfigError
-from trainer.installation import install_command
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.settings import flat
+from minrl.analysis.imports.wandb_files import log_of
+from minrl.core.errors import ConfigError
+from minrl.core.installation import install_command
 
 SCHEME, _SITE = "wandb:", "https://wandb.ai/"
 _PAUSES = (1, 5)  # seconds before the second and the third attempt to read a run

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from functools import lru_cache
 
-from analysis.measures.headlines import Meaning, meaning
+from minrl.analysis.measures.headlines import Meaning, meaning
 
 START, END = r"(?<![^\W_])", r"(?![^\W_])"  # of a word in a name, in which _ is a separator
 VARIANTS = ("variant", "algorithm", "algo", "method", "loss_type", "adv_estimator", "advantage_estimator")

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import numpy as np
 
-from analysis.imports.study import Imported
-from analysis.runs import Runs
-from analysis.runs.archive import ENDING
-from analysis.runs.archiving import write_study
-from analysis.runs.frames import metric_table
-from analysis.runs.manifest import is_folder_name
-from analysis.runs.source import study_file
-from analysis.stores.points import Points
-from trainer.errors import ConfigError
-from trainer.terminal import followed
+from minrl.analysis.imports.study import Imported
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import ENDING
+from minrl.analysis.runs.archiving import write_study
+from minrl.analysis.runs.frames import metric_table
+from minrl.analysis.runs.manifest import is_folder_name
+from minrl.analysis.runs.source import study_file
+from minrl.analysis.stores.points import Points
+from minrl.core.errors import ConfigError
+from minrl.core.terminal import followed
 
 
 def check_name(name: str, runs_dir: Path, replace: bool) -> Path:

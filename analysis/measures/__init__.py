@@ -1,4 +1,1 @@
-"""Turns runs, or pairs of runs, into numbers.
-
-May import: common, `statistics`, `runs`.
-"""
+"""Turns runs, or pairs of runs, into numbers."""

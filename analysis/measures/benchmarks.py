@@ -9,9 +9,9 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from analysis.measures.outcomes import end_keys, held_out_keys
-from analysis.runs import IMPORTED, Runs
-from trainer import keys
+from minrl.analysis.measures.outcomes import end_keys, held_out_keys
+from minrl.analysis.runs import IMPORTED, Runs
+from minrl.core import keys
 
 MEAN = "benchmark_mean"  # the metric that `with_mean` adds
 MEAN_NAME = "mean"  # its name in tables and options

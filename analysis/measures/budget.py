@@ -6,16 +6,16 @@ from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np
 
-from analysis.measures.curves import by_cost
-from analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, Endpoint, area, early, endpoint_of, late
-from analysis.measures.histories import Histories
-from analysis.measures.spent import spending
-from analysis.measures.x_axis import XAxis
-from analysis.runs.untrained import MARK
-from analysis.statistics.estimators import area_under_curve
-from analysis.statistics.means import Array
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.measures.curves import by_cost
+from minrl.analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, Endpoint, area, early, endpoint_of, late
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.spent import spending
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.untrained import MARK
+from minrl.analysis.statistics.estimators import area_under_curve
+from minrl.analysis.statistics.means import Array
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 Curve = tuple[Array, Array]  # what a run had spent, and the metric's value at this point
 Window = tuple[float, float]  # start and end, as shares of the budget

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from analysis.statistics.holm import holm
-from analysis.statistics.means import ALPHA, Array
+from minrl.analysis.statistics.holm import holm
+from minrl.analysis.statistics.means import ALPHA, Array
 
 LARGE = 0.5  # the smallest change that is listed, as a share of a problem's responses
 RULE = (

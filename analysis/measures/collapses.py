@@ -9,15 +9,15 @@ from functools import cached_property
 import numpy as np
 import pandas as pd
 
-from analysis.measures.benchmarks import MEAN, benchmarks
-from analysis.measures.conditions import Condition, run_conditions
-from analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
-from analysis.measures.headlines import columns, headlines, is_accuracy, meaning, more_is_better
-from analysis.measures.histories import Histories
-from analysis.measures.numbers import number, scale_of
-from analysis.runs.untrained import is_untrained
-from analysis.statistics.falls import LEAST_VALUES, Scale, far_below, shapes
-from trainer import keys
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.conditions import Condition, run_conditions
+from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
+from minrl.analysis.measures.headlines import columns, headlines, is_accuracy, meaning, more_is_better
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.numbers import number, scale_of
+from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.statistics.falls import LEAST_VALUES, Scale, far_below, shapes
+from minrl.core import keys
 
 
 @dataclass(frozen=True)

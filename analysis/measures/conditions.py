@@ -10,13 +10,13 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from analysis.measures.endpoints import WINDOWS, Curves, Endpoint, early
-from analysis.measures.histories import NEARLY, Histories
-from analysis.runs import Runs
-from analysis.runs.frames import point_name
-from analysis.runs.replicates import BASE_SEED
-from analysis.statistics.means import Array
-from trainer import keys
+from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint, early
+from minrl.analysis.measures.histories import NEARLY, Histories
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import point_name
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.statistics.means import Array
+from minrl.core import keys
 
 Mask = npt.NDArray[np.bool_]
 

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 import pandas as pd
 
-from analysis.measures.endpoints import FINAL
-from analysis.measures.evaluation_time import heldout_problems, problems_to_ask, response_seconds
-from analysis.measures.spent import by_step
-from analysis.runs import Runs, is_custom
-from trainer import keys
+from minrl.analysis.measures.endpoints import FINAL
+from minrl.analysis.measures.evaluation_time import heldout_problems, problems_to_ask, response_seconds
+from minrl.analysis.measures.spent import by_step
+from minrl.analysis.runs import Runs, is_custom
+from minrl.core import keys
 
 
 @dataclass(frozen=True)

@@ -15,11 +15,11 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from analysis.measures.spent import by_step, spending
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.statistics.means import Array
-from trainer.errors import ConfigError
+from minrl.analysis.measures.spent import by_step, spending
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.means import Array
+from minrl.core.errors import ConfigError
 
 BAND = "band: lowest to highest seed"
 BAND_OVER_BASES = "band: lowest to highest run of all bases"

@@ -15,16 +15,16 @@ import numpy.typing as npt
 import pandas as pd
 from scipy.special import stdtrit
 
-from analysis.measures.curves import COLUMNS, run_tables
-from analysis.measures.outcomes import bases_of_runs
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, without_seed
-from analysis.runs.replicates import BASE_SEED
-from analysis.runs.untrained import is_untrained
-from analysis.statistics.intervals import paired_intervals
-from analysis.statistics.looks import Looks
-from analysis.statistics.means import LEAST, LEVEL, About, Array, estimate
-from analysis.statistics.unpaired import are_confounded, pooled_error, subject_of_both
+from minrl.analysis.measures.curves import COLUMNS, run_tables
+from minrl.analysis.measures.outcomes import bases_of_runs
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, without_seed
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.statistics.intervals import paired_intervals
+from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.means import LEAST, LEVEL, About, Array, estimate
+from minrl.analysis.statistics.unpaired import are_confounded, pooled_error, subject_of_both
 
 PAIRS = ["point", "base", "seed", "run_id", "against"]
 SINGLE = ["point", "key", "base", "seed", "x", "value"]

@@ -7,9 +7,9 @@ from functools import cached_property
 
 import pandas as pd
 
-from analysis.measures.endpoints import AVERAGED, FINAL
-from analysis.measures.histories import Histories
-from trainer import keys
+from minrl.analysis.measures.endpoints import AVERAGED, FINAL
+from minrl.analysis.measures.histories import Histories
+from minrl.core import keys
 
 END = "end_score"  # of the last policy
 STEADY = "steady_score"  # of the averaged weights if possible, otherwise as `END`

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pandas as pd
 
-from analysis.measures.endpoints import FINAL, HELD_OUT
-from analysis.runs import Runs
-from trainer import keys
+from minrl.analysis.measures.endpoints import FINAL, HELD_OUT
+from minrl.analysis.runs import Runs
+from minrl.core import keys
 
 # An evaluation during training also computes log-probabilities, and draws fewer responses at a time than the one after
 # it, which needs this share of the time for a response. Measured at scale `tiny`: 0.85 instead of 1.81 ms.

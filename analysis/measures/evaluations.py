@@ -8,12 +8,12 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from analysis.measures.endpoints import ENDPOINTS
-from analysis.runs import Runs, is_imported
-from analysis.runs.recorded import recorded_since
-from analysis.runs.samples import AVERAGED, FINAL, SOLVED
-from analysis.statistics.means import Array
-from trainer import keys
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.recorded import recorded_since
+from minrl.analysis.runs.samples import AVERAGED, FINAL, SOLVED
+from minrl.analysis.statistics.means import Array
+from minrl.core import keys
 
 # For each endpoint, the folder in which its evaluations are recorded.
 RECORDED = {"score": SOLVED, "final_score": FINAL, "averaged_score": AVERAGED}

@@ -7,12 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from typing import Any
 
-from analysis.measures.benchmarks import MEAN, benchmarks, minor_metrics
-from analysis.measures.endpoints import ENDPOINTS, METRIC, Endpoint
-from analysis.measures.ends import END, ENDS, STEADY, main_end
-from analysis.measures.metric_words import WORDS, endpoint_named, is_logged, named_like, words_of
-from analysis.runs import Runs, is_custom, is_imported
-from trainer import keys
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks, minor_metrics
+from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC, Endpoint
+from minrl.analysis.measures.ends import END, ENDS, STEADY, main_end
+from minrl.analysis.measures.metric_words import WORDS, endpoint_named, is_logged, named_like, words_of
+from minrl.analysis.runs import Runs, is_custom, is_imported
+from minrl.core import keys
 
 # The columns for minrl's trainer. final_score is shown only if the first column does not contain it.
 LATE = (END, "accuracy_late", "entropy_late", "kl_late", "final_score")

@@ -8,10 +8,10 @@ from typing import Literal
 import numpy as np
 import pandas as pd
 
-from analysis.measures.endpoints import WINDOW_SHARE, Curves, Endpoint, thin
-from analysis.runs import Runs
-from analysis.runs.untrained import is_untrained
-from trainer import keys
+from minrl.analysis.measures.endpoints import WINDOW_SHARE, Curves, Endpoint, thin
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.untrained import is_untrained
+from minrl.core import keys
 
 AfterStop = Literal["carry", "zero"]
 NEARLY = 0.9  # an imported run with this share of the steps that it should have is complete

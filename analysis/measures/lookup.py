@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from analysis.measures.benchmarks import MEAN, MEAN_NAME, benchmarks
-from analysis.measures.endpoints import ENDPOINTS, METRIC
-from analysis.measures.headlines import candidates
-from analysis.measures.metric_words import WORDS, endpoint_named, is_logged
-from analysis.runs import Runs, is_custom, is_imported
-from trainer import former
-from trainer.errors import ConfigError
-from trainer.values import few
+from minrl.analysis.measures.benchmarks import MEAN, MEAN_NAME, benchmarks
+from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC
+from minrl.analysis.measures.headlines import candidates
+from minrl.analysis.measures.metric_words import WORDS, endpoint_named, is_logged
+from minrl.analysis.runs import Runs, is_custom, is_imported
+from minrl.core import former
+from minrl.core.errors import ConfigError
+from minrl.core.values import few
 
 _LISTED = 12  # metrics in a message
 

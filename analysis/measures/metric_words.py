@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 
-from analysis.measures.endpoints import ENDPOINTS, METRIC
-from analysis.measures.ends import END, main_end
-from analysis.runs import IMPORTED, Runs
-from trainer import keys
+from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC
+from minrl.analysis.measures.ends import END, main_end
+from minrl.analysis.runs import IMPORTED, Runs
+from minrl.core import keys
 
 # For each word, the first endpoint or metric that the runs have logged is used.
 WORDS: Mapping[str, Sequence[str]] = {

@@ -8,12 +8,12 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.measures.endpoints import METRIC, endpoint_of
-from analysis.measures.ends import STEADY, Ends
-from analysis.measures.histories import Histories
-from analysis.runs import Runs
-from analysis.runs.replicates import BASE_SEED
-from trainer import keys
+from minrl.analysis.measures.endpoints import METRIC, endpoint_of
+from minrl.analysis.measures.ends import STEADY, Ends
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.core import keys
 
 _AVERAGE = re.compile(r"val/(?P<set>[^/]+)/" + keys.AVERAGE_AT + r"(?P<k>\d+)")
 

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from analysis.measures.endpoints import ENDPOINTS, HELD_OUT, SHARE, STEPS, Endpoint, smoothed
-from analysis.measures.histories import Histories
-from analysis.measures.x_axis import XAxis
-from analysis.statistics.means import Array
-from trainer import keys
+from minrl.analysis.measures.endpoints import ENDPOINTS, HELD_OUT, SHARE, STEPS, Endpoint, smoothed
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.statistics.means import Array
+from minrl.core import keys
 
 
 @dataclass(frozen=True)

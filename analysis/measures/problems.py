@@ -9,13 +9,13 @@ from functools import cache
 import numpy as np
 import pandas as pd
 
-from analysis.measures.benchmarks import MEAN, benchmarks
-from analysis.measures.histories import full_key
-from analysis.runs import MARK, Runs
-from analysis.runs.problems import PROBLEMS, MatchedBy, matched_by, reproduces
-from analysis.runs.recorded import recorded_of
-from analysis.runs.samples import AVERAGED, FINAL, SOLVED
-from trainer import keys
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.histories import full_key
+from minrl.analysis.runs import MARK, Runs
+from minrl.analysis.runs.problems import PROBLEMS, MatchedBy, matched_by, reproduces
+from minrl.analysis.runs.recorded import recorded_of
+from minrl.analysis.runs.samples import AVERAGED, FINAL, SOLVED
+from minrl.core import keys
 
 _FOLDERS = {"val": SOLVED, "final": FINAL, "averaged": AVERAGED}  # by the section of a metric
 _OWN = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import numpy as np
 import pandas as pd
 
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from trainer import keys
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core import keys
 
 # The metrics behind all budgets.
 SPENT = (

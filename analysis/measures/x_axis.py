@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import StrEnum
 
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 
 class XAxis(StrEnum):

@@ -1,8 +1,6 @@
 """Published numbers of arXiv 2504.11343.
 
 They are from version 2, for comparison with the user's runs: table 1, and the digitised curves of figures 3 and 4.
-
-May import: nothing.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Runs as two data frames: read, archived, pooled and checked.
-
-May import: common, `trainer.config`, `stores`.
-"""
+"""Runs as two data frames: read, archived, pooled and checked."""
 
 from __future__ import annotations
 
@@ -14,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 import pandas as pd
 
-from trainer import keys
-from trainer.errors import ConfigError, nearest
+from minrl.core import keys
+from minrl.core.errors import ConfigError, nearest
 
 if TYPE_CHECKING:
     import pyarrow as pa

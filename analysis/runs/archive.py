@@ -21,16 +21,16 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from analysis.runs import ALL_KEYS, Runs
-from analysis.runs.completeness import completeness
-from analysis.runs.frames import TEXT, metric_table, point_names, read_axes
-from analysis.runs.load import unknown_sweep
-from analysis.runs.manifest import UNREADABLE, read_manifest, read_member
-from analysis.runs.names import with_names
-from analysis.stores.points import Points
-from trainer.errors import ConfigError, nearest
-from trainer.limits import LimitError, check_unpacked, check_values
-from trainer.tables.sizes import POINT, parquet_size
+from minrl.analysis.runs import ALL_KEYS, Runs
+from minrl.analysis.runs.completeness import completeness
+from minrl.analysis.runs.frames import TEXT, metric_table, point_names, read_axes
+from minrl.analysis.runs.load import unknown_sweep
+from minrl.analysis.runs.manifest import UNREADABLE, read_manifest, read_member
+from minrl.analysis.runs.names import with_names
+from minrl.analysis.stores.points import Points
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.limits import LimitError, check_unpacked, check_values
+from minrl.core.tables.sizes import POINT, parquet_size
 
 ENDING = ".zip"
 BUILT_IN = Path(__file__).parents[1] / "shipped"  # archives that are part of minrl

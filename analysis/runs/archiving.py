@@ -22,19 +22,19 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from analysis.runs import ALL_KEYS, Runs, is_custom
-from analysis.runs.archive import AXES
-from analysis.runs.manifest import FORMAT, MANIFEST
-from analysis.runs.problems import PROBLEMS
-from analysis.runs.recorded import recorded_table
-from analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
-from analysis.stores.cache import parquet_options, write_parquet
-from analysis.stores.points import Points, join, matches
-from trainer import keys
-from trainer.addresses import public
-from trainer.errors import ConfigError
-from trainer.files import atomic_path
-from trainer.terminal import followed
+from minrl.analysis.runs import ALL_KEYS, Runs, is_custom
+from minrl.analysis.runs.archive import AXES
+from minrl.analysis.runs.manifest import FORMAT, MANIFEST
+from minrl.analysis.runs.problems import PROBLEMS
+from minrl.analysis.runs.recorded import recorded_table
+from minrl.analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
+from minrl.analysis.stores.cache import parquet_options, write_parquet
+from minrl.analysis.stores.points import Points, join, matches
+from minrl.core import keys
+from minrl.core.addresses import public
+from minrl.core.errors import ConfigError
+from minrl.core.files import atomic_path
+from minrl.core.terminal import followed
 
 PACKAGES = ("minrl", "mlflow", "numpy", "pandas", "pyarrow")
 _LEVEL = 19  # zstd level: slow, but an archive is written only once

@@ -15,13 +15,13 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from analysis.runs import Runs, is_imported
-from analysis.runs.frames import NOT_CONFIGURATION, as_written
-from analysis.runs.names import model_and_task
-from analysis.stores.points import matches
-from trainer import keys
-from trainer.config.names import model_name
-from trainer.errors import ConfigError
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
+from minrl.analysis.runs.names import model_and_task
+from minrl.analysis.stores.points import matches
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.names import model_name
 
 log = logging.getLogger(__name__)
 

@@ -12,15 +12,15 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.runs import Runs
-from analysis.runs.frames import point_name
-from analysis.runs.replicates import seed_range
-from trainer.values import few
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import point_name
+from minrl.analysis.runs.replicates import seed_range
+from minrl.core.values import few
 
 COLUMNS = ["variant", "point", "seed", "trial_id", "standing", "step", "steps", "last_point", "reason"]
 
 
-class Standing(StrEnum):
+class RunState(StrEnum):
     """The state of a planned trial, in the order used in messages. Only `done` trials are complete.
 
     diverged, stopped: also final; a new submission does not repeat the trial.
@@ -49,7 +49,7 @@ def completeness(runs: Runs) -> pd.DataFrame:
     planned = [_planned(entry, found.get(entry["trial_id"])) for entry in plan.get("trials", ())]
     ids = {row["trial_id"] for row in planned}
     others = [row for row in rows if row["trial_id"] not in ids]
-    unplanned = [{**row, "standing": Standing(row["state"]), "steps": pd.NA} for row in others]
+    unplanned = [{**row, "standing": RunState(row["state"]), "steps": pd.NA} for row in others]
     columns = [*COLUMNS[:2], *runs.axes, *COLUMNS[2:]]
     table = pd.DataFrame([*planned, *unplanned], columns=columns)
     table["last_point"] = pd.to_datetime(table["last_point"], utc=True)
@@ -65,10 +65,10 @@ def incomplete(runs: Runs) -> str | None:
     """
     table = completeness(runs)
     parts = []
-    for standing in Standing:
+    for standing in RunState:
         chosen = table[table["standing"] == standing]
-        if standing is not Standing.done and len(chosen):
-            reasons = sorted(set(chosen["reason"].dropna())) if standing is Standing.stopped else []
+        if standing is not RunState.done and len(chosen):
+            reasons = sorted(set(chosen["reason"].dropna())) if standing is RunState.stopped else []
             why = f": {few(reasons, 2, ', ')}" if reasons else ""
             parts.append(f"{len(chosen)} {standing} ({_points_and_seeds(chosen)}{why})")
     if not parts:
@@ -106,6 +106,6 @@ def _planned(entry: Mapping[str, Any], row: Mapping[str, Any] | None) -> dict[st
         **axes,
     }
     if row is None:
-        return {**trial, "standing": Standing.missing, "step": 0, "last_point": pd.NaT, "reason": pd.NA}
+        return {**trial, "standing": RunState.missing, "step": 0, "last_point": pd.NaT, "reason": pd.NA}
     found = {name: row[name] for name in ("step", "last_point", "reason")}
-    return {**trial, **found, "standing": Standing(row["state"])}
+    return {**trial, **found, "standing": RunState(row["state"])}

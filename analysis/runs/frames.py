@@ -10,12 +10,12 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from analysis.runs.names import NAMES, with_names
-from analysis.stores import StoredRun
-from analysis.stores.points import Points
-from trainer import keys
-from trainer.config import defaults
-from trainer.values import kept_apart, kept_as_text, scalar, settings, written
+from minrl.analysis.runs.names import NAMES, with_names
+from minrl.analysis.stores import StoredRun
+from minrl.analysis.stores.points import Points
+from minrl.core import keys
+from minrl.core.values import kept_apart, kept_as_text, scalar, settings, written
+from minrl.trainer.config import defaults
 
 _MISSING = ("", "null", "None")  # how MLflow stores a parameter that is not set
 TEXT = (

@@ -8,20 +8,20 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.runs import ALL_KEYS, Runs
-from analysis.runs.frames import metric_table, run_table
-from analysis.stores import Store, StoredRun
-from analysis.stores.artifacts import json_artifact
-from analysis.stores.cache import Cache, Memory
-from analysis.stores.open import open_store, readable
-from analysis.stores.points import Points, join, with_former
-from trainer import keys
-from trainer.addresses import public
-from trainer.errors import ConfigError, nearest
-from trainer.values import plural
+from minrl.analysis.runs import ALL_KEYS, Runs
+from minrl.analysis.runs.frames import metric_table, run_table
+from minrl.analysis.stores import Store, StoredRun
+from minrl.analysis.stores.artifacts import json_artifact
+from minrl.analysis.stores.cache import Cache, Memory
+from minrl.analysis.stores.open import open_store, readable
+from minrl.analysis.stores.points import Points, join, with_former
+from minrl.core import keys
+from minrl.core.addresses import public
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import plural
 
 PLAN = "plan.json"
-Progress = Callable[[int, int], None]  # arguments: runs read so far, runs to read
+OnRead = Callable[[int, int], None]  # arguments: runs read so far, runs to read
 
 
 def load(
@@ -29,7 +29,7 @@ def load(
     sweep: str,
     metric_keys: Sequence[str] = ALL_KEYS,
     cache: Path | Memory | None = None,
-    progress: Progress | None = None,
+    progress: OnRead | None = None,
     environments: bool = False,
 ) -> Runs:
     """The trials of `sweep` in the store at `uri`, without superseded ones.
@@ -83,7 +83,7 @@ def _points(
     runs: Sequence[StoredRun],
     metric_keys: Sequence[str],
     cache: Cache | Memory | None,
-    progress: Progress | None,
+    progress: OnRead | None,
 ) -> Points:
     """The points of `metric_keys`, and with a cache those of all other metrics, too."""
 

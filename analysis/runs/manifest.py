@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from trainer.errors import ConfigError
-from trainer.limits import LimitError, parsed_json
-from trainer.tables.sizes import open_member
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LimitError, parsed_json
+from minrl.core.tables.sizes import open_member
 
 FORMAT = 1
 MANIFEST = "manifest.json"

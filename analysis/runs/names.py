@@ -8,9 +8,9 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.runs import Runs
-from trainer import keys
-from trainer.config.names import Names, names_of, told
+from minrl.analysis.runs import Runs
+from minrl.core import keys
+from minrl.trainer.config.names import Names, names_of, told
 
 __all__ = [
     "NAMES",

@@ -9,14 +9,14 @@ from typing import Any
 
 import numpy as np
 
-from analysis.runs import Runs
-from analysis.runs.frames import metric_table, run_table
-from analysis.stores import StoredRun
-from analysis.stores.points import Points
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.config.compose import flatten
-from trainer.values import written
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import metric_table, run_table
+from minrl.analysis.stores import StoredRun
+from minrl.analysis.stores.points import Points
+from minrl.core import keys
+from minrl.core.values import written
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import flatten
 
 
 @dataclass(frozen=True)

@@ -18,13 +18,13 @@ import numpy.typing as npt
 import pandas as pd
 from pandas.api.types import union_categoricals
 
-from analysis.runs import IMPORTED, WITHOUT_SEED, Runs, is_custom, is_imported, without_seed
-from analysis.runs.frames import as_written, metric_table, point_names
-from analysis.runs.replicates import BASE_SEED, numbered_apart
-from analysis.stores.points import Points
-from trainer import keys
-from trainer.config import defaults
-from trainer.errors import ConfigError
+from minrl.analysis.runs import IMPORTED, WITHOUT_SEED, Runs, is_custom, is_imported, without_seed
+from minrl.analysis.runs.frames import as_written, metric_table, point_names
+from minrl.analysis.runs.replicates import BASE_SEED, numbered_apart
+from minrl.analysis.stores.points import Points
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import defaults
 
 log = logging.getLogger(__name__)
 

@@ -16,14 +16,14 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from analysis.runs import MARK, Runs, is_imported
-from analysis.runs.archive import ENDING, read_beside
-from analysis.runs.problems import PROBLEMS
-from analysis.runs.replicates import BASE_SEED
-from analysis.stores import Store, StoredRun
-from analysis.stores.open import open_store, readable
-from trainer.errors import ConfigError
-from trainer.terminal import followed
+from minrl.analysis.runs import MARK, Runs, is_imported
+from minrl.analysis.runs.archive import ENDING, read_beside
+from minrl.analysis.runs.problems import PROBLEMS
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.stores import Store, StoredRun
+from minrl.analysis.stores.open import open_store, readable
+from minrl.core.errors import ConfigError
+from minrl.core.terminal import followed
 
 Step = int | Literal["last", "all"]
 Row = dict[Any, Any]  # the columns of a run table that identify a run

@@ -10,8 +10,8 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.runs import Runs
-from trainer import keys
+from minrl.analysis.runs import Runs
+from minrl.core import keys
 
 BASE_SEED = "model.base_seed"
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Sequence
 
 import pandas as pd
 
-from analysis.runs import Runs
-from analysis.runs.recorded import Step, read_recorded
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.recorded import Step, read_recorded
 
 SAMPLES, SOLVED, FINAL, AVERAGED = "samples", "eval", "final", "averaged"  # folders of a run's artifacts
 

@@ -8,13 +8,13 @@ from itertools import combinations
 
 import pandas as pd
 
-from analysis.runs import Runs
-from analysis.runs.comparability import IGNORED, Difference, known_differences, settings_as_written
-from analysis.runs.frames import NOT_CONFIGURATION
-from analysis.runs.tuning import in_question
-from analysis.stores.points import matches
-from trainer.config import defaults
-from trainer.values import few
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.comparability import IGNORED, Difference, known_differences, settings_as_written
+from minrl.analysis.runs.frames import NOT_CONFIGURATION
+from minrl.analysis.runs.tuning import in_question
+from minrl.analysis.stores.points import matches
+from minrl.core.values import few
+from minrl.trainer.config import defaults
 
 ALL_PAIRED = 12  # with more variants, not all pairs are compared, because their number grows quadratically
 MOST_NAMED = 4  # settings named in the message that there is no switch

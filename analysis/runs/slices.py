@@ -9,13 +9,13 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.runs import Runs
-from analysis.runs.frames import as_recorded, as_written, means, point_names
-from analysis.runs.pool import metrics_of
-from analysis.runs.replicates import BASE_SEED, seed_range
-from trainer.errors import ConfigError, nearest
-from trainer.limits import LimitError
-from trainer.values import parse_yaml, written
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import as_recorded, as_written, means, point_names
+from minrl.analysis.runs.pool import metrics_of
+from minrl.analysis.runs.replicates import BASE_SEED, seed_range
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.limits import LimitError
+from minrl.core.values import parse_yaml, written
 
 log = logging.getLogger(__name__)
 

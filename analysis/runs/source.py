@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from analysis.runs import ALL_KEYS, IMPORTED, Runs, is_custom, is_imported
-from analysis.runs.archive import BUILT_IN, ENDING, read_archive
-from analysis.runs.load import Progress, load
-from trainer.addresses import default_uri, public
-from trainer.errors import ConfigError
-from trainer.files import local_path
-from trainer.values import read_yaml
+from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, is_custom, is_imported
+from minrl.analysis.runs.archive import BUILT_IN, ENDING, read_archive
+from minrl.analysis.runs.load import OnRead, load
+from minrl.core.addresses import default_uri, public
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.values import read_yaml
 
 
 def open_source(
@@ -24,7 +24,7 @@ def open_source(
     runs_dir: Path,
     tracking_uri: str | None = None,
     metric_keys: Sequence[str] = ALL_KEYS,
-    progress: Progress | None = None,
+    progress: OnRead | None = None,
 ) -> Runs:
     """The one sweep that `given` names. Raises `ConfigError` for an archive with several sweeps."""
     found = open_sources([given], runs_dir, tracking_uri, metric_keys, progress)
@@ -39,7 +39,7 @@ def open_sources(
     runs_dir: Path,
     tracking_uri: str | None = None,
     metric_keys: Sequence[str] = ALL_KEYS,
-    progress: Progress | None = None,
+    progress: OnRead | None = None,
     environments: bool = False,
 ) -> list[Runs]:
     """All named sweeps in this order. Sweeps that are not in an archive come from the store.

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 
 import pandas as pd
 
-from analysis.runs import Runs
-from analysis.runs.frames import as_written
-from trainer.errors import ConfigError
-from trainer.values import written
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import as_written
+from minrl.core.errors import ConfigError
+from minrl.core.values import written
 
 SETTING = "evaluation.tuning"
 TUNED = "_tuned"  # `minrl tune` appends it to the name of a sweep

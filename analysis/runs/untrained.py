@@ -14,11 +14,11 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from analysis.runs import MARK as MARK
-from analysis.runs import Runs
-from analysis.runs.frames import point_names
-from analysis.runs.replicates import BASE_SEED
-from trainer import keys
+from minrl.analysis.runs import MARK as MARK
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import point_names
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.core import keys
 
 UNTRAINED = "base"
 

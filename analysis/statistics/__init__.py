@@ -1,4 +1,1 @@
-"""Tests, intervals and estimators on plain arrays.
-
-May import: nothing.
-"""
+"""Tests, intervals and estimators on plain arrays."""

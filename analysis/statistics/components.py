@@ -26,7 +26,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from analysis.statistics.means import About, Array
+from minrl.analysis.statistics.means import About, Array
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike
 
-from analysis.statistics.means import Array
+from minrl.analysis.statistics.means import Array
 
 
 def area_under_curve(steps: ArrayLike, values: ArrayLike) -> Array:

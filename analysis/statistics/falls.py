@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 from scipy.special import betaincinv
 
-from analysis.statistics.means import LEVEL, Array
+from minrl.analysis.statistics.means import LEVEL, Array
 
 OF_LEVEL = 1 / 3  # of the height from which it falls
 OF_SCALE = 0.1  # ten points of an accuracy

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from analysis.statistics.means import LEAST, Array, Estimate, as_float
+from minrl.analysis.statistics.means import LEAST, Array, Estimate, as_float
 
 MORE = (3, 5, 10)  # the numbers of further seeds for which minrl gives a chance
 STUDIES = 4000

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import ArrayLike
 
-from analysis.statistics.means import Array
+from minrl.analysis.statistics.means import Array
 
 
 def holm(p: ArrayLike) -> Array:

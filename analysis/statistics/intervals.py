@@ -11,8 +11,8 @@ import numpy as np
 from numpy.typing import ArrayLike
 from scipy.special import ndtri
 
-from analysis.statistics.looks import ONE_LOOK, Looks
-from analysis.statistics.means import LEVEL, Array, as_float, estimate, subject
+from minrl.analysis.statistics.looks import ONE_LOOK, Looks
+from minrl.analysis.statistics.means import LEVEL, Array, as_float, estimate, subject
 
 
 class Interval(NamedTuple):

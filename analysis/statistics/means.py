@@ -21,7 +21,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 from scipy.special import fdtrc, stdtr, stdtrit
 
-from analysis.statistics.looks import ONE_LOOK, Looks
+from minrl.analysis.statistics.looks import ONE_LOOK, Looks
 
 Array = NDArray[np.float64]
 ALPHA = 0.05

@@ -13,7 +13,7 @@ from functools import cache
 import numpy as np
 from scipy.special import chdtri, gammaincinv, nctdtr, nctdtrinc, ndtr, stdtrit
 
-from analysis.statistics.means import ALPHA, Array
+from minrl.analysis.statistics.means import ALPHA, Array
 
 POWER = 0.8
 MOST_UNITS = 10_000  # larger numbers are of no practical use

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from analysis.statistics.looks import ONE_LOOK, Looks
-from analysis.statistics.means import About, Array, Estimate, as_float, subject
+from minrl.analysis.statistics.looks import ONE_LOOK, Looks
+from minrl.analysis.statistics.means import About, Array, Estimate, as_float, subject
 
 
 def subject_of_both(of: Sequence[str], against: Sequence[str]) -> About:

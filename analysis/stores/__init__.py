@@ -1,7 +1,4 @@
-"""Reads MLflow's stores.
-
-May import: common.
-"""
+"""Reads MLflow's stores."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from analysis.stores.points import Points
+from minrl.analysis.stores.points import Points
 
 _ENDED = ("FINISHED", "FAILED", "KILLED")
 

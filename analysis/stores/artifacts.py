@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlparse
 
-from analysis.stores import Store, StoredRun
+from minrl.analysis.stores import Store, StoredRun
 
 log = logging.getLogger(__name__)
 

@@ -18,9 +18,9 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from analysis.stores import StoredRun
-from analysis.stores.points import Points, join
-from trainer.files import atomic_path
+from minrl.analysis.stores import StoredRun
+from minrl.analysis.stores.points import Points, join
+from minrl.core.files import atomic_path
 
 FOLDER = ".cache"
 FORMAT = 1

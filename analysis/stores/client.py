@@ -12,11 +12,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from analysis.stores import StoredRun, ended_stamp
-from analysis.stores.points import Points, Row, matches, points_by_run
-from trainer import keys
-from trainer.addresses import RUNS_A_PAGE, public, without_secrets
-from trainer.errors import ConfigError
+from minrl.analysis.stores import StoredRun, ended_stamp
+from minrl.analysis.stores.points import Points, Row, matches, points_by_run
+from minrl.core import keys
+from minrl.core.addresses import RUNS_A_PAGE, public, without_secrets
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient

@@ -10,10 +10,10 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from analysis.stores import Store
-from analysis.stores.sqlite import open_sqlite
-from trainer.addresses import public, remedy, sqlite_file, without_secrets
-from trainer.errors import ConfigError
+from minrl.analysis.stores import Store
+from minrl.analysis.stores.sqlite import open_sqlite
+from minrl.core.addresses import public, remedy, sqlite_file, without_secrets
+from minrl.core.errors import ConfigError
 
 
 def open_store(uri: str) -> Store:
@@ -25,10 +25,10 @@ def open_store(uri: str) -> Store:
     if direct is not None:
         return direct
     if uri.startswith(("http://", "https://")):
-        from analysis.stores.server import ServerStore
+        from minrl.analysis.stores.server import ServerStore
 
         return ServerStore(uri)
-    from analysis.stores.client import ClientStore  # MLflow takes seconds to import
+    from minrl.analysis.stores.client import ClientStore  # MLflow takes seconds to import
 
     return ClientStore(uri)
 

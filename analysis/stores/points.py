@@ -14,7 +14,7 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from trainer.keys import FORMER
+from minrl.core.keys import FORMER
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

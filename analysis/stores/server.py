@@ -19,12 +19,12 @@ from urllib.parse import quote, urlparse
 
 import requests
 
-from analysis.stores import Store, StoredRun, ended_stamp
-from analysis.stores.artifacts import content_in, files_in, folder_of
-from analysis.stores.points import Points, Row, matches, points_by_run
-from trainer import keys
-from trainer.addresses import RUNS_A_PAGE, certificates, public, remedy
-from trainer.errors import ConfigError
+from minrl.analysis.stores import Store, StoredRun, ended_stamp
+from minrl.analysis.stores.artifacts import content_in, files_in, folder_of
+from minrl.analysis.stores.points import Points, Row, matches, points_by_run
+from minrl.core import keys
+from minrl.core.addresses import RUNS_A_PAGE, certificates, public, remedy
+from minrl.core.errors import ConfigError
 
 log = logging.getLogger(__name__)
 
@@ -242,6 +242,6 @@ def _stored(info: Mapping[str, Any], data: Mapping[str, Any]) -> StoredRun:
 
 def _client(uri: str) -> Store:
     """MLflow's client, which can read artifacts in buckets."""
-    from analysis.stores.client import ClientStore  # MLflow takes seconds to import
+    from minrl.analysis.stores.client import ClientStore  # MLflow takes seconds to import
 
     return ClientStore(uri)

@@ -15,10 +15,10 @@ from pathlib import Path
 import numpy as np
 from adbc_driver_sqlite import dbapi
 
-from analysis.stores import StoredRun
-from analysis.stores.artifacts import content_in, files_in, folder_of
-from analysis.stores.points import Points, points_of_run
-from trainer import keys
+from minrl.analysis.stores import StoredRun
+from minrl.analysis.stores.artifacts import content_in, files_in, folder_of
+from minrl.analysis.stores.points import Points, points_of_run
+from minrl.core import keys
 
 REVISIONS = ("dc11669786a5", "f4a9b2c7d1e6")  # of MLflow 3.17 and 3.18, which have the same tables of runs
 BUSY_S = 30.0  # a trial locks the file for a much shorter time

@@ -1,4 +1,1 @@
-"""Result tables.
-
-May import: common, `statistics`, `paper`, `runs`, `measures`, `compare`, `figures`.
-"""
+"""Result tables."""

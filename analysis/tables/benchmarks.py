@@ -9,18 +9,18 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.compare.beside import LATE_NOTE, everyone, run_notes_of
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.ranking import PLUS_MINUS, Ranked, corrected, size
-from analysis.figures.differences import reference
-from analysis.measures.benchmarks import MEAN, base_variant, mean_name
-from analysis.measures.numbers import number, scale_of
-from analysis.measures.outcomes import end_keys, evaluation_of
-from analysis.runs import Runs, is_imported
-from analysis.runs.untrained import has_untrained
-from analysis.tables.levels import final_table
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.compare.beside import LATE_NOTE, everyone, run_notes_of
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.ranking import PLUS_MINUS, Ranked, corrected, size
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.measures.benchmarks import MEAN, base_variant, mean_name
+from minrl.analysis.measures.numbers import number, scale_of
+from minrl.analysis.measures.outcomes import end_keys, evaluation_of
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.untrained import has_untrained
+from minrl.analysis.tables.levels import final_table
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 DIFFERENCE = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
 

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import pandas as pd
 
-from analysis.compare.comparisons import Comparisons
-from analysis.figures.differences import reference
-from analysis.figures.findings import remarks
-from analysis.measures.benchmarks import benchmarks
-from analysis.measures.outcomes import end_keys, held_out_keys
-from analysis.paper import ARXIV, TABLE_1_SETS, table_1
-from analysis.runs import Runs, is_imported
-from analysis.runs.names import columns_of, describe, kinds_of
-from analysis.runs.replicates import bases, own_bases
-from analysis.runs.tuning import is_tuning
-from analysis.statistics.means import MANY_BASES
-from analysis.tables.benchmarks import as_text, benchmark_differences
-from analysis.tables.levels import final_table
-from trainer.escapes import for_markdown
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.findings import remarks
+from minrl.analysis.measures.benchmarks import benchmarks
+from minrl.analysis.measures.outcomes import end_keys, held_out_keys
+from minrl.analysis.paper import ARXIV, TABLE_1_SETS, table_1
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.names import columns_of, describe, kinds_of
+from minrl.analysis.runs.replicates import bases, own_bases
+from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.statistics.means import MANY_BASES
+from minrl.analysis.tables.benchmarks import as_text, benchmark_differences
+from minrl.analysis.tables.levels import final_table
+from minrl.core.escapes import for_markdown
 
 __all__ = ["final_markdown", "final_table", "heading_lines", "markdown_row", "paper_markdown", "with_names"]
 

@@ -7,20 +7,20 @@ from collections.abc import Mapping
 import numpy as np
 import pandas as pd
 
-from analysis.figures.differences import reference
-from analysis.figures.findings import remarks
-from analysis.figures.panels import studied_panels
-from analysis.measures.benchmarks import MEAN
-from analysis.measures.conditions import marks
-from analysis.measures.endpoints import HELD_OUT, METRIC, endpoint_of
-from analysis.measures.numbers import LARGE, TINY, number, scale_of
-from analysis.measures.outcomes import has_single_runs, late_by_run
-from analysis.runs import Runs, is_imported
-from analysis.runs.names import described
-from analysis.runs.replicates import BASE_SEED, bases, own_bases
-from analysis.statistics.estimators import interquartile_mean
-from trainer import keys
-from trainer.escapes import for_markdown
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.findings import remarks
+from minrl.analysis.figures.panels import studied_panels
+from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.conditions import marks
+from minrl.analysis.measures.endpoints import HELD_OUT, METRIC, endpoint_of
+from minrl.analysis.measures.numbers import LARGE, TINY, number, scale_of
+from minrl.analysis.measures.outcomes import has_single_runs, late_by_run
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.names import described
+from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases
+from minrl.analysis.statistics.estimators import interquartile_mean
+from minrl.core import keys
+from minrl.core.escapes import for_markdown
 
 
 def late_means(runs: Runs, key: str) -> pd.DataFrame:

@@ -6,13 +6,13 @@ import math
 
 import numpy as np
 
-from analysis.figures.panels import held_out
-from analysis.figures.spread import FEWEST, spreads
-from analysis.figures.style import looks
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.tables.final import heading_lines, markdown_row
-from trainer.escapes import for_markdown
+from minrl.analysis.figures.panels import held_out
+from minrl.analysis.figures.spread import FEWEST, spreads
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.tables.final import heading_lines, markdown_row
+from minrl.core.escapes import for_markdown
 
 MOST_STEPS = 8  # columns; seed_spread.csv has all steps
 

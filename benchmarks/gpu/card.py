@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import torch
 
-from trainer.config.accelerators import ACCELERATORS
+from minrl.trainer.config.accelerators import ACCELERATORS
 
 T = TypeVar("T")
 

@@ -12,18 +12,18 @@ from torch import Tensor
 from transformers import AutoModelForCausalLM, PreTrainedModel
 
 from benchmarks.peer.work import Coin, never_ending
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import MiniBatch, cut
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from trainer.config.choices import Architecture, Baseline, Normalize
-from trainer.engines.torch_engine import TorchEngine
-from trainer.forecast.shapes import Shape, shape_of
-from trainer.generators.native_generator import NativeGenerator
-from trainer.policy.attention import attend_by, compute_dtype
-from trainer.policy.model import architecture, character_tokenizer
-from trainer.policy.recompute import enable_recompute
-from trainer.rollout import Group, Problem, Rollout, Scores
-from trainer.tasks.verify import verify
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.trainer.config.choices import Architecture, Baseline, Normalize
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.forecast.shapes import Shape, shape_of
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.policy.attention import attend_by, compute_dtype
+from minrl.trainer.policy.model import architecture, character_tokenizer
+from minrl.trainer.policy.recompute import enable_recompute
+from minrl.trainer.rollout import Group, Problem, Rollout, Scores
+from minrl.trainer.tasks.verify import verify
 
 GRPO = AlgorithmConfig(baseline=Baseline.group_mean, normalize=Normalize.group_std)
 SMOLLM2 = ModelConfig(

@@ -13,8 +13,8 @@ from statistics import median
 
 from benchmarks.gpu.card import Kept, arguments
 from benchmarks.parts import LEFT_OUT
-from benchmarks.peer.turns import ROOT, environment
-from trainer import keys
+from benchmarks.peer.turns import environment
+from minrl.core import keys
 
 NEEDS = ("ray", "mlflow", "hydra", "omegaconf")
 VARIANTS = ("grpo", "reinforce", "raftpp", "reinforce_rej")
@@ -62,12 +62,12 @@ def run(name: str, folder: Path, *arguments: str) -> tuple[float, list[float]]:
 
     Raises `CalledProcessError` if the command fails.
     """
-    command = [sys.executable, str(ROOT / "minrl.py"), *arguments, "--runs-dir", str(folder)]
+    command = [sys.executable, "-P", "-m", "minrl", *arguments, "--runs-dir", str(folder)]
     begun = time.monotonic()
     subprocess.run(command, check=True, cwd=folder, env=environment())
     seconds = time.monotonic() - begun
     # Imported here, because it needs Hydra.
-    from trainer.record.directory import TrialRecord
+    from minrl.trainer.record.directory import TrialRecord
 
     records = [TrialRecord(file.parent) for file in (folder / name).rglob("metrics.jsonl")]
     lines = [line.metrics for record in records for line in record.metric_lines()]

@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from benchmarks.gpu.card import Kept, arguments, peak_gib, product_flops, published_flops, reset_peak, seconds_of
 from benchmarks.gpu.rig import SMOLLM2, TINY, Rig, build, flops_of_update
-from trainer.rollout import Group
+from minrl.trainer.rollout import Group
 
 T = TypeVar("T")
 PROMPTS, LENGTH, ROUNDS = 32, 128, 5

@@ -16,13 +16,13 @@ from pathlib import Path
 from benchmarks.peer.ours import configuration
 from benchmarks.peer.turns import ROOT, environment
 from benchmarks.peer.work import Work, read_work
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import cut
-from trainer.parts.assemble import build_parts
-from trainer.ranks.launch import LocalLauncher
-from trainer.rollout import Group
-from trainer.tasks.verify import verify
+from minrl.core import keys
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import cut
+from minrl.trainer.parts.assemble import build_parts
+from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.rollout import Group
+from minrl.trainer.tasks.verify import verify
 
 UPDATES = 3
 EQUAL = 1e-5

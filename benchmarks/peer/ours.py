@@ -16,16 +16,16 @@ import torch
 from benchmarks.peer.meter import Meter, forget_peak
 from benchmarks.peer.turns import Answer, serve
 from benchmarks.peer.work import Work, never_ending, read_work
-from trainer import keys
-from trainer.config import ModelConfig, TaskConfig, TrialConfig
-from trainer.config.choices import Dtype
-from trainer.config.compose import compose
-from trainer.loop import train_step
-from trainer.parts.assemble import build_parts
-from trainer.policy.model import build_model, character_tokenizer, load_tokenizer
-from trainer.policy.prompts import encode_prompts
-from trainer.ranks.launch import LocalLauncher
-from trainer.record.checkpoint import Progress
+from minrl.core import keys
+from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
+from minrl.trainer.config.choices import Dtype
+from minrl.trainer.config.compose import compose
+from minrl.trainer.loop import train_step
+from minrl.trainer.parts.assemble import build_parts
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_tokenizer
+from minrl.trainer.policy.prompts import encode_prompts
+from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.record.checkpoint import TrialProgress
 
 PHASES = {"sampling": "sampling", "checking": "verifying", "scoring": "scoring", "updating": "updating"}
 
@@ -59,7 +59,7 @@ def main() -> None:
     work, algorithm = read_work(sys.argv[1]), sys.argv[2]
     config = configuration(work, algorithm)
     parts = build_parts(config, Path(work.model), LocalLauncher())
-    meter, progress = Meter(work.device), Progress()
+    meter, progress = Meter(work.device), TrialProgress()
     parameters = sum(parameter.numel() for parameter in parts.engine.policy.parameters())  # type: ignore[attr-defined]
     tokenizer = load_tokenizer(work.model)
     before = forget_peak(work.device == "cuda")

@@ -25,8 +25,8 @@ from trl import GRPOConfig, GRPOTrainer
 from benchmarks.peer.meter import Meter, forget_peak
 from benchmarks.peer.turns import Answer, pipe_ends
 from benchmarks.peer.work import Work, read_work
-from trainer.policy.prompts import prompt_texts
-from trainer.rollout import Graded, Verdict
+from minrl.trainer.policy.prompts import prompt_texts
+from minrl.trainer.rollout import Graded, Verdict
 
 
 class Metered(GRPOTrainer):  # type: ignore[misc]

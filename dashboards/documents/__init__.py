@@ -2,9 +2,6 @@
 
 A document is a function of the shown sweeps and some parameters. The live page requests documents from the server, and
 an exported page contains them. Name and parameters form the address: ``curves?metric=rollout/entropy&x=step``.
-
-May import: common, `analysis.stores`, `analysis.runs`, `analysis.statistics`, `analysis.measures`, `analysis.compare`,
-`analysis.claims`, `analysis.figures`, `analysis.tables`, public API, plans, `sweeps.progress`.
 """
 
 from __future__ import annotations
@@ -13,19 +10,19 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from dashboards.documents.board import board
-from dashboards.documents.claims import claims
-from dashboards.documents.contrast import contrast
-from dashboards.documents.curves import curves, differences, seeds
-from dashboards.documents.figure import figure
-from dashboards.documents.history import history
-from dashboards.documents.overview import overview
-from dashboards.documents.samples import samples
-from dashboards.documents.settings import settings
-from dashboards.documents.shown import Shown
-from dashboards.documents.solved import changes, solved
-from dashboards.documents.summary import summary
-from trainer.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, nearest
+from minrl.dashboards.documents.board import board
+from minrl.dashboards.documents.claims import claims
+from minrl.dashboards.documents.contrast import contrast
+from minrl.dashboards.documents.curves import curves, differences, seeds
+from minrl.dashboards.documents.figure import figure
+from minrl.dashboards.documents.history import history
+from minrl.dashboards.documents.overview import overview
+from minrl.dashboards.documents.samples import samples
+from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.settings import settings
+from minrl.dashboards.documents.solved import changes, solved
+from minrl.dashboards.documents.summary import summary
 
 Document = dict[str, Any]
 
@@ -38,7 +35,7 @@ DOCUMENTS: Mapping[str, Callable[..., Document]] = {
 }
 
 
-def answer(shown: Shown, name: str, asked: Mapping[str, str]) -> Document:
+def answer(shown: Session, name: str, asked: Mapping[str, str]) -> Document:
     """The document `name` with these text parameters. Raises `ConfigError` for unknown names and parameters."""
     if name not in DOCUMENTS:
         raise ConfigError(f"there is no document {name!r}{nearest(name, [*DOCUMENTS])}")

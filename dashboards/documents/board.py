@@ -3,28 +3,28 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+import numpy as np
 import pandas as pd
 
-from analysis.measures.ends import END
-from analysis.measures.outcomes import end_key, held_out_keys
-from analysis.runs import Runs
-from analysis.runs.completeness import completeness
-from dashboards.documents.alarms import alarms
-from dashboards.documents.shown import Shown
-from sweeps.plan import read_plan
-from sweeps.progress.history import dated
-from sweeps.progress.ledger import Row, Standing, read_ledger, sweep_names
-from trainer import keys
-from trainer.errors import ConfigError, DamagedError
+from minrl.analysis.measures.ends import END
+from minrl.analysis.measures.outcomes import end_key, held_out_keys
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.completeness import completeness
+from minrl.core import keys
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.dashboards.documents.session import Session
+from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger, sweep_names
+from minrl.sweeps.plan import read_plan
+from minrl.sweeps.progress.history import dated
 
 Cell = dict[str, Any]
 GONE = "its process has ended: run the sweep again to resume from the last checkpoint"
 
 
-def board(shown: Shown) -> dict[str, Any]:
+def board(shown: Session) -> dict[str, Any]:
     """sweeps: name, submitted (text), seeds and rows.
 
     Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
@@ -44,16 +44,16 @@ def board(shown: Shown) -> dict[str, Any]:
     return {"sweeps": told, "problem": problem}
 
 
-def _from_directories(shown: Shown, name: str, runs: Runs | None) -> dict[str, Any]:
+def _from_directories(shown: Session, name: str, runs: Runs | None) -> dict[str, Any]:
     rows = read_ledger(shown.runs_dir / name)
     said = alarms(runs) if runs is not None else {}
     cells = [(row.label, row.seed, _cell(row, shown, said.get(row.trial_id, []))) for row in rows]
     return {"name": name, "submitted": dated(_submitted(shown, name)), **_grid(cells)}
 
 
-def _cell(row: Row, shown: Shown, said: Sequence[str]) -> Cell:
-    running = row.standing is Standing.running
-    reason = row.reason or (GONE if row.standing is Standing.interrupted else None)
+def _cell(row: TrialRow, shown: Session, said: Sequence[str]) -> Cell:
+    running = row.standing is TrialState.running
+    reason = row.reason or (GONE if row.standing is TrialState.interrupted else None)
     # For example the path of a corrupted file: exported pages are shared, and must not contain local paths.
     if reason is not None:
         reason = reason.replace(f"{shown.runs_dir}{os.sep}", "")
@@ -98,9 +98,51 @@ def _known(value: Any) -> Any:
     return None if value is None or pd.isna(value) else value
 
 
-def _submitted(shown: Shown, name: str) -> float:
+def _submitted(shown: Session, name: str) -> float:
     """Seconds since the epoch; 0 if the plan cannot be read."""
     try:
         return float((read_plan(shown.runs_dir / name) or {}).get("submitted_at", 0))
     except DamagedError:
         return 0.0
+
+
+# --- alarms -----------------------------------------------------------------------------------------------------------
+# Finds problems in a run's newest steps that users should look at.
+
+
+NEWEST = 5  # steps that must all show the problem
+BEFORE = 20  # steps before these, whose median is the normal value
+JUMP = 4.0  # times the normal value
+LEAST_JUMP = 0.05  # nats; smaller changes are noise of a policy that has hardly changed
+CUT_OFF = 0.5  # share of responses
+
+_JUMPING = {keys.ROLLOUT_ENTROPY: "entropy", keys.ROLLOUT_KL_K1: "KL to the base"}
+_FINITE = (keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM, keys.TRAINED_ENTROPY)
+
+
+def alarms(runs: Runs) -> dict[str, list[str]]:
+    """A short description of each problem, by trial id. Trials without problems are left out."""
+    read = (*_JUMPING, *_FINITE, keys.BATCH_KEPT, keys.RESPONSE_LENGTH_CLIP_RATIO)
+    curves = runs.metrics[runs.metrics["key"].isin(read)].groupby(["run_id", "key"], observed=True)["value"]
+    values: dict[str, dict[str, pd.Series[float]]] = {}
+    for (run_id, key), curve in curves:
+        values.setdefault(str(run_id), {})[str(key)] = curve
+    said = {trial: list(_of(values.get(run_id, {}))) for run_id, trial in runs.runs[["run_id", "trial_id"]].to_numpy()}
+    return {str(trial): words for trial, words in said.items() if words}
+
+
+def _of(values: Mapping[str, pd.Series[float]]) -> Iterator[str]:
+    newest = {key: each.iloc[-NEWEST:] for key, each in values.items()}
+    for key in _FINITE:
+        if key in newest and not np.isfinite(newest[key].iloc[-1]):
+            yield f"{key} is not finite"
+    kept = newest.get(keys.BATCH_KEPT)
+    if kept is not None and len(kept) == NEWEST and not kept.any():
+        yield f"nothing to train on for {NEWEST} steps"
+    cut = newest.get(keys.RESPONSE_LENGTH_CLIP_RATIO)
+    if cut is not None and cut.mean() > CUT_OFF:
+        yield f"{cut.mean():.0%} of responses are cut off"
+    for key, words in _JUMPING.items():
+        usual = values[key].iloc[-NEWEST - BEFORE : -NEWEST].abs().median() if key in values else np.nan
+        if np.isfinite(usual) and newest[key].median() > max(JUMP * usual, LEAST_JUMP):
+            yield f"{words} jumped from {usual:.2g} to {newest[key].median():.2g} nats"

@@ -7,12 +7,12 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.claims.reading import of_other_papers
-from analysis.claims.verdicts import heading_for
-from analysis.runs.names import described
-from dashboards.documents.shown import Seen, Shown
-from trainer.commands import with_commands
-from trainer.errors import ConfigError, nearest
+from minrl.analysis.claims.reading import of_other_papers
+from minrl.analysis.claims.verdicts import heading_for
+from minrl.analysis.runs.names import described
+from minrl.core.commands import with_commands
+from minrl.core.errors import ConfigError, nearest
+from minrl.dashboards.documents.session import Session, Snapshot
 
 COLUMNS = [
     *("claim", "statement", "verdict", "label", "sentence", "next_step"),
@@ -20,7 +20,7 @@ COLUMNS = [
 ]
 
 
-def claims(shown: Shown, file: str | None = None) -> dict[str, Any]:
+def claims(shown: Session, file: str | None = None) -> dict[str, Any]:
     """The verdict on each claim.
 
     rows: claim, statement, verdict, shown (the verdict for readers), sentence, next_step (a part of it),
@@ -38,7 +38,7 @@ def claims(shown: Shown, file: str | None = None) -> dict[str, Any]:
     return {"rows": rows, "heading": heading_for(described(seen.runs.runs)), "files": [*of_other_papers()]}
 
 
-def _for_reader(text: str, shown: Shown, seen: Seen) -> str:
+def _for_reader(text: str, shown: Session, seen: Snapshot) -> str:
     """Commands that work on this machine. A page that is sent to others names archives without their folders."""
     if not shown.sent:
         return with_commands(text, shown.runs_dir, shown.tracking_uri)
@@ -47,9 +47,9 @@ def _for_reader(text: str, shown: Shown, seen: Seen) -> str:
     return text
 
 
-def judged(seen: Seen, file: str | None = None) -> list[dict[str, Any]]:
+def judged(seen: Snapshot, file: str | None = None) -> list[dict[str, Any]]:
     """The rows of `claims`."""
-    table = seen.study.verdicts(claims=file, accept_differences=seen.accept_differences)
+    table = seen.verdicts(file)
     rows = table[COLUMNS].rename(columns={"p_holm": "p", "label": "shown"}).to_dict("records")
     return [{str(key): None if pd.isna(value) else _plain(value) for key, value in row.items()} for row in rows]
 

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
-from analysis.compare.contrast import contrast as contrasted
-from analysis.compare.contrast import in_order, run_notes, sentence
-from analysis.compare.difference import spread, written
-from analysis.compare.methods import method_lines
-from analysis.figures.differences import reference
-from analysis.measures.x_axis import XAxis, budget_named
-from analysis.runs.settings import differing
-from dashboards.documents.overview import seen_runs
-from dashboards.documents.plain import numbers
-from dashboards.documents.shown import Shown
+from minrl.analysis.compare.contrast import contrast as contrasted
+from minrl.analysis.compare.contrast import in_order, run_notes, sentence
+from minrl.analysis.compare.difference import spread, written
+from minrl.analysis.compare.methods import method_lines
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.measures.x_axis import XAxis, budget_named
+from minrl.analysis.runs.settings import differing
+from minrl.dashboards.documents.overview import seen_runs
+from minrl.dashboards.documents.plain import numbers
+from minrl.dashboards.documents.session import Session
 
 
-def contrast(shown: Shown, of: str, against: str | None = None, budget: str = "step") -> dict[str, Any]:
+def contrast(shown: Session, of: str, against: str | None = None, budget: str = "step") -> dict[str, Any]:
     """Variant `of` minus variant `against`, at equal `budget`.
 
     Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, unit, effect, low, high, p, n, runs

@@ -8,30 +8,30 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from analysis.figures.differences import reference
-from analysis.measures.curves import curves as mean_curves
-from analysis.measures.curves import run_curves
-from analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.replicates import BASE_SEED, bases
-from dashboards.documents.overview import seen_runs
-from dashboards.documents.plain import numbers, thinned, whole
-from dashboards.documents.shown import Shown
-from trainer.errors import ConfigError, nearest
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.measures.curves import curves as mean_curves
+from minrl.analysis.measures.curves import run_curves
+from minrl.analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.replicates import BASE_SEED, bases
+from minrl.core.errors import ConfigError, nearest
+from minrl.dashboards.documents.overview import seen_runs
+from minrl.dashboards.documents.plain import numbers, thinned, whole
+from minrl.dashboards.documents.session import Session
 
 Lines = list[dict[str, Any]]
 BAND = ("x", "mean", "low", "high", "seeds")
 
 
-def curves(shown: Shown, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
+def curves(shown: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
     """lines: point; x, mean, low, high, seeds (lists). These are the mean, minimum, maximum and number of seeds."""
     runs = seen_runs(shown.seen())
     axis = _asked(runs, metric, x)
     return {"lines": _lines(mean_curves(runs, metric, axis, whole(window, "window", 1)))}
 
 
-def seeds(shown: Shown, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
+def seeds(shown: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
     """lines: point, seed, base (None if there is only one base model); x, mean (lists), for each single run."""
     runs = seen_runs(shown.seen())
     axis = _asked(runs, metric, x)
@@ -48,7 +48,7 @@ def seeds(shown: Shown, metric: str, x: str = "step", window: str = "1") -> dict
 
 
 def differences(
-    shown: Shown, metric: str, against: str | None = None, x: str = "step", window: str = "1"
+    shown: Session, metric: str, against: str | None = None, x: str = "step", window: str = "1"
 ) -> dict[str, Any]:
     """lines: as in `curves`, for each run minus the run of variant `against` with the same seed and base model.
 

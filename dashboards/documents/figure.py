@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from analysis.figures import FIGURES, SUMMARIES, suits
-from analysis.figures.needs import Figure, Summary
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from dashboards.documents.shown import Shown
-from trainer.errors import ConfigError, nearest
+from minrl.analysis.figures import FIGURES, SUMMARIES, suits
+from minrl.analysis.figures.needs import Figure, Summary
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core.errors import ConfigError, nearest
+from minrl.dashboards.documents.session import Session
 
 # Only figures that show something else than curves, which have their own views.
 OFFERED = {
@@ -28,7 +28,7 @@ def offered(runs: Runs) -> list[str]:
     return [name for name in OFFERED if suits(name, runs)]
 
 
-def figure(shown: Shown, name: str | None = None) -> dict[str, Any]:
+def figure(shown: Session, name: str | None = None) -> dict[str, Any]:
     """One figure in Plotly's format: data, layout.
 
     Without a name, figures: name, title, missing (why it cannot be drawn).

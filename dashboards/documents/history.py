@@ -6,12 +6,12 @@ from collections import Counter
 from statistics import fmean
 from typing import Any
 
-from dashboards.documents.shown import Shown
-from sweeps.progress.history import Past
-from sweeps.progress.history import history as past_sweeps
+from minrl.dashboards.documents.session import Session
+from minrl.sweeps.progress.history import Past
+from minrl.sweeps.progress.history import history as past_sweeps
 
 
-def history(shown: Shown) -> dict[str, Any]:
+def history(shown: Session) -> dict[str, Any]:
     """sweeps, newest first: name, submitted (text), about, notes, states, accuracy, shown, problem.
 
     states: the number of trials by state. accuracy: of the worst and the best variant, as means over seeds; None if

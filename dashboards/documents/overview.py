@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from typing import Any
 
-from analysis.figures.caption import caption
-from analysis.figures.differences import reference
-from analysis.figures.findings import too_few
-from analysis.figures.style import looks
-from analysis.measures.outcomes import has_single_runs
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs, is_imported
-from analysis.runs.names import describe
-from dashboards.documents.figure import offered
-from dashboards.documents.panels import health, sections
-from dashboards.documents.shown import Seen, Shown
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.findings import too_few
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.names import describe
+from minrl.dashboards.documents.figure import offered
+from minrl.dashboards.documents.panels import health, sections
+from minrl.dashboards.documents.session import Session, Snapshot
 
 COMPARED = 2  # number of panels in each of the first two sections that have differences
 
 
-def overview(shown: Shown) -> dict[str, Any]:
+def overview(shown: Session) -> dict[str, Any]:
     """What the page needs before it draws anything.
 
     title; of (models and tasks); caption; version; running (whether any run is); points: id, variant, name, colour,
@@ -63,17 +63,17 @@ def overview(shown: Shown) -> dict[str, Any]:
     }
 
 
-def seen_runs(seen: Seen) -> Runs:
+def seen_runs(seen: Snapshot) -> Runs:
     """The runs of the page. Imported ones have the mean of their benchmarks, and their base model."""
     return seen.comparisons.runs if is_imported(seen.runs) else seen.runs
 
 
-def seen_against(seen: Seen) -> str:
+def seen_against(seen: Snapshot) -> str:
     """The default baseline."""
     return reference(seen_runs(seen))
 
 
-def _empty_views(seen: Seen) -> list[str]:
+def _empty_views(seen: Snapshot) -> list[str]:
     runs = seen.runs
     if not is_imported(runs):
         return []

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from analysis.figures.panels import ACCURACY, ENTROPY, KL, KL_K1, Panel, compared, held_out, studied_panels
-from analysis.measures.benchmarks import benchmarks
-from analysis.measures.endpoints import PASS
-from analysis.runs import Runs, is_imported
-from trainer import keys
+from minrl.analysis.figures.panels import ACCURACY, ENTROPY, KL, KL_K1, Panel, compared, held_out, studied_panels
+from minrl.analysis.measures.benchmarks import benchmarks
+from minrl.analysis.measures.endpoints import PASS
+from minrl.analysis.runs import Runs, is_imported
+from minrl.core import keys
 
 GROUPS = (
     Panel(keys.GROUP_MIXED, "Groups with right and wrong", "share of groups"),

@@ -6,7 +6,7 @@ import numpy as np
 import numpy.typing as npt
 from numpy.typing import ArrayLike
 
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 DIGITS = 6
 MOST_POINTS = 1000  # per curve, because charts do not have more pixels

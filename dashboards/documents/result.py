@@ -11,27 +11,27 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.compare.beside import Column, difference_text
-from analysis.compare.contrast import has_endpoints
-from analysis.compare.methods import method_lines, not_excluded
-from analysis.compare.ranking import Ranked
-from analysis.measures.benchmarks import MEAN, base_variant
-from analysis.measures.conditions import Condition
-from analysis.measures.endpoints import ENDPOINTS
-from analysis.measures.ends import END, EVALUATED_AFTER
-from analysis.measures.headlines import headlines
-from analysis.measures.numbers import number
-from analysis.measures.outcomes import held_out_keys
-from analysis.runs import Runs, is_imported
-from analysis.runs.completeness import Standing, completeness
-from analysis.statistics.means import LEAST
-from dashboards.documents.shown import Seen, Shown
-from sweeps.progress.conclusion import more_seeds
-from sweeps.progress.ledger import fold
-from sweeps.spec import shipped_specs
-from trainer import keys
-from trainer.commands import command
-from trainer.installation import program
+from minrl.analysis.compare.beside import Column, difference_text
+from minrl.analysis.compare.contrast import has_endpoints
+from minrl.analysis.compare.methods import method_lines, not_excluded
+from minrl.analysis.compare.ranking import Ranked
+from minrl.analysis.measures.benchmarks import MEAN, base_variant
+from minrl.analysis.measures.conditions import Condition
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.measures.ends import END, EVALUATED_AFTER
+from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.outcomes import held_out_keys
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.completeness import RunState, completeness
+from minrl.analysis.statistics.means import LEAST
+from minrl.core import keys
+from minrl.core.commands import command
+from minrl.core.installation import program
+from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.sweeps.ledger import read_rows
+from minrl.sweeps.progress.conclusion import more_seeds
+from minrl.sweeps.spec import shipped_specs
 
 NOTE = (
     "Means over finished runs. \N{PLUS-MINUS SIGN} half of the 95% interval of the difference. *: significant after "
@@ -40,7 +40,7 @@ NOTE = (
 PROVISIONAL = "In brackets: the newest evaluation of variants without a finished run."
 
 
-def rows(seen: Seen, column: Column | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
+def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
     """The headline of every variant before and after training, and its difference from `against` in `column`.
 
     title, variants, head, rows (text), note. `against` comes first, then the others, largest difference first.
@@ -96,7 +96,7 @@ def _after(level: float, newest: float | None, scale: float) -> str:
     return f"({number(newest, scale, 3)})" if math.isnan(level) and newest is not None else number(level, scale, 3)
 
 
-def states(seen: Seen, shown: Shown) -> dict[str, str]:
+def states(seen: Snapshot, shown: Session) -> dict[str, str]:
     """``5 runs done``, or ``3 of 5 runs done, 2 running``, by variant."""
     counts: dict[str, Counter[str]] = {}
     for runs in seen.sources:
@@ -111,28 +111,28 @@ def with_mark(state: str, mark: str) -> str:
     return ", ".join([state, *new])
 
 
-def _standings(runs: Runs, shown: Shown) -> list[tuple[str, str]]:
+def _standings(runs: Runs, shown: Session) -> list[tuple[str, str]]:
     """The variant and state of every planned trial.
 
     A trial that is running according to the store may have died. The trial's folder is then read instead.
     """
     table = completeness(runs)
     folder = shown.runs_dir / runs.sweep
-    if runs.plan and runs.sweep in shown.stored and folder.is_dir() and (table["standing"] == Standing.running).any():
-        return [(row.variant, str(row.standing)) for row in fold(folder, runs.plan["trials"], glance=True)]
+    if runs.plan and runs.sweep in shown.stored and folder.is_dir() and (table["standing"] == RunState.running).any():
+        return [(row.variant, str(row.standing)) for row in read_rows(folder, runs.plan["trials"], glance=True)]
     return list(zip(table["variant"].astype(str), table["standing"].astype(str), strict=True))
 
 
 def _state(found: Counter[str]) -> str:
-    done, total = found[Standing.done], found.total()
+    done, total = found[RunState.done], found.total()
     runs = "run" if total == 1 else "runs"
     if done == total:
         return f"{total} {runs} done"
-    others = [f"{count} {standing}" for standing, count in found.items() if standing != Standing.done]
+    others = [f"{count} {standing}" for standing, count in found.items() if standing != RunState.done]
     return ", ".join([f"{done} of {total} {runs} done", *others])
 
 
-def next_step(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> dict[str, str] | None:
+def next_step(seen: Snapshot, shown: Session, ranked: Sequence[Ranked]) -> dict[str, str] | None:
     """The most useful next step: command, what (its description). None if there is nothing left to do."""
     found = _of_sweep(seen, shown, ranked) or (_of_pair(shown, ranked) if has_endpoints(seen.runs) else None)
     if found is None:
@@ -143,7 +143,7 @@ def next_step(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> dict[str, s
     return {"command": f"{'minrl' if shown.sent else program()} {arguments}", "what": what}
 
 
-def _of_sweep(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
+def _of_sweep(seen: Snapshot, shown: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
     """How to follow, resume or extend the sweep. None for several sweeps, and without a sweep file."""
     file = _file(seen, shown)
     if file is None:
@@ -151,7 +151,7 @@ def _of_sweep(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> tuple[str, 
     [source] = seen.sources
     standings = [standing for _, standing in _standings(source, shown)]
     left = sum(standing not in keys.ENDED for standing in standings)
-    if Standing.running in standings:
+    if RunState.running in standings:
         return f"status {shlex.quote(source.sweep)} --watch", "shows the time left"
     if left:
         return (
@@ -164,7 +164,7 @@ def _of_sweep(seen: Seen, shown: Shown, ranked: Sequence[Ranked]) -> tuple[str, 
     return None
 
 
-def _file(seen: Seen, shown: Shown) -> str | None:
+def _file(seen: Snapshot, shown: Session) -> str | None:
     """The page's only sweep, as an argument of `minrl sweep`. None if there is none."""
     if len(shown.given) != 1 or len(shown.stored) != 1 or len(seen.sources) != 1 or is_imported(seen.sources[0]):
         return None
@@ -176,7 +176,7 @@ def _file(seen: Seen, shown: Shown) -> str | None:
     return next((name for name in (shown.given[0], noted) if name and Path(name).is_file()), None)
 
 
-def _of_pair(shown: Shown, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
+def _of_pair(shown: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
     """How to compare the variant with the largest difference in detail."""
     compared = [each for each in ranked if each.difference.n]
     if not compared:

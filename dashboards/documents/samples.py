@@ -10,21 +10,21 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from analysis.runs.frames import point_names
-from analysis.runs.recorded import recorded_steps
-from analysis.runs.replicates import BASE_SEED
-from analysis.runs.samples import SAMPLES, read_samples
-from dashboards.documents.plain import numbers, whole
-from dashboards.documents.shown import Seen, Shown
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.runs.frames import point_names
+from minrl.analysis.runs.recorded import recorded_steps
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.samples import SAMPLES, read_samples
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.dashboards.documents.plain import numbers, whole
+from minrl.dashboards.documents.session import Session, Snapshot
 
 CORRECT = "correct"
 LISTS = ("logprobs", "entropies", "ref_logprobs")  # one number for each token
 Counts = Mapping[tuple[str, str], float]  # (problem, point): share of correct responses
 
 
-def samples(shown: Shown, step: str | None = None, seed: str | None = None) -> dict[str, Any]:
+def samples(shown: Session, step: str | None = None, seed: str | None = None) -> dict[str, Any]:
     """Recorded responses at one step, for one seed.
 
     steps, seeds: all that were recorded. step, seed: the shown ones; by default the last step and the first seed.
@@ -65,13 +65,13 @@ def samples(shown: Shown, step: str | None = None, seed: str | None = None) -> d
 
 
 @lru_cache(maxsize=1)
-def _steps(seen: Seen) -> Sequence[Sequence[int]]:
+def _steps(seen: Snapshot) -> Sequence[Sequence[int]]:
     """All steps with recorded responses, for each sweep."""
     return [recorded_steps(SAMPLES, runs) for runs in seen.sources]
 
 
 @lru_cache(maxsize=2)  # the first step is needed together with every other step
-def _table(seen: Seen, seed: int, step: int) -> pd.DataFrame:
+def _table(seen: Snapshot, seed: int, step: int) -> pd.DataFrame:
     """The responses, with the point of each. A trial that two sweeps share counts once."""
     recorded = [runs for runs, steps in zip(seen.sources, _steps(seen), strict=True) if step in steps]
     tables = [

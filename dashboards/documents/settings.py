@@ -7,14 +7,14 @@ from typing import Any
 
 import yaml
 
-from analysis.runs import is_imported
-from dashboards.documents.shown import Shown
+from minrl.analysis.runs import is_imported
+from minrl.dashboards.documents.session import Session
 
 # The keys of a sweep file that determine its trials.
 WRITTEN = ("name", "scale", "overrides", "variants", "axes", "seeds")
 
 
-def settings(shown: Shown) -> dict[str, Any]:
+def settings(shown: Session) -> dict[str, Any]:
     """The settings of all variants, and how they were run.
 
     variants; rows: key, values (one per variant); shared: settings that are the same in all variants, with their value;

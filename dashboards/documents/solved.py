@@ -8,17 +8,17 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.measures.changes import Changes, between_variants, in_training
-from analysis.runs import Runs
-from analysis.runs.frames import point_names
-from analysis.runs.replicates import BASE_SEED
-from analysis.runs.samples import read_solved
-from dashboards.documents.plain import numbers
-from dashboards.documents.shown import Seen, Shown
-from trainer.errors import ConfigError
+from minrl.analysis.measures.changes import Changes, between_variants, in_training
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import point_names
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.samples import read_solved
+from minrl.core.errors import ConfigError
+from minrl.dashboards.documents.plain import numbers
+from minrl.dashboards.documents.session import Session, Snapshot
 
 
-def solved(shown: Shown, point: str) -> dict[str, Any]:
+def solved(shown: Session, point: str) -> dict[str, Any]:
     """steps; problems: id, difficulty, shares.
 
     shares has the share of correct responses for each step, over all seeds; None if the problem was not evaluated.
@@ -31,7 +31,7 @@ def solved(shown: Shown, point: str) -> dict[str, Any]:
     return {"steps": [int(step) for step in shares.columns], "problems": problems}
 
 
-def changes(shown: Shown, point: str, beside: str | None = None) -> dict[str, Any]:
+def changes(shown: Session, point: str, beside: str | None = None) -> dict[str, Any]:
     """better, worse: the ids of problems whose change sampling cannot explain. note: the rule, or why it finds none.
 
     The last evaluation is compared with the first one, or with the last one of the point `beside`.
@@ -43,7 +43,7 @@ def changes(shown: Shown, point: str, beside: str | None = None) -> dict[str, An
 
 
 @lru_cache(maxsize=9)  # a file has the changes for all pairs of up to eight points
-def _recorded(seen: Seen, point: str) -> pd.DataFrame:
+def _recorded(seen: Snapshot, point: str) -> pd.DataFrame:
     parts = [part for runs in seen.sources if len((part := _of_point(runs, point)).runs)]
     if not parts:
         raise ConfigError(f"there is no variant {point!r}")

@@ -7,31 +7,31 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from analysis.compare.beside import Column, beside, beside_rows, marks, not_shown, note, run_notes
-from analysis.compare.dependence import caveat
-from analysis.compare.ranking import SINGLE, Ranked, are_single, sentences
-from analysis.figures.style import looks
-from analysis.measures.benchmarks import MEAN
-from analysis.measures.outcomes import end_keys
-from analysis.runs import Runs, is_imported
-from analysis.runs.comparability import differences, studied
-from analysis.runs.completeness import incomplete
-from analysis.runs.tuning import is_tuning
-from analysis.tables.benchmarks import as_text, benchmark_differences
-from analysis.tables.levels import final_table
-from dashboards.documents.claims import judged
-from dashboards.documents.overview import seen_against
-from dashboards.documents.result import next_step, states, with_mark
-from dashboards.documents.result import rows as answer_rows
-from dashboards.documents.shown import Seen, Shown
-from trainer import keys
-from trainer.errors import ConfigError
-from trainer.values import few
+from minrl.analysis.compare.beside import Column, beside, beside_rows, marks, not_shown, note, run_notes
+from minrl.analysis.compare.dependence import caveat
+from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, sentences
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.outcomes import end_keys
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.comparability import differences, studied
+from minrl.analysis.runs.completeness import incomplete
+from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.tables.benchmarks import as_text, benchmark_differences
+from minrl.analysis.tables.levels import final_table
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.values import few
+from minrl.dashboards.documents.claims import judged
+from minrl.dashboards.documents.overview import seen_against
+from minrl.dashboards.documents.result import next_step, states, with_mark
+from minrl.dashboards.documents.result import rows as answer_rows
+from minrl.dashboards.documents.session import Session, Snapshot
 
 TESTED = ("supported", "contradicted", "no relevant difference", "does not fully hold", "undecided")
 
 
-def summary(shown: Shown) -> dict[str, Any]:
+def summary(shown: Session) -> dict[str, Any]:
     """answer: title, head, rows (text, one per variant), note, and next (command, what; None if nothing is left to do).
 
     findings: sentences, of which the first one belongs to the answer. mind: warnings.
@@ -52,7 +52,7 @@ def summary(shown: Shown) -> dict[str, Any]:
 
 
 @lru_cache(maxsize=1)  # the first view of finished sweeps, and the slowest document
-def _of(seen: Seen) -> dict[str, Any]:
+def _of(seen: Snapshot) -> dict[str, Any]:
     mind = [*_warnings(seen)]
     try:
         tested = [each for each in judged(seen) if each["verdict"] in TESTED]
@@ -76,7 +76,7 @@ def _of(seen: Seen) -> dict[str, Any]:
 
 
 @lru_cache(maxsize=1)
-def _compared(seen: Seen) -> tuple[Sequence[Column], str]:
+def _compared(seen: Snapshot) -> tuple[Sequence[Column], str]:
     """The columns, or the reason why there is nothing to compare."""
     try:
         return beside(seen.comparisons, seen_against(seen)), ""
@@ -84,11 +84,11 @@ def _compared(seen: Seen) -> tuple[Sequence[Column], str]:
         return [], _first_line(error)
 
 
-def _columns(seen: Seen) -> Sequence[Column]:
+def _columns(seen: Snapshot) -> Sequence[Column]:
     return _compared(seen)[0]
 
 
-def _ranked(seen: Seen) -> Sequence[Ranked]:
+def _ranked(seen: Snapshot) -> Sequence[Ranked]:
     """The differences at the headline endpoint."""
     columns = _columns(seen)
     return columns[0].ranked if columns else []
@@ -113,7 +113,7 @@ def _findings(
         yield f"Claims of papers, on these runs: {kinds}."
 
 
-def _beside(seen: Seen, names: Mapping[str, str]) -> dict[str, Any] | None:
+def _beside(seen: Snapshot, names: Mapping[str, str]) -> dict[str, Any] | None:
     columns = _columns(seen)
     if not columns:
         return None
@@ -132,7 +132,7 @@ def _names(runs: Runs) -> dict[str, str]:
     return {str(label): drawn[first].name if n == 1 else str(label) for label, first, n in points.itertuples()}
 
 
-def _warnings(seen: Seen) -> Iterator[str]:
+def _warnings(seen: Snapshot) -> Iterator[str]:
     yield from (f"{line}." for runs in seen.sources if (line := incomplete(runs)))
     if seen.runs.runs["code_hash"].nunique() > 1:
         yield "The runs were made by different versions of the trainer: a difference may come from the code."
@@ -142,7 +142,7 @@ def _warnings(seen: Seen) -> Iterator[str]:
         yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
 
 
-def _results(seen: Seen, columns: Sequence[Column]) -> dict[str, Any] | None:
+def _results(seen: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
     """Every variant on each held-out set or benchmark. first: whether this is the main result.
 
     None for a single set, because the answer already shows it. Levels of difficulty are shown as curves instead.

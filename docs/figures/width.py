@@ -7,8 +7,8 @@ import plotly.graph_objects as go
 from layout import GRID, lay_out
 from scipy.stats import t
 
-from analysis.compare.comparisons import Comparisons
-from analysis.runs.archive import read_archive
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.runs.archive import read_archive
 
 ROOT = Path(__file__).parents[2]
 SWEEP, AGAINST = "clipping", "grpo"

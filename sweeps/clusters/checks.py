@@ -15,11 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from sweeps.clusters.nodes import CONNECTED, PATIENCE_S
-from sweeps.plan import Trial
-from sweeps.running.storage import Storage
-from trainer.errors import ConfigError
-from trainer.record.environment import environment
+from minrl.core.errors import ConfigError
+from minrl.sweeps.clusters.nodes import CONNECTED, PATIENCE_S
+from minrl.sweeps.plan import Trial
+from minrl.sweeps.storage.objects import Storage
+from minrl.trainer.record.environment import environment
 
 CONNECT_S = 60.0  # a head node that is busy or has just started may need many seconds
 REACH_S = 3.0  # for connecting to the port
@@ -80,7 +80,7 @@ def _marker_in(runs_dir: Path) -> Iterator[str]:
 
 def _ask(address: str, marker: str) -> list[dict[str, Any]]:
     """What `sweeps.clusters.nodes` reports about each node."""
-    command = [sys.executable, "-P", "-m", "sweeps.clusters.nodes", address, marker]
+    command = [sys.executable, "-P", "-m", "minrl.sweeps.clusters.nodes", address, marker]
     same_code = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
     with tempfile.TemporaryDirectory(prefix="minrl-cluster-") as folder:
         said, complaints = Path(folder, "said"), Path(folder, "complaints")

@@ -18,13 +18,14 @@ from typing import Any
 from ray.job_submission import JobDetails, JobStatus, JobSubmissionClient
 from rich.console import Console
 
-from sweeps.clusters.checks import check_reachable
-from sweeps.spec import SweepSpec
-from trainer.config.program import scripts
-from trainer.errors import ConfigError, MachineError, nearest
-from trainer.record.environment import COMMIT, git_state
+from minrl.core.errors import ConfigError, MachineError, nearest
+from minrl.core.moved import OWN, PACKAGES
+from minrl.sweeps.clusters.checks import check_reachable
+from minrl.sweeps.spec import SweepSpec
+from minrl.trainer.config.program import scripts
+from minrl.trainer.record.environment import COMMIT, git_state
 
-CODE = ("trainer", "sweeps", "analysis", "dashboards", "minrl.py")
+FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
 HEAVY = ("shipped", "notebooks")  # not needed by sweeps
 SWEEP, RUNS_DIR = "minrl.sweep", "minrl.runs_dir"  # metadata of a job
 GRACE_S = 600.0  # used if the sweep sets none; Ray's own limit of three seconds is too short for a checkpoint
@@ -117,12 +118,9 @@ def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
     of a custom trainer.
     """
     with tempfile.TemporaryDirectory(prefix="minrl-job-") as folder:
-        for name in CODE:
-            source = Path(__file__).parents[2] / name
-            if source.is_dir():
-                shutil.copytree(source, Path(folder, name), ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
-            else:
-                shutil.copy2(source, folder)
+        shutil.copytree(OWN, Path(folder, "minrl"), ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
+        for name in PACKAGES:  # custom code may import these, and a node's own ones may be of an earlier release
+            Path(folder, f"{name}.py").write_text(FORMER_NAME)
         if file is not None:
             shutil.copy2(file, folder)
         for each in () if file is None else file.resolve().parent.iterdir():

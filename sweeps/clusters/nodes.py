@@ -1,6 +1,6 @@
 """Checks every node of a Ray cluster. `sweeps.clusters.checks` runs this in a separate process.
 
-    python -m sweeps.clusters.nodes ADDRESS FILE
+    python -m minrl.sweeps.clusters.nodes ADDRESS FILE
 
 A separate process is needed because Ray tries for minutes to reach a cluster that does not answer, reports the reason
 only on standard error, and cannot be interrupted. The function that runs on the nodes is in `__main__`, so that Ray
@@ -33,7 +33,7 @@ def seen_there(file: str) -> dict[str, Any]:
         except Exception as error:  # each service has its own errors, and a package may be missing
             found["why"] = " ".join(str(error).split()) or type(error).__name__
     try:
-        from trainer.record.environment import environment
+        from minrl.trainer.record.environment import environment
     except ImportError as error:
         return {**found, "lacks": str(error.name)}
     there = environment()
@@ -45,7 +45,7 @@ def main(address: str, file: str) -> None:
     from ray.job_config import JobConfig
     from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-    from sweeps.running.connection import WorkerPath
+    from minrl.sweeps.running.connection import WorkerPath
 
     job = JobConfig(_py_driver_sys_path=WorkerPath())
     try:

@@ -1,6 +1,6 @@
 """Runs a command whose processes do not receive a scheduler's signals to stop.
 
-    python -P -m sweeps.clusters.shielded ray start --head --block
+    python -P -m minrl.sweeps.clusters.shielded ray start --head --block
 
 `scancel` sends SIGTERM to all processes of a Slurm job. The trials can finish their step and write a checkpoint only if
 Ray still runs then. SIGUSR2 ends the command, with all processes that it has started.
@@ -15,14 +15,14 @@ from contextlib import suppress
 
 import psutil
 
-from trainer.signals import BY_SCHEDULERS, unheard
+from minrl.core.signals import BY_SCHEDULERS, signals_blocked
 
 
 def main() -> int:
     for number in BY_SCHEDULERS:
         signal.signal(number, lambda *_: None)  # not SIG_IGN, which the command would inherit
     signal.signal(signal.SIGUSR2, lambda *_: _end())
-    with unheard():
+    with signals_blocked():
         process = subprocess.Popen(sys.argv[1:])
     return process.wait()
 

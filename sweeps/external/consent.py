@@ -8,14 +8,14 @@ from pathlib import Path
 
 import typer
 
-from sweeps.external.spec import setting
-from sweeps.spec import SPECS_DIR, SweepSpec
-from trainer.config.program import placeholders
-from trainer.errors import ConfigError
-from trainer.files import write_atomically
-from trainer.record.identity import digest, program_code
-from trainer.record.own_code import ALLOWED, entries
-from trainer.terminal import inert
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.core.terminal import escape_all
+from minrl.sweeps.program.spec import setting
+from minrl.sweeps.spec import SPECS_DIR, SweepSpec
+from minrl.trainer.config.program import placeholders
+from minrl.trainer.record.identity import digest, program_code
+from minrl.trainer.record.own_code import ALLOWED, entries
 
 ALLOW_COMMAND = "--allow-command"
 
@@ -41,8 +41,8 @@ def ask(spec: SweepSpec) -> None:
     """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
     source, program = spec.source, spec.program
     assert program is not None
-    commands = [inert(each) for each in (program.command, program.resume, program.evaluate) if each]
-    code = [inert(each) for each in _values_that_run(spec)]
+    commands = [escape_all(each) for each in (program.command, program.resume, program.evaluate) if each]
+    code = [escape_all(each) for each in _values_that_run(spec)]
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         values = f" with {', '.join(code)}" if code else ""
         raise ConfigError(f"{source} runs the command `{commands[0]}`{values}: add {ALLOW_COMMAND} if you trust it")

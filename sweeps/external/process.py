@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from sweeps.external.plan import OUTPUT, text_of
-from trainer.config import TrialConfig
-from trainer.errors import MachineError
+from minrl.core.errors import MachineError
+from minrl.sweeps.program.plan import OUTPUT, text_of
+from minrl.trainer.config import TrialConfig
 
 GUARD = Path(__file__).with_name("guard.py")
 LOCK = ".command.lock"  # in the trial's folder

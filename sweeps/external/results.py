@@ -13,14 +13,14 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from analysis.imports.options import ReadOptions
-from analysis.imports.reading import read_study
-from trainer import keys
-from trainer.errors import ConfigError
-from trainer.record.directory import FINAL, MetricLine, TrialRecord
-from trainer.record.reevaluation import write_metrics
-from trainer.record.solved import SCHEMA, write_table
-from trainer.values import few
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.reading import read_study
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.values import few
+from minrl.trainer.record.directory import FINAL, MetricLine, TrialRecord
+from minrl.trainer.record.reevaluation import write_metrics
+from minrl.trainer.record.solved import SCHEMA, write_table
 
 _ACCURACY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
 _MOST_RESPONSES = 256

@@ -11,26 +11,25 @@ import time
 from collections.abc import Callable, Generator
 from pathlib import Path
 
-from sweeps.external.logs import Logs
-from sweeps.external.named_files import NAMED, named_files, note_read, note_written
-from sweeps.external.plan import OUTPUT, command_of, evaluation_id
-from sweeps.external.process import Command, started, wait_for_earlier
-from sweeps.external.recording import Recording
-from sweeps.external.results import record_results
-from trainer.config import TrialConfig
-from trainer.config.program import RESULTS, read_words
-from trainer.ending import End, end_of
-from trainer.errors import ConfigError, RankDiedError
-from trainer.record.directory import MIRROR, PROGRAM, State, Status, TrialIdentity, TrialRecord
-from trainer.record.environment import environment
-from trainer.record.identity import program_code
-from trainer.record.owner import heartbeat, owned
-from trainer.record.reevaluation import all_lines, asked, drop
-from trainer.record.sums import SUMS, write_sums
-from trainer.signals import REQUESTS
-from trainer.tracking.background import BackgroundMirror
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.store import Tracking
+from minrl.core.errors import ConfigError, RankDiedError
+from minrl.core.signals import REQUESTS
+from minrl.sweeps.external.logs import Logs, Steps, continued
+from minrl.sweeps.external.process import Command, started, wait_for_earlier
+from minrl.sweeps.external.results import record_results
+from minrl.sweeps.program.named_files import NAMED, named_files, note_read, note_written
+from minrl.sweeps.program.plan import OUTPUT, command_of, evaluation_id
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.program import RESULTS, read_words
+from minrl.trainer.record.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.environment import environment
+from minrl.trainer.record.identity import program_code
+from minrl.trainer.record.owner import heartbeat, owned
+from minrl.trainer.record.reevaluation import all_lines, asked, drop
+from minrl.trainer.record.sums import SUMS, write_sums
+from minrl.trainer.tracking.background import BackgroundMirror
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.trial.ending import End, end_of
 
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
@@ -327,3 +326,43 @@ def _remove(path: Path) -> None:
         shutil.rmtree(path)
     else:
         path.unlink(missing_ok=True)
+
+
+# --- recording --------------------------------------------------------------------------------------------------------
+# Keeps the metrics of a trial equal to those in its trainer's logs, over all attempts.
+
+
+_APPENDED = 20  # more new lines are written at once, because each append waits for the disk
+
+
+class Recording:
+    """The trial's metrics.jsonl, with a line for each logged step. step, newest: its last step, and the last values."""
+
+    def __init__(self, record: TrialRecord) -> None:
+        self._record = record
+        self._lines = {line.step: line for line in record.repair_metrics()}
+        self._earlier: Steps = {step: dict(line.metrics) for step, line in self._lines.items() if line.metrics}
+        self._sum_up()
+
+    def _sum_up(self) -> None:
+        self.step = max(self._lines, default=0)
+        self.newest = {key: value for step in sorted(self._lines) for key, value in self._lines[step].metrics.items()}
+
+    def take(self, logged: Steps) -> list[MetricLine]:
+        """Records what the logs have now, after the earlier steps that they no longer have. Returns changed lines."""
+        wanted, now = continued(self._earlier, logged), time.time_ns() // 1_000_000
+        new = [
+            MetricLine(step, now, metrics)
+            for step, metrics in sorted(wanted.items())
+            if step not in self._lines or self._lines[step].metrics != metrics
+        ]
+        is_added = self._lines.keys() <= wanted.keys() and all(
+            line.step > max(self._lines, default=-1) for line in new[:1]
+        )
+        if is_added and len(new) <= _APPENDED:
+            new = [self._record.append_metrics(line.step, line.metrics) for line in new]
+        self._lines = {step: line for step, line in self._lines.items() if step in wanted} | {it.step: it for it in new}
+        if not is_added or len(new) > _APPENDED:
+            self._record.replace_metrics(self._lines[step] for step in sorted(self._lines))
+        self._sum_up()
+        return new

@@ -2,31 +2,34 @@
 
 from __future__ import annotations
 
+import html
+import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Sequence
+import statistics
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from rich.console import Console
 from rich.text import Text
 
-from sweeps.plan import Trial, differences
-from sweeps.progress.ledger import FINISHED, Row, Standing
-from sweeps.progress.results import results
-from sweeps.progress.table import Outcome, count_states, print_details, summary_table
-from sweeps.running.stopping import StopRequest
-from trainer import keys
-from trainer.commands import command
-from trainer.config.names import with_final
-from trainer.record.directory import State, TrialRecord
-from trainer.tracking.parent import finish_parent, mirror_sweep
-from trainer.tracking.store import Tracking
+from minrl.core import keys
+from minrl.core.commands import command
+from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.plan import Trial, differences
+from minrl.sweeps.progress.late import HELD_OUT, Late, late_means
+from minrl.sweeps.progress.table import Outcome, common_and_own, count_states, not_done, print_details, summary_table
+from minrl.sweeps.stopping import StopRequest
+from minrl.trainer.config.names import with_final
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.tracking.parent import Results, finish_parent, mirror_sweep
+from minrl.trainer.tracking.store import Tracking
 
 SEEDS = 5  # enough to show a large difference
 LEGEND = "\N{PLUS-MINUS SIGN} half of the 95% interval. *: significant, corrected for all variants."
 
 
-def end_run(rows: Sequence[Row], trials: Sequence[Trial], of: str, tracking: Tracking | None) -> None:
+def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], of: str, tracking: Tracking | None) -> None:
     """Sends missing results to MLflow, and ends the sweep's run there with a summary."""
     if tracking is None or tracking.parent_run_id is None:
         return
@@ -37,7 +40,7 @@ def end_run(rows: Sequence[Row], trials: Sequence[Trial], of: str, tracking: Tra
 
 
 def print_end(
-    rows: Sequence[Row],
+    rows: Sequence[TrialRow],
     of: str,
     stop: StopRequest,
     runs_dir: Path,
@@ -59,7 +62,7 @@ def print_end(
     print_details(rows, console)
     if outcome is not None:
         print_finding(outcome, console)
-    failed = any(row.standing is Standing.failed for row in rows)
+    failed = any(row.standing is TrialState.failed for row in rows)
     left = sum(row.standing not in FINISHED for row in rows)
     if stop.exit_code is not None:
         console.print(
@@ -92,16 +95,16 @@ def print_finding(outcome: Outcome, console: Console) -> None:
     console.print()
 
 
-def with_error(row: Row, error: str | None) -> Row:
+def with_error(row: TrialRow, error: str | None) -> TrialRow:
     """Adds an error that Tune reported, because a process that died (out of memory, a crash) wrote no status."""
-    if error is None or row.standing in FINISHED or row.standing is Standing.failed:
+    if error is None or row.standing in FINISHED or row.standing is TrialState.failed:
         return row
-    return replace(row, standing=Standing.failed, reason=error)
+    return replace(row, standing=TrialState.failed, reason=error)
 
 
-def final_state(row: Row) -> State:
+def final_state(row: TrialRow) -> State:
     """The final state for MLflow. Trials that have not started or not ended are interrupted."""
-    return State(row.standing.value) if row.standing in (*FINISHED, Standing.failed) else State.interrupted
+    return State(row.standing.value) if row.standing in (*FINISHED, TrialState.failed) else State.interrupted
 
 
 def more_seeds(seeds: Collection[int], given: str) -> str | None:
@@ -113,7 +116,9 @@ def more_seeds(seeds: Collection[int], given: str) -> str | None:
     return f"sweep {shlex.quote(given)} --add-seeds {first if first == last else f'{first}-{last}'}"
 
 
-def next_steps(rows: Sequence[Row], given: str, tracked: bool, outcome: Outcome | None) -> Iterator[tuple[str, str]]:
+def next_steps(
+    rows: Sequence[TrialRow], given: str, tracked: bool, outcome: Outcome | None
+) -> Iterator[tuple[str, str]]:
     """Arguments of minrl, with a description of each. tracked: whether MLflow has the results."""
     sweep = rows[0].path.parent.name
     if outcome is not None and not outcome.is_tested and (more := more_seeds([row.seed for row in rows], given)):
@@ -134,3 +139,78 @@ def print_next(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None
     console.print("next:", highlight=False)
     for text, what in commands.items():
         console.print(Text.assemble("  ", (text.ljust(width), "bold"), (f"  # {what}", "dim")), soft_wrap=True)
+
+
+# --- results ----------------------------------------------------------------------------------------------------------
+# Writes the description of a finished sweep's run in MLflow: results of its variants, and how they differ.
+#
+# Text from models and sweep files is escaped, so that it contains no markup.
+
+
+HEADINGS = {
+    keys.REWARD_ACCURACY: "training accuracy",
+    keys.ROLLOUT_ENTROPY: "entropy (nats)",
+    keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
+}
+_ROOM = 3000  # characters for each of two lists, because MLflow cuts descriptions at 8000
+_MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
+
+
+def results(rows: Sequence[TrialRow], sweep: str, of: str, differing: Mapping[str, Mapping[str, str]]) -> Results:
+    """The results of trials that have ended.
+
+    differing: from `sweeps.plan.differences`. of: a description of their models and tasks.
+    """
+    late = late_means(rows)
+    means = {
+        keys.late(key, point): statistics.fmean(values)
+        for point, metrics in late.items()
+        for key, values in metrics.items()
+    }
+    ended = sum(row.standing in FINISHED for row in rows)
+    go_on = "" if ended == len(rows) else " Run the same `minrl sweep` again to continue the others."
+    parts = [
+        plain(of),
+        f"{ended} of {len(rows)} trials have ended ({count_states(rows)}).{go_on}",
+        *(["Means over the last quarter of the steps:", "\n".join(_table(late, not_done(rows)))] if means else []),
+        "What differs:",
+        "\n".join(_fitting([f"- {line}" for line in _differences(differing)])),
+        f"Next: `minrl figures {sweep}` draws the curves with their differences, `minrl dashboard {sweep}` "
+        "shows what the models wrote.",
+    ]
+    return Results("\n\n".join(parts), means)
+
+
+def plain(text: str) -> str:
+    """Escapes text for Markdown and HTML."""
+    return _MARKUP.sub(r"\\\1", html.escape(text, quote=False)).replace("@", "&#64;")
+
+
+def _table(late: Late, marks: Mapping[str, str]) -> list[str]:
+    logged = {key: None for metrics in late.values() for key in metrics}
+    headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}") for key in logged]
+    rows = [_row(point, metrics, list(logged), marks.get(point)) for point, metrics in late.items()]
+    head = ["variant", "seeds", *map(plain, headings)]
+    return [f"| {' | '.join(head)} |", "|---" + "|---:" * (len(head) - 1) + "|", *_fitting(rows)]
+
+
+def _row(point: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None) -> str:
+    seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
+    cells = [f"{statistics.fmean(metrics[key]):.3f}" if key in metrics else "-" for key in logged]
+    return f"| {' | '.join([plain(point), seeds, *cells])} |"
+
+
+def _differences(differing: Mapping[str, Mapping[str, str]]) -> list[str]:
+    return [f"**{plain(label)}**: {plain(own) or '-'}" for label, own in common_and_own(differing).items()]
+
+
+def _fitting(lines: Sequence[str]) -> list[str]:
+    """As many complete lines as fit."""
+    kept: list[str] = []
+    room = _ROOM
+    for line in lines:
+        room -= len(line) + 1
+        if room < 0:
+            return [*kept, f"\nand {len(lines) - len(kept)} more"]
+        kept.append(line)
+    return kept

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from sweeps.plan import read_plan
-from sweeps.progress.ledger import Row, fold, sweep_names
-from trainer.encodings import encodable
-from trainer.errors import ConfigError, DamagedError
+from minrl.core.encodings import encodable
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.sweeps.ledger import TrialRow, read_rows, sweep_names
+from minrl.sweeps.plan import read_plan
 
 NOTES = "notes.md"  # one line per note; users may edit this file
 
@@ -27,7 +27,7 @@ class Past:
     submitted_at: float = 0.0
     about: str = ""
     notes: Sequence[str] = ()
-    rows: Sequence[Row] = ()
+    rows: Sequence[TrialRow] = ()
     problem: str | None = None
 
     @property
@@ -42,7 +42,7 @@ def dated(seconds: float) -> str:
 
 
 def history(runs_dir: Path, glance: bool = False) -> list[Past]:
-    """All sweeps that were submitted to the folder. `glance` is as in `sweeps.progress.ledger.fold`."""
+    """All sweeps that were submitted to the folder. `glance` is as in `sweeps.ledger.read_rows`."""
     found = (_past(runs_dir / name, glance) for name in sweep_names(runs_dir))
     return sorted(found, key=lambda past: -past.submitted_at)
 
@@ -54,7 +54,7 @@ def _past(folder: Path, glance: bool) -> Past:
     except DamagedError as error:
         return Past(folder.name, notes=notes, problem=str(error))
     assert plan is not None, "a sweep is known by its plan"
-    rows = fold(folder, plan["trials"], glance)
+    rows = read_rows(folder, plan["trials"], glance)
     return Past(folder.name, plan["submitted_at"], plan.get("about", ""), notes, rows)
 
 

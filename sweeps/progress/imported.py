@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from analysis.runs import Runs
-from analysis.runs.archive import read_archive
-from analysis.runs.completeness import completeness
-from sweeps.progress.ledger import Row, Standing
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.completeness import completeness
+from minrl.sweeps.ledger import TrialRow, TrialState
 
 
-def rows_of(study: Path) -> list[Row]:
+def rows_of(study: Path) -> list[TrialRow]:
     """One row for each trial of all sweeps in this file. Kept for programs that call it."""
     return [row for runs in read_archive(study) for row in archived_rows(runs)]
 
 
-def archived_rows(runs: Runs) -> list[Row]:
+def archived_rows(runs: Runs) -> list[TrialRow]:
     """One row for each trial of a sweep from an archive, also for planned trials that have no run."""
     table = runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"]))  # imported runs have none
     trial_ids = dict(zip(table["run_id"], table["trial_id"], strict=True))
@@ -27,13 +27,13 @@ def archived_rows(runs: Runs) -> list[Row]:
     trials = completeness(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
     longest = int(trials["step"].max())  # stands in for the planned steps of other trainers
     return [
-        Row(
+        TrialRow(
             variant=str(trial["variant"]),
             seed=int(trial["seed"]),
             axes={axis: trial[axis] for axis in runs.axes},
             trial_id=str(trial["trial_id"]),
             path=Path(runs.source),
-            standing=Standing.planned if trial["standing"] == "missing" else Standing(str(trial["standing"])),
+            standing=TrialState.planned if trial["standing"] == "missing" else TrialState(str(trial["standing"])),
             step=int(trial["step"]),
             steps=int(trial["steps"]) or longest,
             metrics=metrics.get(trial["trial_id"], {}),

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sweeps.progress.ledger import FINISHED, Row
-from trainer import keys
-from trainer.record.directory import TrialRecord
+from minrl.core import keys
+from minrl.sweeps.ledger import FINISHED, TrialRow
+from minrl.trainer.record.directory import TrialRecord
 
 HELD_OUT = keys.val(keys.VAL_ALL, keys.AVERAGE_AT)
 SHOWN = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
@@ -14,7 +14,7 @@ SHOWN = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 Late = dict[str, dict[str, list[float]]]  # point -> metric -> one mean per trial
 
 
-def late_means(rows: Sequence[Row]) -> Late:
+def late_means(rows: Sequence[TrialRow]) -> Late:
     """The mean of each finished trial over the last quarter of its steps (`late_by_run`), if it has one."""
     ended = [row for row in rows if row.standing in FINISHED]
     found: Late = {row.label: {} for row in ended}
@@ -30,8 +30,8 @@ def late_means(rows: Sequence[Row]) -> Late:
     import pandas as pd  # only here, because it takes a second, and `minrl status` needs none
 
     # These import pandas, too.
-    from analysis.measures.outcomes import late_by_run
-    from analysis.runs import Runs
+    from minrl.analysis.measures.outcomes import late_by_run
+    from minrl.analysis.runs import Runs
 
     table = pd.DataFrame(
         {"run_id": str(number), "state": str(row.standing), "finish_reason": row.reason, "trainer.steps": row.steps}

@@ -15,25 +15,25 @@ from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 
-from sweeps.progress.ledger import FINISHED, Row, Standing
-from trainer import keys
-from trainer.cli.progress import held_out_accuracy, number
+from minrl.core import keys
+from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
+from minrl.trainer.display.progress import held_out_accuracy, number
 
 COLOURS = {
-    Standing.running: "cyan",
-    Standing.done: "green",
-    Standing.diverged: "magenta",
-    Standing.stopped: "magenta",
-    Standing.failed: "red",
-    Standing.interrupted: "yellow",
+    TrialState.running: "cyan",
+    TrialState.done: "green",
+    TrialState.diverged: "magenta",
+    TrialState.stopped: "magenta",
+    TrialState.failed: "red",
+    TrialState.interrupted: "yellow",
 }
 MARKS = {  # running trials show their percentage instead
-    Standing.planned: "\N{MIDDLE DOT}",
-    Standing.done: "\N{CHECK MARK}",
-    Standing.diverged: "~",
-    Standing.stopped: "\N{BLACK SQUARE}",
-    Standing.failed: "\N{BALLOT X}",
-    Standing.interrupted: "\N{DOUBLE VERTICAL LINE}",
+    TrialState.planned: "\N{MIDDLE DOT}",
+    TrialState.done: "\N{CHECK MARK}",
+    TrialState.diverged: "~",
+    TrialState.stopped: "\N{BLACK SQUARE}",
+    TrialState.failed: "\N{BALLOT X}",
+    TrialState.interrupted: "\N{DOUBLE VERTICAL LINE}",
 }
 MARK, WORD = 2, 11  # width of a cell: "45", "interrupted"
 GAP = 2
@@ -43,9 +43,9 @@ SHORTEST = 16  # minimum length of shortened names; if this is not enough, seeds
 FURTHER = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": keys.ROLLOUT_KL_K1}  # at the newest step
 
 
-def matrix(rows: Sequence[Row], width: int, lines: int | None = None) -> Group:
+def matrix(rows: Sequence[TrialRow], width: int, lines: int | None = None) -> Group:
     """The variants in at most `width` columns and `lines` lines, those with running trials first, then a legend."""
-    by_label: dict[str, list[Row]] = {}
+    by_label: dict[str, list[TrialRow]] = {}
     for row in rows:
         by_label.setdefault(row.label, []).append(row)
     seeds = list(dict.fromkeys(row.seed for row in rows))
@@ -90,7 +90,7 @@ def told_apart(names: Sequence[str], width: int) -> list[str]:
     return list(names)
 
 
-def share_done(rows: Sequence[Row]) -> float:
+def share_done(rows: Sequence[TrialRow]) -> float:
     """The share of completed steps. A trial that has ended has no steps left, even if it ended early."""
     steps = sum(row.steps for row in rows)
     return sum(row.steps if row.standing in FINISHED else row.step for row in rows) / steps if steps else 0.0
@@ -102,20 +102,20 @@ def mean(values: Iterable[float | None]) -> float | None:
     return statistics.mean(known) if known else None
 
 
-def _first(by_label: Mapping[str, list[Row]], lines: int | None) -> dict[str, list[Row]]:
+def _first(by_label: Mapping[str, list[TrialRow]], lines: int | None) -> dict[str, list[TrialRow]]:
     """The variants that fit on the terminal: those with running trials first, then those with unfinished ones."""
     if lines is None or len(by_label) <= lines:
         return dict(by_label)
 
     def urgency(label: str) -> int:
         standings = {row.standing for row in by_label[label]}
-        return 0 if Standing.running in standings else 1 if standings - set(FINISHED) else 2
+        return 0 if TrialState.running in standings else 1 if standings - set(FINISHED) else 2
 
     kept = set(sorted(by_label, key=urgency)[: max(lines, 1)])
     return {label: rows for label, rows in by_label.items() if label in kept}
 
 
-def _in_words(by_label: Mapping[str, list[Row]], seeds: Sequence[int], further: Sequence[str]) -> Table:
+def _in_words(by_label: Mapping[str, list[TrialRow]], seeds: Sequence[int], further: Sequence[str]) -> Table:
     table = _table()
     for seed in seeds:
         table.add_column(f"seed {seed}", min_width=WORD)
@@ -131,7 +131,7 @@ def _in_words(by_label: Mapping[str, list[Row]], seeds: Sequence[int], further: 
     return table
 
 
-def _in_marks(by_label: Mapping[str, list[Row]], parts: Sequence[Sequence[int]], cell: int, named: int) -> Table:
+def _in_marks(by_label: Mapping[str, list[TrialRow]], parts: Sequence[Sequence[int]], cell: int, named: int) -> Table:
     """A table with one line for each part of the seeds, and names that are `named` characters wide."""
     table = _table(named)
     table.add_column("\n".join("".join(f"{seed:>{cell}}" for seed in part) for part in parts), no_wrap=True)
@@ -151,10 +151,10 @@ def _table(named: int | None = None) -> Table:
     return table
 
 
-def _legend(rows: Sequence[Row]) -> list[str]:
+def _legend(rows: Sequence[TrialRow]) -> list[str]:
     """Explains the marks that are shown."""
     there = {row.standing for row in rows}
-    running = ["45 running, percent of its steps"] if Standing.running in there else []
+    running = ["45 running, percent of its steps"] if TrialState.running in there else []
     return [*(f"{mark} {standing}" for standing, mark in MARKS.items() if standing in there), *running]
 
 
@@ -164,34 +164,34 @@ def _wrapped(items: Sequence[str], width: int) -> str:
     return textwrap.fill(whole, width).replace(NO_BREAK, " ")
 
 
-def _share(rows: Sequence[Row]) -> str:
+def _share(rows: Sequence[TrialRow]) -> str:
     """The completed share of all seeds. 100% only if all have ended."""
     ended = all(row.standing in FINISHED for row in rows)
     return f"{share_done(rows) if ended else min(share_done(rows), 0.99):.0%}"
 
 
-def _percent(row: Row) -> int:
+def _percent(row: TrialRow) -> int:
     """Never 100, because evaluation and saving follow the last step."""
     return min(99, 100 * row.step // row.steps) if row.steps else 0
 
 
-def _mark(row: Row | None, width: int) -> tuple[str, str]:
+def _mark(row: TrialRow | None, width: int) -> tuple[str, str]:
     """The mark with its colour; empty if the variant does not have this seed."""
     if row is None:
         return " " * width, ""
-    mark = str(_percent(row)) if row.standing is Standing.running else MARKS[row.standing]
+    mark = str(_percent(row)) if row.standing is TrialState.running else MARKS[row.standing]
     return mark.rjust(width), _colour(row)
 
 
-def _colour(row: Row) -> str:
+def _colour(row: TrialRow) -> str:
     return COLOURS.get(row.standing, "dim")
 
 
-def _word(row: Row) -> str:
-    return f"running {_percent(row)}%" if row.standing is Standing.running else str(row.standing)
+def _word(row: TrialRow) -> str:
+    return f"running {_percent(row)}%" if row.standing is TrialState.running else str(row.standing)
 
 
-def _held_out(rows: Sequence[Row]) -> tuple[str, bool]:
+def _held_out(rows: Sequence[TrialRow]) -> tuple[str, bool]:
     """The mean held-out accuracy of the seeds that have ended, and False.
 
     If no seed has ended, the mean of all seeds in brackets, and True.

@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from http.client import HTTPException
 
-from sweeps.progress.ledger import Row, Standing
-from sweeps.progress.table import count_states
-from trainer.addresses import public
-from trainer.escapes import for_chat
+from minrl.core.addresses import public
+from minrl.core.escapes import for_chat
+from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.table import count_states
 
 PATIENCE_S = 10.0  # the sweep waits for this time at most
 MOST_NAMED = 3  # failures that are named
@@ -24,9 +24,9 @@ WEB = ("https://", "http://")
 log = logging.getLogger(__name__)
 
 
-def news(sweep: str, rows: Sequence[Row]) -> str:
+def news(sweep: str, rows: Sequence[TrialRow]) -> str:
     """``my_ablation: 9 done, 1 failed. grpo, seed 1: out of memory``"""
-    failed = [f"{row.name}: {row.reason}" for row in rows if row.standing is Standing.failed]
+    failed = [f"{row.name}: {row.reason}" for row in rows if row.standing is TrialState.failed]
     more = [f"and {len(failed) - MOST_NAMED} more"] if len(failed) > MOST_NAMED else []
     return ". ".join([f"{sweep}: {count_states(rows)}", *failed[:MOST_NAMED], *more])
 

@@ -12,18 +12,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from sweeps.plan import read_plan
-from sweeps.progress.ledger import ENDED, Row, Standing, fold, sweep_names
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.config.machine import available_cores
-from trainer.errors import DamagedError
-from trainer.forecast.placement import places
-from trainer.forecast.shapes import shape_of
-from trainer.forecast.work import trial_flops
-from trainer.preflight import heldout_problems
-from trainer.record.directory import TrialRecord
-from trainer.record.reevaluation import all_lines
+from minrl.core import keys
+from minrl.core.errors import DamagedError
+from minrl.sweeps.ledger import ENDED, TrialRow, TrialState, read_rows, sweep_names
+from minrl.sweeps.plan import read_plan
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.machine import available_cores
+from minrl.trainer.forecast.placement import places
+from minrl.trainer.forecast.shapes import shape_of
+from minrl.trainer.forecast.work import trial_flops
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.trial.preflight import heldout_problems
 
 # Read at most this many trials of an earlier sweep, because reading configurations takes time; the first ones are one
 # of each variant.
@@ -46,7 +46,7 @@ def at_once(config: TrialConfig, concurrency: int | None, gpus: float | None = N
     return max(1, min(int(room), concurrency or int(room)))
 
 
-def time_left(rows: Sequence[Row], at_a_time: int, since: float = 0.0) -> float | None:
+def time_left(rows: Sequence[TrialRow], at_a_time: int, since: float = 0.0) -> float | None:
     """Seconds until the sweep ends, at the speed of its trials so far; None before the first step.
 
     since: when this submission started. Resumed trials were interrupted before for an unknown time.
@@ -54,7 +54,7 @@ def time_left(rows: Sequence[Row], at_a_time: int, since: float = 0.0) -> float 
     pace = _pace(rows, since)
     left = sorted((row for row in rows if row.standing not in ENDED), key=lambda row: -row.step)
     # A custom trainer may not tell its number of steps in advance.
-    usual = max((row.step for row in rows if row.standing is Standing.done), default=0)
+    usual = max((row.step for row in rows if row.standing is TrialState.done), default=0)
     if pace is None or not all(row.steps or usual for row in left):
         return None
     return in_turn((pace * max(0, (row.steps or usual) - row.step) for row in left), at_a_time)
@@ -68,7 +68,7 @@ def in_turn(seconds: Iterable[float], at_a_time: int) -> float:
     return max(busy)
 
 
-def _pace(rows: Iterable[Row], since: float) -> float | None:
+def _pace(rows: Iterable[TrialRow], since: float) -> float | None:
     """Seconds per step, including evaluations, of trials that have ended. Before that, of training steps only."""
     begun = [row for row in rows if row.step]
     ended = [seconds / row.step for row in begun if (seconds := _spent(row, since)) is not None]
@@ -76,7 +76,7 @@ def _pace(rows: Iterable[Row], since: float) -> float | None:
     return statistics.median(ended or steps) if ended or steps else None
 
 
-def _spent(row: Row, since: float = 0.0) -> float | None:
+def _spent(row: TrialRow, since: float = 0.0) -> float | None:
     """Seconds from start to end of a trial that ended without an interruption; otherwise None."""
     if row.standing not in ENDED or row.started_at is None or row.updated_at is None:
         return None
@@ -111,8 +111,8 @@ def measured(scale: str, runs_dir: Path) -> Measured | None:
     for name, plan in sorted(plans.items(), key=lambda each: -each[1].get("submitted_at", 0.0)):
         if plan.get("scale") != scale:
             continue
-        rows = fold(runs_dir / name, plan["trials"], glance=True)
-        done = [row for row in rows if row.standing is Standing.done]
+        rows = read_rows(runs_dir / name, plan["trials"], glance=True)
+        done = [row for row in rows if row.standing is TrialState.done]
         paces = [pace for row in done[:ASKED] if (pace := _parts(row)) is not None]
         if paces:
             training, evaluating, rest = map(statistics.median, zip(*paces, strict=True))
@@ -127,7 +127,7 @@ def _plan_of(sweep_dir: Path) -> dict[str, Any]:
         return {}
 
 
-def _parts(row: Row) -> tuple[float, float, float] | None:
+def _parts(row: TrialRow) -> tuple[float, float, float] | None:
     """The first three fields of `Measured` for one trial; None if it does not tell them."""
     record, seconds = TrialRecord(row.path), _spent(row)
     try:

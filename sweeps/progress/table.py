@@ -11,25 +11,25 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from sweeps.progress.late import HELD_OUT, SHOWN, late_means
-from sweeps.progress.ledger import FINISHED, Row, Standing
-from sweeps.progress.matrix import COLOURS, mean, metric, share_done
-from trainer import keys
-from trainer.cli.progress import held_out_accuracy
-from trainer.record.directory import TrialRecord
-from trainer.values import few
+from minrl.core import keys
+from minrl.core.values import few
+from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.progress.late import HELD_OUT, SHOWN, late_means
+from minrl.sweeps.progress.matrix import COLOURS, mean, metric, share_done
+from minrl.trainer.display.progress import held_out_accuracy
+from minrl.trainer.record.directory import TrialRecord
 
 LONG_STEP_S = 10.0  # after this time in a step, a running trial is shown with its current activity
 NAMED = 4  # maximum number of trials that are described individually
 
 
-def trial_table(rows: Sequence[Row]) -> Table:
+def trial_table(rows: Sequence[TrialRow]) -> Table:
     """One row per trial: state, step, the newest accuracy, entropy and KL, and the time left."""
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     table.add_column("\nvariant", overflow="fold")
     for column in ("\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"):
         table.add_column(column, justify="left" if column == "\nstate" else "right")
-    if any(row.standing is Standing.running for row in rows):
+    if any(row.standing is TrialState.running for row in rows):
         table.add_column("\ntime left", justify="right")
     for row in rows:
         table.add_row(
@@ -38,12 +38,12 @@ def trial_table(rows: Sequence[Row]) -> Table:
             Text(_state(row), COLOURS.get(row.standing, "dim")),
             row.progress,
             *(metric(row.metrics.get(key)) for key in SHOWN),
-            *([duration(row.seconds_left)] if row.standing is Standing.running else []),
+            *([duration(row.seconds_left)] if row.standing is TrialState.running else []),
         )
     return table
 
 
-def _state(row: Row) -> str:
+def _state(row: TrialRow) -> str:
     """The current activity if a step takes long. Otherwise nothing in the table would change for minutes."""
     silent = time.time() - (row.updated_at or 0.0)
     return row.doing if row.doing and silent > LONG_STEP_S else str(row.standing)
@@ -67,7 +67,7 @@ class Outcome:
     marks: Mapping[str, str] = field(default_factory=dict)
 
 
-def summary_table(rows: Sequence[Row], outcome: Outcome | None) -> Table:
+def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> Table:
     """One row per variant: means over finished seeds of held-out accuracy before and after, entropy and KL."""
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     table.add_column("\nvariant", overflow="fold")
@@ -79,7 +79,7 @@ def summary_table(rows: Sequence[Row], outcome: Outcome | None) -> Table:
     marks = {**not_done(rows), **(outcome.marks if outcome else {})}
     if marks:
         table.add_column("\nruns")
-    by_label: dict[str, list[Row]] = {row.label: [] for row in rows}
+    by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
         by_label[row.label] += [row] if row.standing in FINISHED else []
     late = late_means(rows) if outcome is None else {}
@@ -95,27 +95,27 @@ def summary_table(rows: Sequence[Row], outcome: Outcome | None) -> Table:
     return table
 
 
-def not_done(rows: Sequence[Row]) -> dict[str, str]:
+def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
     """``1 interrupted, 2 diverged``, for each variant that has trials which are not done."""
-    found: dict[str, list[Row]] = {}
+    found: dict[str, list[TrialRow]] = {}
     for row in rows:
-        if row.standing is not Standing.done:
+        if row.standing is not TrialState.done:
             found.setdefault(row.label, []).append(row)
     return {label: count_states(others) for label, others in found.items()}
 
 
-def _is_evaluated(row: Row) -> bool:
+def _is_evaluated(row: TrialRow) -> bool:
     return any(key.startswith(keys.final(keys.VAL_ALL, keys.AVERAGE_AT)) for key in row.metrics)
 
 
-def _levels(ended: Sequence[Row], late: Mapping[str, Sequence[float]], is_final: bool) -> Iterator[float | None]:
+def _levels(ended: Sequence[TrialRow], late: Mapping[str, Sequence[float]], is_final: bool) -> Iterator[float | None]:
     """The mean accuracy, entropy and KL of a variant's runs. is_final: all variants have a final evaluation."""
     held_out = next((values for key, values in late.items() if key.startswith(HELD_OUT)), ())
     yield mean(map(held_out_accuracy, (row.metrics for row in ended))) if is_final else mean(held_out)
     yield from (mean(late.get(key, ())) for key in SHOWN[1:])
 
 
-def _before(row: Row) -> float | None:
+def _before(row: TrialRow) -> float | None:
     """The held-out accuracy before training."""
     first = TrialRecord(row.path).first_metrics()
     return held_out_accuracy(first.metrics) if first and first.step == 0 else None
@@ -159,13 +159,13 @@ def common_and_own(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str
     }
 
 
-def count_states(rows: Sequence[Row]) -> str:
-    """``3 done, 2 running, 7 planned``, in the order of `Standing`."""
-    counted = {standing: sum(row.standing is standing for row in rows) for standing in Standing}
+def count_states(rows: Sequence[TrialRow]) -> str:
+    """``3 done, 2 running, 7 planned``, in the order of `TrialState`."""
+    counted = {standing: sum(row.standing is standing for row in rows) for standing in TrialState}
     return ", ".join(f"{count} {standing}" for standing, count in counted.items() if count) or "no trials"
 
 
-def headline(rows: Sequence[Row], sweep: str, rest: str) -> str:
+def headline(rows: Sequence[TrialRow], sweep: str, rest: str) -> str:
     """``quickstart: 2 done, 2 running, 4 planned · 130 of 400 steps · about 3 min left``. `rest` is the last part."""
     taken, steps = sum(row.step for row in rows), sum(row.steps for row in rows)
     of = f" of {steps:,}" if all(row.steps for row in rows) else ""
@@ -173,33 +173,33 @@ def headline(rows: Sequence[Row], sweep: str, rest: str) -> str:
     return " · ".join(filter(None, (f"{sweep}: {count_states(rows)}", done, rest)))
 
 
-def details(rows: Sequence[Row]) -> list[Text]:
+def details(rows: Sequence[TrialRow]) -> list[Text]:
     """What does not fit into the matrix: the progress of running and interrupted trials, and why others ended early.
 
     Failed trials are shown with their log.
     """
-    lines = _few(rows, Standing.running, _at) + _few(rows, Standing.interrupted, _why)
-    early = (Standing.diverged, Standing.stopped)
+    lines = _few(rows, TrialState.running, _at) + _few(rows, TrialState.interrupted, _why)
+    early = (TrialState.diverged, TrialState.stopped)
     lines += [Text(f"{row.standing}: {row.name}: {_why(row)}") for row in rows if row.standing in early]
-    lines += _went_on([row for row in rows if row.died and row.standing is not Standing.failed])
+    lines += _went_on([row for row in rows if row.died and row.standing is not TrialState.failed])
     earlier = sum(bool(row.other_code) for row in rows)
     if earlier:
         lines.append(Text(f"{earlier} computed by an earlier version of the trainer, whose numbers may differ"))
     for row in rows:
-        if row.standing is Standing.failed:
+        if row.standing is TrialState.failed:
             log = "" if row.path.is_file() else f"\n  log: {row.path / 'log.txt'}"  # an archive has no logs
             lines.append(Text(f"failed: {row.name}: {row.reason or _why(row)}{log}", "red"))
     return lines
 
 
-def _few(rows: Sequence[Row], standing: Standing, say: Callable[[Row], str]) -> list[Text]:
+def _few(rows: Sequence[TrialRow], standing: TrialState, say: Callable[[TrialRow], str]) -> list[Text]:
     """Lines for the first trials with this state, and the number of the others."""
     found = [row for row in rows if row.standing is standing]
     lines = [Text(f"{standing}: {row.name}: {say(row)}") for row in found[:NAMED]]
     return lines + ([Text(f"{standing}: {len(found) - NAMED} more")] if len(found) > NAMED else [])
 
 
-def _at(row: Row) -> str:
+def _at(row: TrialRow) -> str:
     """``step 12/50, 1 min left``, or the trial's current activity before its first step and in long steps."""
     if not row.step or _state(row) == row.doing:
         return row.doing or "starting"
@@ -207,17 +207,17 @@ def _at(row: Row) -> str:
     return f"step {row.progress}" + (f", {left} left" if left else "")
 
 
-def _went_on(rows: Sequence[Row]) -> list[Text]:
+def _went_on(rows: Sequence[TrialRow]) -> list[Text]:
     """A single line for all, because a machine that fails can affect many trials."""
     names = [row.name + (f", {row.died} times" if row.died > 1 else "") for row in rows]
     return [Text(f"resumed after a process had died: {few(names, NAMED, '; ')}")] if rows else []
 
 
-def _why(row: Row) -> str:
+def _why(row: TrialRow) -> str:
     return f"step {row.progress}" + (f", {row.reason}" if row.reason else "")
 
 
-def print_details(rows: Sequence[Row], console: Console) -> None:
+def print_details(rows: Sequence[TrialRow], console: Console) -> None:
     for line in details(rows):
         console.print(line, soft_wrap=True)
 

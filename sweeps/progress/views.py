@@ -12,24 +12,24 @@ from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from sweeps.external.plan import OUTPUT
-from sweeps.progress.late import SHOWN
-from sweeps.progress.ledger import ENDED, Row, Standing
-from sweeps.progress.matrix import matrix, metric, share_done
-from sweeps.progress.pace import time_left
-from sweeps.progress.table import details, duration, headline
-from trainer.cli.progress import cut_off, held_out_accuracy
-from trainer.errors import DamagedError
-from trainer.files import read_sealed, write_sealed
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_sealed, write_sealed
+from minrl.sweeps.ledger import ENDED, TrialRow, TrialState
+from minrl.sweeps.program.plan import OUTPUT
+from minrl.sweeps.progress.late import SHOWN
+from minrl.sweeps.progress.matrix import matrix, metric, share_done
+from minrl.sweeps.progress.pace import time_left
+from minrl.sweeps.progress.table import details, duration, headline
+from minrl.trainer.display.progress import cut_off, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
 DETAILS = 5  # maximum number of details in a live display
 AROUND = 4  # its other lines: the heading of the table, two for the legend, one for the cursor
 NOTED = ".progress.json"
-ReadRows = Callable[[], list[Row]]
+ReadRows = Callable[[], list[TrialRow]]
 
 
-class Following:
+class SweepProgress:
     """The data for a display: the sweep's rows, read at most once per second, and the estimated time.
 
     at_a_time: how many trials run at the same time; if None, the running ones are counted.
@@ -51,7 +51,7 @@ class Following:
         self.of = of
         self._read, self._sweep, self._at_a_time, self._since, self._expected = read, sweep, at_a_time, since, expected
         self._done_before = done_before
-        self._rows: list[Row] = []
+        self._rows: list[TrialRow] = []
         self._read_at = -1.0
 
     def note(self, sweep_dir: Path) -> None:
@@ -60,7 +60,7 @@ class Following:
         told = {"at_a_time": self._at_a_time, "since": self._since, "expected": self._expected}
         write_sealed(sweep_dir / NOTED, {**told, "done_before": self._done_before})
 
-    def rows(self, now: bool = False) -> list[Row]:
+    def rows(self, now: bool = False) -> list[TrialRow]:
         if now or self._read_at < 0 or time.monotonic() - self._read_at >= 1.0:
             self._rows = self._read()
             self._read_at = time.monotonic()
@@ -76,22 +76,22 @@ class Following:
         left = self._seconds_left(rows)
         return headline(rows, self._sweep, f"about {duration(left)} left" if left else "")
 
-    def _seconds_left(self, rows: Sequence[Row]) -> float | None:
+    def _seconds_left(self, rows: Sequence[TrialRow]) -> float | None:
         """Uses the expected time until a trial has ended, because first steps do not include loading and evaluation."""
         if self._expected is not None and not any(row.standing in ENDED for row in self._begun(rows)):
             done = share_done(rows)
             self._done_before = done if self._done_before is None else self._done_before
             return self._expected * (1 - done) / max(1 - self._done_before, 1e-9)
-        running = sum(row.standing is Standing.running for row in rows)
+        running = sum(row.standing is TrialState.running for row in rows)
         return time_left(rows, self._at_a_time or max(running, 1), self._since)
 
-    def _begun(self, rows: Sequence[Row]) -> list[Row]:
+    def _begun(self, rows: Sequence[TrialRow]) -> list[TrialRow]:
         """The trials that have reported progress since this submission started."""
         return [row for row in rows if (row.updated_at or 0.0) > self._since]
 
 
 def noted(sweep_dir: Path) -> dict[str, Any]:
-    """The arguments of `Following` in the process that runs the sweep; empty if it has not stored any."""
+    """The arguments of `SweepProgress` in the process that runs the sweep; empty if it has not stored any."""
     try:
         return read_sealed(sweep_dir / NOTED)
     except (FileNotFoundError, DamagedError):
@@ -104,7 +104,7 @@ class LiveView:
     doing, here and below: what all trials are waiting for, if anything. Its progress follows after a colon.
     """
 
-    def __init__(self, console: Console, following: Following, doing: str = "") -> None:
+    def __init__(self, console: Console, following: SweepProgress, doing: str = "") -> None:
         self._console, self._following = console, following
         self._doing, self._since = doing, time.monotonic()
         self._live = Live(console=console, get_renderable=self._draw, refresh_per_second=1, transient=True)
@@ -140,7 +140,7 @@ class LiveView:
 class PlainView:
     """The view for logs: one line for each trial that ends, and a summary every half minute."""
 
-    def __init__(self, console: Console, following: Following, doing: str = "") -> None:
+    def __init__(self, console: Console, following: SweepProgress, doing: str = "") -> None:
         self._console, self._following = console, following
         self._doing = doing
         self._summed_up_at = time.monotonic()
@@ -168,7 +168,7 @@ class PlainView:
     def notice(self, text: str) -> None:
         self._console.print(text, highlight=False, markup=False, soft_wrap=True)
 
-    def _tell_ended(self, rows: Sequence[Row]) -> None:
+    def _tell_ended(self, rows: Sequence[TrialRow]) -> None:
         """Prints trials that have ended. One that failed earlier is printed again after this submission has run it."""
         for row in rows:
             if row.standing not in ENDED:
@@ -178,12 +178,12 @@ class PlainView:
                 self.notice(_ended_line(row))
 
 
-def view(console: Console, following: Following, doing: str = "") -> LiveView | PlainView:
+def view(console: Console, following: SweepProgress, doing: str = "") -> LiveView | PlainView:
     """The view for this kind of output."""
     return (LiveView if console.is_terminal else PlainView)(console, following, doing)
 
 
-def watch(console: Console, following: Following, runs: Callable[[], bool]) -> None:
+def watch(console: Console, following: SweepProgress, runs: Callable[[], bool]) -> None:
     """Shows a sweep that another process runs, until it has ended or the user presses Ctrl-C."""
     with view(console, following) as shown:
         while runs():
@@ -196,7 +196,7 @@ def _kind(doing: str) -> str:
     return doing.partition(":")[0]
 
 
-def _ended_line(row: Row) -> str:
+def _ended_line(row: TrialRow) -> str:
     trained, entropy, kl = (metric(row.metrics.get(key)) for key in SHOWN)
     held_out = metric(held_out_accuracy(row.metrics))
     accuracy = f"held-out accuracy {held_out}" if held_out else f"training accuracy {trained}"

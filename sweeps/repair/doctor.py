@@ -13,23 +13,23 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from sweeps.plan import PLAN_COPY, PLAN_FILE
-from sweeps.repair.leftovers import SUPERSEDED, aside_from
-from sweeps.repair.sharing import HALF_COPIED
-from trainer.bases.kept import ANSWERS
-from trainer.errors import ConfigError, DamagedError
-from trainer.files import read_sealed
-from trainer.record.directory import State, TrialRecord
-from trainer.record.owner import owned, owner_alive, runs
-from trainer.record.repair import faults, reopen
-from trainer.record.sums import changed
-from trainer.terminal import followed
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.files import read_sealed
+from minrl.core.terminal import followed
+from minrl.sweeps.plan import PLAN_COPY, PLAN_FILE
+from minrl.sweeps.repair.leftovers import SUPERSEDED, aside_from
+from minrl.sweeps.reuse.sharing import HALF_COPIED
+from minrl.trainer.bases.kept import ANSWERS
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.record.owner import is_alive, owned, owner_alive
+from minrl.trainer.record.repair import faults, reopen
+from minrl.trainer.record.sums import changed
 
 BASES = ".bases"
 PLANNED = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan
 DAMAGED = "is damaged"
 AGAIN = "it is set aside; run the trial again to restore it with the same numbers"
-_TEMPORARY = re.compile(r"\..+\.(\d+)\.tmp")  # names from `trainer.files.atomic_path`, which contain the process id
+_TEMPORARY = re.compile(r"\..+\.(\d+)\.tmp")  # names from `core.files.atomic_path`, which contain the process id
 
 
 @dataclass(frozen=True)
@@ -151,7 +151,7 @@ def _leftovers(runs_dir: Path) -> Iterator[Fault]:
     """Finds files that were never finished because their process ended."""
     for path in sorted(runs_dir.rglob(".*")):
         match = _TEMPORARY.fullmatch(path.name)
-        if path.name.startswith(HALF_COPIED) or (match and not runs(int(match[1]))):
+        if path.name.startswith(HALF_COPIED) or (match and not is_alive(int(match[1]))):
             yield Fault(path, "was never finished", "it is removed", partial(_remove, path))
 
 

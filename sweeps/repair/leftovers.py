@@ -12,16 +12,16 @@ from pathlib import Path
 
 from rich.console import Console
 
-from sweeps.progress.ledger import Row, Standing
-from sweeps.progress.views import ReadRows
-from sweeps.workers.presence import workers
-from sweeps.workers.shared_folder import SharedFolder
-from trainer.errors import ConfigError, DamagedError
-from trainer.locks import locked as locked_file
-from trainer.record.directory import TrialRecord
-from trainer.record.owner import describe_owner, runs
-from trainer.tracking.parent import mark_superseded
-from trainer.values import few
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.locks import locked as locked_file
+from minrl.core.values import few
+from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.views import ReadRows
+from minrl.sweeps.storage.presence import workers
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.owner import describe_owner, is_alive
+from minrl.trainer.tracking.parent import mark_superseded
 
 LOCK = ".lock"  # in the sweep's folder; contains the process that holds it
 SUPERSEDED = ".superseded"
@@ -76,16 +76,16 @@ def is_run(shared: SharedFolder) -> bool:
         pid, host = (shared.path / LOCK).read_text().split()
     except (FileNotFoundError, ValueError):
         return False
-    return host != socket.gethostname() or runs(int(pid))
+    return host != socket.gethostname() or is_alive(int(pid))
 
 
-def without_orphans(read: ReadRows, console: Console) -> list[Row]:
+def without_orphans(read: ReadRows, console: Console) -> list[TrialRow]:
     """The state of all trials, after waiting until processes of a killed driver have ended."""
     deadline = time.monotonic() + ORPHANS_WAIT_S
     told = False
     while True:
         rows = read()
-        running = [row for row in rows if row.standing is Standing.running]
+        running = [row for row in rows if row.standing is TrialState.running]
         if not running:
             return rows
         if time.monotonic() > deadline:
@@ -98,19 +98,19 @@ def without_orphans(read: ReadRows, console: Console) -> list[Row]:
         time.sleep(0.5)
 
 
-def _resumes_at(row: Row) -> int | None:
+def _resumes_at(row: TrialRow) -> int | None:
     record = TrialRecord(row.path)
     return row.step if record.config().program.resume else record.checkpoint_step()
 
 
-def what_was_left(to_run: Sequence[Row]) -> list[str]:
+def what_was_left(to_run: Sequence[TrialRow]) -> list[str]:
     """Lines that say which trials resume, and from which step, and which start again. Empty if none had started."""
-    begun = [row for row in to_run if row.standing is not Standing.planned]
+    begun = [row for row in to_run if row.standing is not TrialState.planned]
     resuming, anew = [], []
     for row in begun:
         step = _resumes_at(row)
         of = f" of {row.steps}" if row.steps else ""
-        failed = f" after it failed ({row.reason})" if row.standing is Standing.failed else ""
+        failed = f" after it failed ({row.reason})" if row.standing is TrialState.failed else ""
         if step is not None:
             resuming.append(f"{row.name} from step {step}{of}{failed}")
         elif row.ended_at is not None:
@@ -123,12 +123,12 @@ def what_was_left(to_run: Sequence[Row]) -> list[str]:
     return [f"{heading}: {names}" for heading, names in lines.items() if names]
 
 
-def can_continue(row: Row) -> bool:
+def can_continue(row: TrialRow) -> bool:
     """Whether a started trial has a checkpoint to resume from."""
     return TrialRecord(row.path).checkpoint_step() is not None
 
 
-def set_aside(rows: Sequence[Row], sweep: str, uri: str | None) -> None:
+def set_aside(rows: Sequence[TrialRow], sweep: str, uri: str | None) -> None:
     """Moves trials of other code to another folder, because results of different code cannot form one trial."""
     for row in rows:
         if uri is not None:

@@ -10,18 +10,18 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from sweeps.repair.doctor import Fault
-from sweeps.repair.leftovers import locked
-from sweeps.repair.syncing import all_names, records_of, sync
-from trainer.addresses import default_uri, sqlite_file
-from trainer.cli.train import SWEEP as SINGLE
-from trainer.errors import DamagedError
-from trainer.record.directory import TrialRecord
-from trainer.record.repair import ASIDE
-from trainer.terminal import followed, open_console
-from trainer.tracking.contents import read_mark
-from trainer.tracking.parent import Missing, missing, prepare_store, send
-from trainer.tracking.store import DamagedStoreError, Tracking, answering
+from minrl.core.addresses import default_uri, sqlite_file
+from minrl.core.errors import DamagedError
+from minrl.core.keys import SINGLE
+from minrl.core.terminal import followed, open_console
+from minrl.sweeps.repair.doctor import Fault
+from minrl.sweeps.repair.leftovers import locked
+from minrl.sweeps.repair.syncing import all_names, records_of, sync
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.repair import ASIDE
+from minrl.trainer.tracking.contents import read_mark
+from minrl.trainer.tracking.parent import Missing, missing, prepare_store, send
+from minrl.trainer.tracking.store import DamagedStoreError, Tracking, answering
 
 
 def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:

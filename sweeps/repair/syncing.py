@@ -7,18 +7,18 @@ from pathlib import Path
 
 from rich.console import Console
 
-from sweeps.plan import read_plan
-from sweeps.progress.conclusion import final_state
-from sweeps.progress.ledger import read_ledger, reject_archive, sweep_names
-from sweeps.repair.leftovers import SweepRunningError, locked
-from trainer.cli.train import SWEEP as SINGLE
-from trainer.errors import ConfigError, nearest
-from trainer.record.directory import TrialRecord
-from trainer.record.repair import faults
-from trainer.terminal import followed
-from trainer.tracking.parent import Missing, ensure_parent, finish_parent, missing, prepare_store, send
-from trainer.tracking.policies import log_policies
-from trainer.tracking.store import Tracking, answering
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.keys import SINGLE
+from minrl.core.terminal import followed
+from minrl.sweeps.ledger import read_ledger, reject_archive, sweep_names
+from minrl.sweeps.plan import read_plan
+from minrl.sweeps.progress.conclusion import final_state
+from minrl.sweeps.repair.leftovers import SweepRunningError, locked
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.repair import faults
+from minrl.trainer.tracking.parent import Missing, ensure_parent, finish_parent, missing, prepare_store, send
+from minrl.trainer.tracking.policies import log_policies
+from minrl.trainer.tracking.store import Tracking, answering
 
 
 def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, policies: Collection[str] = ()) -> int:

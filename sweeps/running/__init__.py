@@ -1,5 +1,1 @@
-"""Runs trials with Ray Tune.
-
-May import: common, `trainer.config`, `trainer.ranks`, `trainer.record`, `trainer.tracking`, `trainer.bases`,
-`trainer.parts`, training loop, `external`.
-"""
+"""Runs trials with Ray Tune."""

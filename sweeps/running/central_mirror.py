@@ -11,12 +11,12 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from pathlib import Path
 from threading import Event, Thread
 
-from trainer.addresses import sqlite_file
-from trainer.errors import ConfigError, DamagedError
-from trainer.locks import lock
-from trainer.record.directory import MIRROR, TrialRecord
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.store import Tracking
+from minrl.core.addresses import sqlite_file
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.locks import lock
+from minrl.trainer.record.directory import MIRROR, TrialRecord
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.store import Tracking
 
 EVERY_S = 5.0
 

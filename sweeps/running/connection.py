@@ -27,13 +27,13 @@ from ray._private.state import GlobalState
 from ray._raylet import AuthenticationTokenLoader  # type: ignore[attr-defined]
 from ray.job_config import JobConfig
 
-from sweeps.running import idle_agent
-from sweeps.running.stopping import StopRequest
-from trainer.config import TrialConfig
-from trainer.config.machine import available_cores
-from trainer.errors import ConfigError, MachineError
-from trainer.record.owner import runs
-from trainer.signals import unheard
+from minrl.core.errors import ConfigError, MachineError
+from minrl.core.signals import signals_blocked
+from minrl.sweeps.running import idle_agent
+from minrl.sweeps.stopping import StopRequest
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.machine import available_cores
+from minrl.trainer.record.owner import is_alive
 
 ENVIRONMENT = {
     "RAY_AIR_NEW_OUTPUT": "0",
@@ -79,7 +79,7 @@ def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig]
     # After a signal, trials still finish their step. This needs Ray's daemons, so they must not receive SIGTERM. Ray
     # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
     # too, because a process whose `ray.init` was interrupted crashes when it exits.
-    with stop.put_off(), unheard():
+    with stop.put_off(), signals_blocked():
         # Ray reads the token only once per process, but an earlier Ray of this process may have had another one.
         AuthenticationTokenLoader.instance().reset_cache()
         try:
@@ -127,7 +127,7 @@ def _end_with_raylet(started: Collection[psutil.Process]) -> None:
 def _wait_for(processes: Collection[psutil.Process], seconds: float) -> list[psutil.Process]:
     """Returns the processes that still run after this time. psutil's own function would also wait for zombies."""
     deadline = time.monotonic() + seconds
-    while (left := [process for process in processes if runs(process.pid)]) and time.monotonic() < deadline:
+    while (left := [process for process in processes if is_alive(process.pid)]) and time.monotonic() < deadline:
         time.sleep(0.02)
     return left
 
@@ -210,7 +210,7 @@ def _loading_ahead(trials: Sequence[TrialConfig]) -> dict[str, str]:
         return {"RAY_prestart_worker_first_driver": "0"}
     return {
         "RAY_prestart_worker_first_driver": str(int(all(trial.resources.cpus <= 1 for trial in trials))),
-        "RAY_preload_python_modules": "sweeps.running.preloaded",
+        "RAY_preload_python_modules": "minrl.sweeps.running.preloaded",
         "RAY_idle_worker_killing_time_threshold_ms": "600000",  # by default an idle process ends after 1 s
     }
 
@@ -240,12 +240,12 @@ def _options() -> dict[str, Any]:
 class WorkerPath(list[str]):
     """The folders that Ray puts first on the path of its workers. Only checkouts of minrl are kept.
 
-    Ray adds the current directory, where a user's package with the name `analysis` or `trainer` would hide minrl's.
+    Ray adds the current directory, where a user's module such as `profile.py` would hide Python's own.
     """
 
     # Needed until tests/upstream/test_ray.py::test_path_of_workers fails.
     def extend(self, folders: Iterable[str]) -> None:
-        super().extend(folder for folder in folders if Path(folder, "sweeps", "spec.py").is_file())
+        super().extend(folder for folder in folders if Path(folder, "minrl", "__init__.py").is_file())
 
     def __bool__(self) -> bool:
         return True  # otherwise `JobConfig` replaces the empty list by one of its own

@@ -10,19 +10,19 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from sweeps.running.storage import Storage
-from sweeps.running.trial_log import LOG_FILE, log_to
-from sweeps.running.trial_storage import SyncedTrialStorage, TrialStorage
-from trainer.config import ResourcesConfig, TrialConfig, is_trained_first
-from trainer.custom_code import look_beside
-from trainer.errors import RankDiedError, ServiceError
-from trainer.record.directory import Status, TrialIdentity
-from trainer.record.inputs import refuse_changed
-from trainer.record.stop_request import requested_stop
-from trainer.tracking.store import Tracking
+from minrl.core.errors import RankDiedError, ServiceError
+from minrl.sweeps.storage.objects import Storage
+from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
+from minrl.trainer.config import ResourcesConfig, TrialConfig, is_trained_first
+from minrl.trainer.custom_code import look_beside
+from minrl.trainer.record.directory import Status, TrialIdentity
+from minrl.trainer.record.inputs import refuse_changed
+from minrl.trainer.record.log import LOG_FILE, log_to
+from minrl.trainer.record.stop_request import requested_stop
+from minrl.trainer.tracking.store import Tracking
 
 if TYPE_CHECKING:  # it brings torch
-    from trainer.ranks.launch import Launcher
+    from minrl.trainer.ranks.launch import Launcher
 
 log = logging.getLogger(__name__)
 
@@ -34,7 +34,7 @@ class Job:
     """What a worker process needs to run a trial.
 
     The trial stops before its next step once `stop_file` has content. With `storage`, the paths are those of the
-    driver, and nodes work on their own disks (`sweeps.running.trial_storage`). `inputs` are hashes of what the trial
+    driver, and nodes work on their own disks (`sweeps.storage.trial`). `inputs` are hashes of what the trial
     reads, taken when the sweep started. `beside` is the folder of the sweep file if the task's module is in it. `gpus`
     is what each rank reserves; default: `resources.gpus`.
     """
@@ -67,7 +67,7 @@ def load_trainer() -> Callable[..., Generator[Status, None, None]]:
     """Returns `trainer.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
     gc.disable()  # garbage collection would take a tenth of the time and free nothing
     try:
-        from trainer.run import run_trial  # only in the trial's process, because the driver needs no torch
+        from minrl.trainer.run import run_trial  # only in the trial's process, because the driver needs no torch
     finally:
         gc.freeze()
         gc.enable()
@@ -89,7 +89,7 @@ class Steps:
         log_to(path / LOG_FILE)
         self._run: Generator[Status, None, None]
         if job.config.program.command is not None:
-            from sweeps.external.run import run_external  # only here, because it needs pandas
+            from minrl.sweeps.external.run import run_external  # only here, because it needs pandas
 
             self._run = run_external(job.config, job.identity, path, path / LOG_FILE, job.tracking)
             return

@@ -5,6 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 
 with suppress(Exception):  # the trial fails with the same error, and reports it
-    from sweeps.running.job import load_trainer
+    from minrl.sweeps.running.job import load_trainer
 
     load_trainer()

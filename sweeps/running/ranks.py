@@ -18,12 +18,12 @@ from ray import tune
 from ray.util import get_current_placement_group, get_node_ip_address
 from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-from sweeps.running.trial_log import log_to
-from trainer.config import ResourcesConfig, TrialConfig
-from trainer.custom_code import hide_no_package
+from minrl.trainer.config import ResourcesConfig, TrialConfig
+from minrl.trainer.custom_code import hide_no_package
+from minrl.trainer.record.log import log_to
 
 if TYPE_CHECKING:  # the driver of a sweep uses `placement` and needs no torch
-    from trainer.ranks.launch import Seat
+    from minrl.trainer.ranks.launch import Seat
 
 
 def placement(config: TrialConfig, gpus: float | None = None) -> tune.PlacementGroupFactory:
@@ -77,7 +77,7 @@ class _Follower:
         hide_no_package()
         log_to(log)
         # Imported in the actor, because a trial with a single rank needs no DeepSpeed.
-        from trainer.parts.member import follow
+        from minrl.trainer.parts.member import follow
 
         follow(seat)
 

@@ -7,9 +7,9 @@ from typing import Any
 
 from ray.tune import Trainable
 
-from sweeps.running.job import Job, Steps
-from sweeps.running.ranks import RayLauncher
-from trainer.custom_code import hide_no_package
+from minrl.sweeps.running.job import Job, Steps
+from minrl.sweeps.running.ranks import RayLauncher
+from minrl.trainer.custom_code import hide_no_package
 
 
 class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types

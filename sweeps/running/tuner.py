@@ -17,11 +17,11 @@ from ray.exceptions import RayActorError
 from ray.tune import Callback, Stopper
 from ray.tune.execution import class_cache
 
-from sweeps.running.connection import connected
-from sweeps.running.job import FAILED, Job
-from sweeps.running.ranks import placement
-from sweeps.running.stopping import StopRequest
-from sweeps.running.trial import SweepTrial
+from minrl.sweeps.running.connection import connected
+from minrl.sweeps.running.job import FAILED, Job
+from minrl.sweeps.running.ranks import placement
+from minrl.sweeps.running.trial import SweepTrial
+from minrl.sweeps.stopping import StopRequest
 
 
 def run_jobs(

@@ -1,4 +1,1 @@
-"""Searches the best settings for each variant of a sweep. The search is itself an ordinary sweep over a grid.
-
-May import: common, `trainer.config`, `analysis.runs`, `analysis.measures`, plans, `progress`, submission.
-"""
+"""Searches the best settings for each variant of a sweep. The search is itself an ordinary sweep over a grid."""

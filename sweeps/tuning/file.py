@@ -7,13 +7,13 @@ from pathlib import Path
 
 import yaml
 
-from analysis.runs.tuning import TUNED
-from sweeps.spec import SPECS_DIR, SweepSpec
-from sweeps.spec_values import Tuned
-from trainer.config.compose import key_of
-from trainer.errors import ConfigError
-from trainer.files import write_atomically
-from trainer.values import read_yaml
+from minrl.analysis.runs.tuning import TUNED
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.core.values import read_yaml
+from minrl.sweeps.spec import SPECS_DIR, SweepSpec
+from minrl.sweeps.spec_values import Tuned
+from minrl.trainer.config.compose import key_of
 
 
 def place(spec: SweepSpec) -> Path:

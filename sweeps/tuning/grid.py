@@ -10,9 +10,9 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from sweeps.spec import Scalar
-from trainer.errors import ConfigError
-from trainer.values import scalar
+from minrl.core.errors import ConfigError
+from minrl.core.values import scalar
+from minrl.sweeps.spec import Scalar
 
 MOST_ADDED = 2  # values beyond each end of the given ones
 

@@ -2,6 +2,4 @@
 
 Workers have only the sweep's folder in common. It may lack file locks, files may be seen late, and the clocks of the
 machines may differ.
-
-May import: common, `trainer.record`, plans, `running`, `progress`.
 """

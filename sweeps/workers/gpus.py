@@ -15,9 +15,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from trainer.files import read_json, write_json
-from trainer.locks import locked
-from trainer.record.owner import runs
+from minrl.core.files import read_json, write_json
+from minrl.core.locks import locked
+from minrl.trainer.record.owner import is_alive
 
 VISIBLE = "CUDA_VISIBLE_DEVICES"
 ASKED = ("nvidia-smi", "--query-gpu=index,uuid", "--format=csv,noheader")
@@ -94,6 +94,6 @@ def _uses() -> Iterator[list[dict[str, Any]]]:
     file = Path(tempfile.gettempdir(), f"minrl-gpus-{os.getuid()}.json")
     with locked(file.with_suffix(".lock")):
         found = read_json(file)["uses"] if file.exists() else []
-        uses = [use for use in found if runs(use["pid"], use["since"])]
+        uses = [use for use in found if is_alive(use["pid"], use["since"])]
         yield uses
         write_json(file, {"uses": uses})

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 
-from sweeps.progress.ledger import FINISHED, Row, Standing
-from sweeps.workers.presence import Life, Others
-from sweeps.workers.shared_folder import SharedFolder
-from trainer.record.directory import TrialRecord
-from trainer.record.owner import runs
+from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.storage.presence import Life, Others
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.owner import is_alive
 
 LEASES = ".leases"  # in the sweep's folder
 CONTENT = "lease.json"
@@ -53,13 +53,13 @@ class Leases:
     Workers that start after a trial has failed train it once more, like a sweep that is submitted again.
     """
 
-    def __init__(self, shared: SharedFolder, me: str, rows: Sequence[Row]) -> None:
+    def __init__(self, shared: SharedFolder, me: str, rows: Sequence[TrialRow]) -> None:
         self._shared, self._me = shared, me
         self._others = Others(shared)
         self._returned: dict[str, Lease] = {}  # which no longer change
         newest = self.newest()
         self._failed_before = {
-            row.path.name: _number(newest.get(row.path.name)) for row in rows if row.standing is Standing.failed
+            row.path.name: _number(newest.get(row.path.name)) for row in rows if row.standing is TrialState.failed
         }
 
     def newest(self) -> dict[str, Lease]:
@@ -70,21 +70,21 @@ class Leases:
             numbers[trial] = max(int(number), numbers.get(trial, 0))
         return {trial: self._read(trial, number) for trial, number in numbers.items()}
 
-    def claim(self, row: Row, lease: Lease | None) -> Claim:
+    def claim(self, row: TrialRow, lease: Lease | None) -> Claim:
         """Whether this worker can take the trial. `lease` is the newest one."""
         if row.standing in FINISHED:
             return Claim.over
         if lease is None or lease.worker is None:
-            if row.standing is Standing.failed:
+            if row.standing is TrialState.failed:
                 return Claim.free if self._failed_before.get(row.path.name) == _number(lease) else Claim.over
-            return Claim.unclear if row.standing is Standing.running else Claim.free
+            return Claim.unclear if row.standing is TrialState.running else Claim.free
         if lease.worker != self._me:  # this worker asks only while it trains nothing
             life = self._others.life(lease.worker)
             if life is not Life.gone:
                 return Claim.taken if life is Life.alive else Claim.unclear
         return Claim.unclear if _ends_now(row) else Claim.free
 
-    def take(self, row: Row, before: Lease | None) -> Lease | None:
+    def take(self, row: TrialRow, before: Lease | None) -> Lease | None:
         """The lease of a free trial; None if another worker was faster. `before` is the newest one.
 
         Afterwards, this machine sees all files of the trial's earlier workers.
@@ -119,9 +119,9 @@ def _number(lease: Lease | None) -> int:
     return 0 if lease is None else lease.number
 
 
-def _ends_now(row: Row) -> bool:
+def _ends_now(row: TrialRow) -> bool:
     """Whether the trial's process still runs on this machine. It ends soon after its worker."""
-    if row.standing is not Standing.running:
+    if row.standing is not TrialState.running:
         return False
     status = TrialRecord(row.path).status()
-    return status is not None and status.host == socket.gethostname() and runs(status.pid, status.updated_at)
+    return status is not None and status.host == socket.gethostname() and is_alive(status.pid, status.updated_at)

@@ -13,14 +13,14 @@ from multiprocessing.process import BaseProcess
 from types import TracebackType
 from typing import Self
 
-from sweeps.running.job import FAILED, Job, Steps
-from trainer.signals import REQUESTS
+from minrl.core.signals import REQUESTS
+from minrl.sweeps.running.job import FAILED, Job, Steps
 
 DIED = "its process died: it crashed or was killed, perhaps out of memory"
 
 
 @dataclass(frozen=True)
-class End:
+class ProcessEnd:
     """The end of a trial's process. error: in one line. again: whether another attempt may succeed."""
 
     error: str | None = None
@@ -69,16 +69,16 @@ class TrialProcess:
             return False
         return True
 
-    def wait(self, seconds: float) -> End | None:
+    def wait(self, seconds: float) -> ProcessEnd | None:
         """The trial's end; None if it still runs after so many `seconds`."""
         assert self._running is not None
         _, jobs = self._running
         if not jobs.poll(seconds):
             return None
         try:
-            end: End = jobs.recv()
+            end: ProcessEnd = jobs.recv()
         except (EOFError, OSError):  # OSError if it died before it had read the job, or within its answer
-            end = End(DIED, again=True)
+            end = ProcessEnd(DIED, again=True)
         if end.again or not self._keeps:
             self.kill()
         return end
@@ -111,12 +111,12 @@ def _end_with_worker() -> None:
     os._exit(1)
 
 
-def _train(job: Job) -> End:
+def _train(job: Job) -> ProcessEnd:
     steps = Steps(job)
     while True:
         try:
             result = steps.step()
         except Exception as error:
-            return End(f"{type(error).__name__}: {error}".splitlines()[0], again=True)
+            return ProcessEnd(f"{type(error).__name__}: {error}".splitlines()[0], again=True)
         if result:
-            return End(result.get(FAILED))
+            return ProcessEnd(result.get(FAILED))

@@ -15,9 +15,9 @@ import pytest
 from mlflow import MlflowClient
 from mlflow.entities import Metric, Param
 
-from analysis.runs import Runs
-from analysis.study import Study, open_study
-from trainer import keys
+from minrl.analysis.runs import Runs
+from minrl.api.study import Study, open_study
+from minrl.core import keys
 
 
 class Store:

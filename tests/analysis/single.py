@@ -7,7 +7,7 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.runs import Runs
+from minrl.analysis.runs import Runs
 
 Values = Mapping[str, float | Mapping[int, float]]  # by metric: a final score, or the values by step
 

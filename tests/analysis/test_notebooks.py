@@ -11,8 +11,8 @@ import plotly.graph_objects as go
 import pytest
 from nbclient import NotebookClient
 
-import analysis.study
-from analysis import Study
+import minrl.api.study
+from minrl import Study
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -38,7 +38,7 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
     name: str, shipped: Study, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened: list[object] = []
-    monkeypatch.setattr(analysis.study, "open_study", lambda *given: opened.append(given) or shipped)
+    monkeypatch.setattr(minrl.api.study, "open_study", lambda *given: opened.append(given) or shipped)
     notebook, names = nbformat.read(FOLDER / f"{name}.ipynb", as_version=4), dict[str, Any]()
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
         assert cell.execution_count is None

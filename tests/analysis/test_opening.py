@@ -15,15 +15,15 @@ from typing import Any
 
 import pytest
 
-from analysis import open_study
-from analysis.imports import reading
-from analysis.imports.options import ReadOptions
-from analysis.imports.writing import check_name, write
-from analysis.opening import study_name
-from analysis.runs.archive import BUILT_IN
+from minrl import open_study
+from minrl.analysis.imports import reading
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.writing import check_name, write
+from minrl.analysis.opening import study_name
+from minrl.analysis.runs.archive import BUILT_IN
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import Store
 from tests.conftest import Minrl
-from trainer.errors import ConfigError
 
 COMMANDS = {  # with the arguments that follow the sources
     "compare": (),

@@ -8,21 +8,21 @@ from pathlib import Path
 
 import pytest
 
-from analysis.cli.comparisons import print_all, print_two
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.pairs import Pairing
-from analysis.compare.ranking import SINGLE
-from analysis.figures import draw_all
-from analysis.figures.differences import reference
-from analysis.measures.headlines import headlines
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.tables.final import final_markdown
-from analysis.tables.late import late_report
-from dashboards.documents import answer
-from dashboards.documents.shown import Seen, Shown
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.pairs import Pairing
+from minrl.analysis.compare.ranking import SINGLE
+from minrl.analysis.figures import draw_all
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.tables.final import final_markdown
+from minrl.analysis.tables.late import late_report
+from minrl.cli.comparisons import print_all, print_two
+from minrl.core.errors import ConfigError
+from minrl.dashboards.documents import answer
+from minrl.dashboards.documents.session import Session, Snapshot
 from tests.analysis.single import imported
-from trainer.errors import ConfigError
 
 OF_SEEDS = re.compile(r"interval|Holm|\bpairs?\b|\bseeds? \d|\d seeds?\b|±|significant", re.IGNORECASE)
 
@@ -39,8 +39,8 @@ def final() -> Runs:
     return imported({"ours": {"accuracy": 55}, "Baseline": {"accuracy": 50}})
 
 
-def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
-    page, seen = Shown(["study.zip"], folder), Seen((runs,), 1)
+def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
+    page, seen = Session(["study.zip"], folder), Snapshot((runs,), 1)
     monkeypatch.setattr(page, "seen", lambda: seen)
     return page
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import doctest
 import inspect
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,13 +15,12 @@ import plotly.graph_objects as go
 import pytest
 from scipy import stats
 
-import analysis
-from analysis import PairedDifference, Study, open_study
-from analysis.measures.endpoints import ENDPOINTS
+from minrl import PairedDifference, Study, open_study
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.record.samples import SampleRow, write_samples
 from tests.analysis.conftest import Store, made_up
-from trainer import keys
-from trainer.errors import ConfigError
-from trainer.record.samples import SampleRow, write_samples
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -218,31 +217,6 @@ def _run_quickstart(runs_dir: Path, database: Path) -> None:
     store.client.log_artifact(run_id, str(runs_dir / "step_10.parquet"), "samples")
 
 
-def _public() -> Iterator[tuple[str, Any]]:
-    """Every public name and, of classes, every public method and property that is their own."""
-    for name in analysis.__all__:
-        found = getattr(analysis, name)
-        yield name, found
-        if inspect.isclass(found):
-            defaults = getattr(found, "__dataclass_fields__", {})  # the class describes its fields
-            own = {key: value for key, value in vars(found).items() if key[0] != "_" and key not in defaults}
-            yield from ((f"{name}.{key}", value) for key, value in own.items())
-
-
-@pytest.mark.parametrize(("name", "found"), _public(), ids=[name for name, _ in _public()])
-def test_a_public_name_says_what_it_gives_in_which_unit_and_what_it_raises(name: str, found: Any) -> None:
-    text = inspect.getdoc(found) or ""
-    assert text, f"{name} has no docstring"
-    if inspect.isclass(found):
-        return
-    assert re.search(r"\b[Rr]aises\b", text), f"{name} does not say what it raises, or that it raises nothing"
-    assert re.search(r"row|column|fields|line|[Tt]he mean|\[\w+\]|figure|page|[Oo]pens", text), f"{name}: of what form?"
-    parameters = inspect.signature(found.fget if isinstance(found, property) else found).parameters
-    for parameter in parameters:
-        if parameter not in ("self", "variants", "seeds", "ids"):  # words that mean the same everywhere
-            assert f"`{parameter}`" in text or f"{parameter}:" in text, f"{name} says nothing of {parameter}"
-
-
 def test_every_column_and_field_is_named_in_the_docstring(shipped: Study, study: Study) -> None:
     configuration = [name for name in shipped.runs if "." in name]
     frames = {
@@ -267,14 +241,6 @@ def test_endpoints_that_the_docstring_offers_are_there() -> None:
     text = inspect.getdoc(Study.compare) or ""
     offered = re.findall(r"\b(score|accuracy_late|entropy_late|kl_late)\b", text)
     assert set(offered) <= set(ENDPOINTS)
-
-
-def test_the_earlier_name_of_the_face_still_works() -> None:
-    from analysis import notebook
-
-    assert notebook.open_study is open_study
-    with pytest.raises(AttributeError, match="'analysis' has no attribute 'open_studies'"):
-        _ = analysis.open_studies
 
 
 def test_a_typo_in_the_variants_or_settings_of_a_figure_is_an_error(shipped: Study) -> None:

@@ -6,8 +6,6 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from analysis.claims.reading import load_claims
-from analysis.statistics.power import power_t
 from benchmarks.calibration import (
     DESIGNS,
     PRECISE,
@@ -22,6 +20,8 @@ from benchmarks.calibration import (
     on_the_edge,
     power,
 )
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.statistics.power import power_t
 
 STUDIES = 2000
 CATALOGUE = load_claims()

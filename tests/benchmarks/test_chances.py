@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from analysis.claims.catalogue import Claim
 from benchmarks.chances import TESTS, Case, binned, follow, simulated
+from minrl.analysis.claims.catalogue import Claim
 
 
 def test_predicted_chances_are_realised() -> None:

@@ -7,11 +7,11 @@ from dataclasses import replace
 import pandas as pd
 import pytest
 
-from analysis.runs import Runs
 from benchmarks.decided import report
+from minrl.analysis.runs import Runs
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE, Planted
-from trainer import keys
-from trainer.errors import ConfigError
 
 FINAL, PROBLEMS = (keys.final(keys.VAL_ALL, name) for name in (keys.average_at(32), keys.PROBLEMS))
 

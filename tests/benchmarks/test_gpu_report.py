@@ -21,10 +21,10 @@ from benchmarks.gpu.marked import files
 from benchmarks.gpu.rig import GRPO, TINY, build, whole, written
 from benchmarks.gpu.sharing import AT_A_TIME, gpus
 from benchmarks.parts import Outcome, outcome_of
+from minrl.core import keys
+from minrl.trainer.config.accelerators import ACCELERATORS
 from tests.in_process import run_minrl
 from tests.sweeps.without_ray import train_here
-from trainer import keys
-from trainer.config.accelerators import ACCELERATORS
 
 if TYPE_CHECKING:
     from tests.benchmarks.conftest import RunModule

@@ -6,16 +6,16 @@ from pathlib import Path
 
 from benchmarks.copies import write_sweep
 from benchmarks.many_runs import Cost, costs_table
-from sweeps.progress.ledger import Standing, read_ledger
-from sweeps.repair.doctor import examine
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.repair.doctor import examine
 
 
 def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:
     file = write_sweep(tmp_path, runs=2, steps=5)
     rows = read_ledger(tmp_path / "runs" / file.stem)
     assert [(row.variant, row.seed, row.standing, row.step) for row in rows] == [
-        ("grpo", 0, Standing.done, 5),
-        ("clip_1", 0, Standing.done, 5),
+        ("grpo", 0, TrialState.done, 5),
+        ("clip_1", 0, TrialState.done, 5),
     ]
     assert rows[0].accuracy != rows[1].accuracy
     assert [*examine(tmp_path / "runs")] == []

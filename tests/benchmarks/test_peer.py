@@ -18,13 +18,13 @@ from benchmarks.peer.ours import configuration
 from benchmarks.peer.turns import Side, SideError, rounds, sides
 from benchmarks.peer.work import Coin, Stories, Work, never_ending, read_work
 from benchmarks.results import PROCESSOR, Writer, read, values
-from trainer.config import ModelConfig
-from trainer.config.choices import Architecture
-from trainer.config.compose import compose
-from trainer.generators.native_generator import NativeGenerator
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Verdict
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.config.compose import compose
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Verdict
 
 LENGTH = 20
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=64, num_layers=2, num_heads=2, max_positions=128)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pandas as pd
 import pytest
 
-from analysis.study import open_study
 from benchmarks.seeds_needed import final_evaluations, seeds_needed, spread_of_differences
+from minrl.api.study import open_study
 
 
 def test_the_spread_is_pooled_over_all_pairs() -> None:

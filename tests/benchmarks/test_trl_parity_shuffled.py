@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import benchmarks
-from sweeps.plan import expand
-from sweeps.spec import find_spec, load_spec
-from trainer.record.continuing import changed
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import find_spec, load_spec
+from minrl.trainer.record.continuing import changed
 
 
 def test_it_differs_from_the_study_only_in_shuffling():

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from tests.chaos.kinds import KINDS
-from tests.chaos.place import TRIAL
+from tools.chaos.kinds import KINDS
+from tools.chaos.place import TRIAL
 
 
 @pytest.mark.chaos
@@ -17,6 +17,6 @@ def test_a_disturbed_run_ends_as_an_undisturbed_one() -> None:
     kinds = [name for name, kind in KINDS.items() if kind.command == TRIAL]
     rounds = str(sum(KINDS[name].weight for name in kinds))
     done = subprocess.run(
-        [sys.executable, "-m", "tests.chaos", *kinds, "--rounds", rounds], capture_output=True, text=True, check=False
+        [sys.executable, "-m", "tools.chaos", *kinds, "--rounds", rounds], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout + done.stderr

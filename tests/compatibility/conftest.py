@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core import former
 from tests.in_process import run_minrl
-from trainer import former
 
 HERE = Path(__file__).parent
 RELEASES = ("6d0a0c2", "1564c43")  # the first, and the one before this folder

@@ -198,7 +198,9 @@ def _record(sample: Path, known: list[Names]) -> Names:
             subprocess.run(command, cwd=folder, check=True, stdout=subprocess.DEVNULL)
 
         found = {**surface(), "columns": columns(run, folder / "written")}
-    return {kind: [name for name in names if all(name not in each[kind] for each in known)] for kind, names in found.items()}
+    return {
+        kind: [name for name in names if all(name not in each[kind] for each in known)] for kind, names in found.items()
+    }
 
 
 if __name__ == "__main__":

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from minrl.trainer.record.checkpoint import TrialProgress, load_checkpoint
 from tests.compatibility.conftest import HERE
-from trainer.record.checkpoint import Progress, load_checkpoint
 
 
 def test_a_checkpoint_of_two_ranks_opens(tmp_path: Path) -> None:
@@ -18,7 +18,7 @@ def test_a_checkpoint_of_two_ranks_opens(tmp_path: Path) -> None:
     loaded = load_checkpoint(tmp_path)
     assert loaded is not None
     progress, state = loaded
-    assert progress == Progress(1)
+    assert progress == TrialProgress(1)
     policy, moments = state["policy"], state["optimizer"]["state"]
     assert policy["lm_head.weight"].equal(policy["model.embed_tokens.weight"])
     assert sum(weight.double().sum().item() for weight in policy.values()) == pytest.approx(20.382423863891745)

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from analysis import open_study
-from analysis.claims.files import write
-from analysis.claims.reading import load_claims
-from analysis.runs.archive import read_archive
-from dashboards.documents.shown import Shown
-from sweeps.plan import expand
-from sweeps.spec import load_spec
+from minrl import open_study
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.report.files import write
+from minrl.analysis.runs.archive import read_archive
+from minrl.core.errors import ConfigError
+from minrl.dashboards.documents.session import Session
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import load_spec
 from tests.compatibility.conftest import Stored
-from trainer.errors import ConfigError
 
 CLAIMS = """
 roles: {RAFT: raft, GRPO: grpo}
@@ -54,7 +54,7 @@ def test_verdicts_on_runs_that_differ_in_more_than_a_claim_asks(stored: Stored, 
     """What `minrl report --accept-differences` allows."""
     claims = tmp_path / "claims.yaml"
     claims.write_text(CLAIMS.replace("raft,", "raftpp,").replace("algorithm.*", "optim.lr"))
-    assert Shown(["fin"], stored.folder / "runs", accept_differences=True).seen().accept_differences
+    assert Session(["fin"], stored.folder / "runs", accept_differences=True).seen().accept_differences
     study = open_study("fin", stored.folder / "runs")
     with pytest.raises(ConfigError, match="differ in more than"):
         study.verdicts(claims=claims)

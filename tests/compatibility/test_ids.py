@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.plan import expand
-from sweeps.spec import find_spec, load_spec
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import find_spec, load_spec
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.identity import digest, ids_of
 from tests.in_process import own_modules
-from trainer.config.compose import compose
-from trainer.record.identity import digest, ids_of
 
 RECORDED = json.loads(Path(__file__).with_name("ids.json").read_text())
 

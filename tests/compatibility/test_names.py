@@ -27,7 +27,7 @@ def check(kind: str, release: str, now: list[str]) -> None:
     gone = sorted(set(recorded(release)[kind]) - set(now) - set(WITHDRAWN))
     assert not gone, (
         f"{kind} of {release} no longer work: {', '.join(gone)}. Keep each old name as an alias of the new one "
-        "(trainer/former.py lists where); do not remove it from the record"
+        "(minrl/core/former.py lists where); do not remove it from the record"
     )
 
 

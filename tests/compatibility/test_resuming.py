@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.preparation import Submission, announce
-from sweeps.spec import load_spec
+from minrl.core import keys
+from minrl.sweeps.preparation import Submission, announce
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.record.base import BASE_ID, describe_base, kept_base
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.results import code_hash
+from minrl.trainer.run import run_trial
 from tests.compatibility.conftest import Stored
-from trainer import keys
-from trainer.record.base import BASE_ID, describe_base, kept_base
-from trainer.record.directory import TrialRecord
-from trainer.record.results import code_hash
-from trainer.run import run_trial
 
 BASES = {"6d0a0c2": "8aaf02689d2f9622", "1564c43": "7f92195f01977d8a"}
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from analysis import open_study
+from minrl import open_study
 from tests.compatibility.conftest import Stored
 
 # What each release wrote to late_means.csv of the sweep `fin`: the mean over its two seeds.

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 import pytest
 import uvicorn
 
-from dashboards.documents.shown import Shown
-from dashboards.ports import HOST
-from dashboards.server import application
+from minrl.dashboards.documents.session import Session
+from minrl.dashboards.ports import HOST
+from minrl.dashboards.server import application
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
 
-Serve = Callable[[Shown], AbstractContextManager[str]]
+Serve = Callable[[Session], AbstractContextManager[str]]
 
 
 @pytest.fixture(scope="module")  # while it is open this thread has an event loop, which other tests want to start
@@ -42,7 +42,7 @@ def serve() -> Serve:
 
 
 @contextmanager
-def _serve(shown: Shown) -> Iterator[str]:
+def _serve(shown: Session) -> Iterator[str]:
     with socket.create_server((HOST, 0)) as listening:  # a port that nobody else can take before the server has it
         server = uvicorn.Server(uvicorn.Config(application(shown), log_level="error"))
         thread = threading.Thread(target=server.run, args=([listening],))

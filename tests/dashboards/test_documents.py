@@ -10,22 +10,22 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from analysis.runs import Runs
-from analysis.study import SHIPPED
-from dashboards.documents import DOCUMENTS, answer
-from dashboards.documents.alarms import alarms
-from dashboards.documents.settings import packages
-from dashboards.documents.shown import Shown
-from sweeps.plan import describe, expand, write_plan
-from sweeps.spec import SweepSpec
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.runs import Runs
+from minrl.api.study import SHIPPED, Study
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.dashboards.documents import DOCUMENTS, answer
+from minrl.dashboards.documents.board import alarms
+from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.settings import packages
+from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.spec import SweepSpec
 
 
 @pytest.fixture(scope="module")
-def shown() -> Shown:
+def shown() -> Session:
     """Seven variants with five seeds each."""
-    return Shown([f"{SHIPPED}:paper_ablation"], Path("nowhere"))
+    return Session([f"{SHIPPED}:paper_ablation"], Path("nowhere"))
 
 
 def line_of(document: dict[str, Any], point: str, **told: Any) -> dict[str, Any]:
@@ -35,7 +35,7 @@ def line_of(document: dict[str, Any], point: str, **told: Any) -> dict[str, Any]
     return dict(found)
 
 
-def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Shown) -> None:
+def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Session) -> None:
     told = answer(shown, "overview", {})
     panels = [panel["metric"] for section in told["sections"] for panel in section["panels"]]
     logged = set(shown.seen().runs.metrics["key"].unique())
@@ -45,9 +45,9 @@ def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Shown) -> None
     assert len({(point["colour"], point["dash"]) for point in told["points"]}) == 7
 
 
-def test_curves_are_those_of_a_notebook(shown: Shown) -> None:
+def test_curves_are_those_of_a_notebook(shown: Session) -> None:
     told = answer(shown, "curves", {"metric": keys.REWARD_ACCURACY, "window": "5", "x": "trained_tokens"})
-    table = shown.seen().study.curves(keys.REWARD_ACCURACY, x="trained_tokens", window=5)
+    table = Study(shown.seen().sources).curves(keys.REWARD_ACCURACY, x="trained_tokens", window=5)
     assert len(told["lines"]) == 7
     for line in told["lines"]:
         part = table[table["point"] == line["point"]]
@@ -55,7 +55,7 @@ def test_curves_are_those_of_a_notebook(shown: Shown) -> None:
             assert line[name] == pytest.approx(part[name].tolist(), rel=1e-5)
 
 
-def test_a_difference_is_the_mean_of_those_of_equal_seeds(shown: Shown) -> None:
+def test_a_difference_is_the_mean_of_those_of_equal_seeds(shown: Session) -> None:
     asked = {"metric": keys.ROLLOUT_KL_K1}
     single = answer(shown, "seeds", asked)
     found = line_of(answer(shown, "differences", {**asked, "against": "reinforce"}), "grpo")
@@ -66,7 +66,7 @@ def test_a_difference_is_the_mean_of_those_of_equal_seeds(shown: Shown) -> None:
     assert set(found["seeds"]) == {5}
 
 
-def test_the_board_of_an_archive_has_a_cell_a_trial(shown: Shown) -> None:
+def test_the_board_of_an_archive_has_a_cell_a_trial(shown: Session) -> None:
     (sweep,) = answer(shown, "board", {})["sweeps"]
     assert sweep["seeds"] == [0, 1, 2, 3, 4]
     cells = [cell for row in sweep["rows"] for cell in row["cells"]]
@@ -76,7 +76,7 @@ def test_the_board_of_an_archive_has_a_cell_a_trial(shown: Shown) -> None:
 
 
 @pytest.mark.long
-def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Shown) -> None:
+def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session) -> None:
     told = answer(shown, "summary", {})
     assert told["findings"][0] == "In late held-out accuracy, none of 6 variants is clearly different from GRPO."
     assert told["mind"] == []
@@ -85,7 +85,7 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Shown) 
     assert answer_["head"] == ["variant", "before", "late", "minus GRPO", "state"]
     assert answer_["rows"][0][3:] == ["", "5 runs done"]
     of = answer_["next"]["command"].partition("--of ")[2].removesuffix(" --against grpo")
-    found = shown.seen().study.compare(of, "grpo")
+    found = Study(shown.seen().sources).compare(of, "grpo")
     difference = f"{found.effect:+.3f} \N{PLUS-MINUS SIGN} {(found.high - found.low) / 2:.3f}"
     assert difference in [row[3] for row in answer_["rows"]]
     beside = told["beside"]
@@ -99,21 +99,21 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Shown) 
     )
 
 
-def test_two_variants_in_numbers_are_those_of_compare(shown: Shown) -> None:
+def test_two_variants_in_numbers_are_those_of_compare(shown: Session) -> None:
     told = answer(shown, "contrast", {"of": "reinforce"})
     row = next(row for row in told["rows"] if row["endpoint"] == "late entropy")
-    found = shown.seen().study.compare("reinforce", "grpo", "entropy_late")
+    found = Study(shown.seen().sources).compare("reinforce", "grpo", "entropy_late")
     assert [row[name] for name in ("effect", "low", "high")] == pytest.approx(
         [found.effect, found.low, found.high], 1e-5
     )
     assert [each["key"] for each in told["settings"]] == ["algorithm.baseline", "algorithm.normalize"]
     told = answer(shown, "contrast", {"of": "reinforce", "budget": "generated_tokens"})
-    found = shown.seen().study.compare("reinforce", "grpo", "entropy_late", budget="generated_tokens")
+    found = Study(shown.seen().sources).compare("reinforce", "grpo", "entropy_late", budget="generated_tokens")
     [row] = [row for row in told["rows"] if row["endpoint"] == "late entropy"]
     assert row["effect"] == pytest.approx(found.effect, 1e-5)
 
 
-def test_settings_are_those_in_which_variants_differ(shown: Shown) -> None:
+def test_settings_are_those_in_which_variants_differ(shown: Session) -> None:
     told = answer(shown, "settings", {})
     rows = {row["key"]: dict(zip(told["variants"], row["values"], strict=True)) for row in told["rows"]}
     assert rows["algorithm.keep_all_wrong"]["reinforce_rej"] == "false"
@@ -133,7 +133,7 @@ def test_packages_whose_versions_differ_come_first() -> None:
     ]
 
 
-def test_every_document_is_json_without_nan(shown: Shown) -> None:
+def test_every_document_is_json_without_nan(shown: Session) -> None:
     metric = {"metric": keys.ACTOR_PG_LOSS}
     asked = {"curves": metric, "seeds": metric, "differences": metric, "contrast": {"of": "reinforce"}}
     without = {"samples", "solved", "changes"}  # which this archive was written without
@@ -159,7 +159,7 @@ def test_every_document_is_json_without_nan(shown: Shown) -> None:
         ("figure", {"name": "effect"}, "did you mean 'effects'"),
     ],
 )
-def test_what_there_is_not_is_one_line(shown: Shown, name: str, asked: dict[str, str], told: str) -> None:
+def test_what_there_is_not_is_one_line(shown: Session, name: str, asked: dict[str, str], told: str) -> None:
     with pytest.raises(ConfigError, match=told) as refused:
         answer(shown, name, asked)
     assert "\n" not in str(refused.value)
@@ -191,7 +191,7 @@ def test_an_alarm_is_what_lasts(histories: dict[str, list[float]], told: str | N
     assert alarms(runs_with(**histories)) == ({} if told is None else {"t": [told]})
 
 
-def test_what_an_archive_lacks_is_said_without_its_folder(shown: Shown) -> None:
+def test_what_an_archive_lacks_is_said_without_its_folder(shown: Session) -> None:
     """An exported page holds these words, and is sent to others."""
     with pytest.raises(ConfigError, match=f"the archive {SHIPPED.name} holds no record") as error:
         answer(shown, "solved", {"point": "grpo"})
@@ -205,6 +205,6 @@ def test_a_damaged_file_is_named_within_the_runs_folder_alone(tmp_path: Path) ->
     folder = tmp_path / "small" / trial.directory
     folder.mkdir()
     (folder / "status.json").write_text("{")
-    (sweep,) = answer(Shown(["small"], tmp_path), "board", {})["sweeps"]
+    (sweep,) = answer(Session(["small"], tmp_path), "board", {})["sweeps"]
     reason = sweep["rows"][0]["cells"][0]["reason"]
     assert reason.startswith(f"small/{trial.directory}/status.json is damaged")

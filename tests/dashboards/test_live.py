@@ -12,21 +12,21 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from dashboards.documents import shown
-from dashboards.documents.shown import Shown
-from sweeps.plan import describe, expand, write_plan
-from sweeps.progress.history import add_note
-from sweeps.progress.ledger import Standing, read_ledger
-from sweeps.spec import SweepSpec
+from minrl.core.addresses import default_uri
+from minrl.dashboards.documents import session
+from minrl.dashboards.documents.session import Session
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.progress.history import add_note
+from minrl.sweeps.spec import SweepSpec
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.results import code_hash
+from minrl.trainer.run import run_trial
+from minrl.trainer.tracking import mirror
+from minrl.trainer.tracking.parent import ensure_parent
+from minrl.trainer.tracking.store import Tracking, prepare_store
 from tests.dashboards.browsing import opened, until
 from tests.sweeps.conftest import SECOND_LONG
-from trainer.addresses import default_uri
-from trainer.record.directory import TrialRecord
-from trainer.record.results import code_hash
-from trainer.run import run_trial
-from trainer.tracking import mirror
-from trainer.tracking.parent import ensure_parent
-from trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page, Route
@@ -78,7 +78,7 @@ def sweep(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) 
     prepare_store(default_uri(runs))
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(mirror, "FLUSH_SECONDS", 0.0)  # no later step would send what waits
-        patched.setattr(shown, "REST_FACTOR", 1.0)  # on a busy machine a reading alone takes seconds
+        patched.setattr(session, "REST_FACTOR", 1.0)  # on a busy machine a reading alone takes seconds
         sweep = Sweep(runs / "live")
         while sweep.step() < 7:
             pass
@@ -88,7 +88,7 @@ def sweep(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) 
 
 @pytest.fixture(scope="module")
 def page(sweep: Sweep, serve: Serve, browser: Browser) -> Iterator[Page]:
-    with serve(Shown(["live"], sweep.folder.parent)) as address, opened(browser) as page:
+    with serve(Session(["live"], sweep.folder.parent)) as address, opened(browser) as page:
         page.goto(address)
         yield page
 
@@ -182,7 +182,7 @@ def test_a_trial_that_was_killed_is_told_of(page: Page, sweep: Sweep) -> None:
     assert status is not None
     with Popen(["sleep", "600"]) as process:
         sweep.first().write_status(replace(status, pid=process.pid, updated_at=time.time()))
-        assert read_ledger(sweep.folder)[0].standing is Standing.running
+        assert read_ledger(sweep.folder)[0].standing is TrialState.running
         process.kill()
     page.get_by_text("its process has ended").wait_for()
     sweep.step()

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 
-from analysis.study import SHIPPED
-from dashboards.documents.shown import Shown
-from sweeps.plan import describe, expand, write_plan
-from sweeps.progress.history import add_note
-from sweeps.spec import SweepSpec
+from minrl.api.study import SHIPPED
+from minrl.dashboards.documents.session import Session
+from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.progress.history import add_note
+from minrl.sweeps.spec import SweepSpec
 from tests.dashboards.browsing import look_at, opened, until
 from tests.in_process import run_minrl
 
@@ -32,7 +32,7 @@ LARGEST = 15_000_000  # bytes of a page of all shipped runs of a sweep
 
 
 @pytest.fixture(scope="module")
-def shown(tmp_path_factory: pytest.TempPathFactory) -> Shown:
+def shown(tmp_path_factory: pytest.TempPathFactory) -> Session:
     """An archive beside a runs folder, in which a sweep was planned and noted."""
     runs = tmp_path_factory.mktemp("runs")
     spec = SweepSpec(source="", name="earlier", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,), about="Is it so?")
@@ -40,11 +40,11 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Shown:
     add_note(
         runs / "earlier", "A note that is long enough to need several lines where a page is as narrow as a telephone."
     )
-    return Shown([f"{SHIPPED}:paper_ablation"], runs)
+    return Session([f"{SHIPPED}:paper_ablation"], runs)
 
 
 @pytest.fixture(scope="module")
-def served(shown: Shown, serve: Serve) -> Iterator[str]:
+def served(shown: Session, serve: Serve) -> Iterator[str]:
     with serve(shown) as address:
         yield address
 

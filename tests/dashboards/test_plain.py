@@ -5,7 +5,7 @@ import math
 import numpy as np
 import pytest
 
-from dashboards.documents.plain import MOST_POINTS, numbers, thinned
+from minrl.dashboards.documents.plain import MOST_POINTS, numbers, thinned
 
 
 def test_numbers_have_six_digits() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import minrl
-from analysis.study import SHIPPED
+from minrl.api.study import SHIPPED
 
 
 def run(monkeypatch: pytest.MonkeyPatch, *arguments: object) -> int:

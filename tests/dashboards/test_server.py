@@ -10,12 +10,12 @@ from urllib.request import urlopen
 import pytest
 from starlette.testclient import TestClient
 
-from analysis.study import SHIPPED
-from dashboards.documents.shown import Shown
-from dashboards.ports import HOST
-from dashboards.server import application
-from sweeps.plan import describe, expand, write_plan
-from sweeps.spec import SweepSpec
+from minrl.api.study import SHIPPED
+from minrl.dashboards.documents.session import Session
+from minrl.dashboards.ports import HOST
+from minrl.dashboards.server import application
+from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.spec import SweepSpec
 from tests.ports import free_port, wait_for_port
 from tests.sweeps.conftest import start_minrl
 
@@ -24,7 +24,7 @@ HERE = "http://127.0.0.1:8800"
 
 @pytest.fixture(scope="module")
 def client() -> TestClient:
-    shown = Shown([str(SHIPPED.with_name("real_model.zip"))], Path("nowhere"))
+    shown = Session([str(SHIPPED.with_name("real_model.zip"))], Path("nowhere"))
     return TestClient(application(shown), HERE, raise_server_exceptions=False)
 
 
@@ -61,7 +61,7 @@ def test_no_file_beside_the_page_is_given(client: TestClient, path: str) -> None
 def test_another_sweep_of_the_folder_lies_beside(client: TestClient, tmp_path: Path) -> None:
     spec = SweepSpec(source="", name="other", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,), about="Is it so?")
     write_plan(tmp_path / "other", describe(spec, expand(spec), "code"))
-    shown = Shown([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
+    shown = Session([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
     client = TestClient(application(shown), HERE, raise_server_exceptions=False)
     (past,) = client.get("/documents/history").json()["sweeps"]
     assert (past["name"], past["about"], past["states"], past["shown"]) == ("other", "Is it so?", {"planned": 1}, False)

@@ -17,20 +17,20 @@ import typer
 from mlflow import MlflowClient
 from typer.testing import CliRunner
 
-from dashboards.cli.dashboard import _newest
-from dashboards.cli.ui import ui_command
-from dashboards.ports import free_port
-from sweeps.plan import write_plan
+from minrl.cli.dashboard import _newest
+from minrl.cli.ui import ui_command
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError
+from minrl.dashboards.ports import free_port
+from minrl.sweeps.plan import write_plan
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.record.owner import is_alive
+from minrl.trainer.tracking.parent import mirror_sweep
+from minrl.trainer.tracking.store import Tracking, prepare_store
 from tests.sweeps.conftest import start_python
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from trainer.record.identity import trial_id
-from trainer.record.owner import runs as is_running
-from trainer.tracking.parent import mirror_sweep
-from trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
@@ -74,7 +74,7 @@ def _served(runs: Path, ending: signal.Signals) -> Iterator[str]:
         process.send_signal(ending)
         process.communicate(timeout=120)
     assert process.returncode == 0
-    assert [number for number in server if is_running(number)] == []
+    assert [number for number in server if is_alive(number)] == []
 
 
 @pytest.mark.long

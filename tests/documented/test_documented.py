@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.documented import commands, settings
-from tests.documented.__main__ import DOCS, ROOT, reference_pages, result_pages, with_references, with_results
-from trainer.config import metrics
-from trainer.config.preset_files import GROUPS, presets
+from minrl.trainer.config import metrics
+from minrl.trainer.config.preset_files import GROUPS, presets
+from tools.documented import commands, settings
+from tools.documented.__main__ import DOCS, ROOT, reference_pages, result_pages, with_references, with_results
 
 
 @pytest.mark.parametrize("page", reference_pages(), ids=lambda page: page.stem)

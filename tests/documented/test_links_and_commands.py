@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from analysis.claims.reading import load_claims
-from sweeps.spec import load_spec
-from tests.documented import commands
-from tests.documented.__main__ import ROOT
-from trainer.config.compose import compose
-from trainer.errors import MissingError
+from minrl.analysis.claims.reading import load_claims
+from minrl.core.errors import MissingError
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.config.compose import compose
+from tools.documented import commands
+from tools.documented.__main__ import ROOT
 
 PAGES = [*ROOT.glob("*.md"), *sorted((ROOT / "docs").glob("*.md"))]
 SETTING = re.compile(r"[~+]?[a-z_.]+=")

@@ -19,10 +19,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from minrl.trainer.config.compose import compose
 from tests.command import Started
 from tests.in_process import run_minrl
 from tests.sweeps.without_ray import NoBases, recorded, run_jobs, train_here
-from trainer.config.compose import compose
 
 ROOT = Path(__file__).parents[2]
 SECOND_LONG = [
@@ -95,7 +95,7 @@ def start_python(arguments: Sequence[str], folder: Path) -> subprocess.Popen[str
 @pytest.fixture(scope="session")
 def bases(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with the base model of the small trials, trained once: each sweep would start a process for it."""
-    from trainer.bases.ensure import ensure_base  # here, for most tests of this folder need no torch
+    from minrl.trainer.bases.ensure import ensure_base  # here, for most tests of this folder need no torch
 
     folder = tmp_path_factory.mktemp("bases")
     ensure_base(compose(SECOND_LONG), folder)
@@ -130,9 +130,9 @@ def trained_here(runs_dir: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.fixture
 def recorded_here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Has `minrl` record a sweep's trials as done, without training anything; the runs folder."""
-    monkeypatch.setattr("sweeps.submission._ray_ahead", lambda *_: nullcontext())
-    monkeypatch.setattr("sweeps.running.tuner.run_jobs", partial(run_jobs, recorded))
-    monkeypatch.setattr("sweeps.submission.BaseTraining", NoBases)
+    monkeypatch.setattr("minrl.sweeps.submission._ray_ahead", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.running.tuner.run_jobs", partial(run_jobs, recorded))
+    monkeypatch.setattr("minrl.sweeps.submission.BaseTraining", NoBases)
     return tmp_path / "runs"
 
 

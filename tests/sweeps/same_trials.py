@@ -7,15 +7,15 @@ from pathlib import Path
 
 from mlflow import MlflowClient
 
-from sweeps.progress.ledger import Standing, read_ledger
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.record.directory import TrialRecord
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.trainer.record.directory import TrialRecord
 
 
 def assert_same_trials(expected: Path, found: Path) -> None:
     rows = read_ledger(found / "small")
-    assert [row.standing for row in rows] == [Standing.done] * len(rows)
+    assert [row.standing for row in rows] == [TrialState.done] * len(rows)
     for row in rows:
         other = expected / "small" / row.path.name
         assert _numbers(row.path) == _numbers(other)

@@ -9,7 +9,7 @@ from pathlib import Path
 SLOW_TASK = """
 import os, time
 from pathlib import Path
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 class Slow(ArithmeticTask):
     def verify(self, problem, response):
@@ -23,7 +23,7 @@ class Slow(ArithmeticTask):
 PAUSED_TASK = """
 import multiprocessing, os, time
 from pathlib import Path
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 def of_a_trial():
     return Path("/proc/self/comm").read_text().startswith("ray::") or multiprocessing.parent_process() is not None

@@ -24,13 +24,13 @@ from hypothesis import HealthCheck, event, given, settings
 from hypothesis import strategies as st
 
 import minrl
-from sweeps.plan import Trial, entries, expand
-from sweeps.spec import OPTIONAL, REQUIRED, load_spec
-from trainer.config import defaults
-from trainer.config.compose import from_dict, to_dict
-from trainer.config.preset_files import GROUPS, presets
-from trainer.errors import ConfigError
-from trainer.record.identity import trial_id
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import Trial, entries, expand
+from minrl.sweeps.spec import OPTIONAL, REQUIRED, load_spec
+from minrl.trainer.config import defaults
+from minrl.trainer.config.compose import from_dict, to_dict
+from minrl.trainer.config.preset_files import GROUPS, presets
+from minrl.trainer.record.identity import trial_id
 
 USUAL = 60
 CASES = int(os.environ.get("MINRL_CASES", USUAL))
@@ -182,7 +182,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         patch.chdir(place)
         patch.setenv("HOME", str(place))
         patch.setattr(sys, "dont_write_bytecode", True)
-        patch.setattr("trainer.config.machine.why_not_on_hub", lambda kind, name: "there is no network")
+        patch.setattr("minrl.trainer.config.machine.why_not_on_hub", lambda kind, name: "there is no network")
         for name in ("MINRL_RUNS_DIR", "MLFLOW_TRACKING_URI"):
             patch.delenv(name, raising=False)
         dry_run(place, yaml.safe_dump(GOOD))  # what is imported is imported now

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 import minrl
-from sweeps.plan import expand
-from sweeps.spec import load_spec, parse_seeds
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import load_spec, parse_seeds
 
 GOOD = "name: s\nvariants: {grpo: [algorithm=grpo]}\nseeds: [0, 1]\n"
 HUGE = "1" + "0" * 400  # more than a float holds

@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from sweeps.progress.ledger import Standing, read_ledger
-from sweeps.running.stopping import STOP_FILE
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.stopping import STOP_FILE
 from tests.command import Started
 from tests.sweeps.same_trials import assert_mirror_is_whole, assert_same_trials
 from tests.sweeps.slow_task import PAUSED, write_paused_task
@@ -26,7 +26,7 @@ TIMEOUT_S = 300.0
 STUCK_TASK = """
 import time
 from pathlib import Path
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 class Stuck(ArithmeticTask):
     def verify(self, problem, response):
@@ -104,8 +104,8 @@ def test_a_step_that_outlasts_the_grace_is_left_to_the_last_checkpoint(
     assert process.returncode == 128 + signal.SIGUSR1, printed
     assert "2 s of grace" in printed
     assert {row.standing for row in read_ledger(tmp_path / "runs" / "small")} <= {
-        Standing.interrupted,
-        Standing.planned,
+        TrialState.interrupted,
+        TrialState.planned,
     }
 
 
@@ -127,7 +127,7 @@ def _assert_stopped(process: Started, number: signal.Signals, sweep_dir: Path) -
     assert process.returncode == 128 + number, printed
     assert "run the same command again to resume" in printed
     rows = read_ledger(sweep_dir)
-    assert {row.standing for row in rows} <= {Standing.interrupted, Standing.planned}
+    assert {row.standing for row in rows} <= {TrialState.interrupted, TrialState.planned}
     begun = [row for row in rows if row.step > 0]
     assert begun
     assert all((row.path / "checkpoints" / f"step_{row.step}").is_dir() for row in begun)

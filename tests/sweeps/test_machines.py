@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.progress.ledger import Row, Standing, read_ledger
+from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger
+from minrl.trainer.record.directory import TrialRecord
 from tests.sweeps.machines import OUTSIDE, PORT, cluster
 from tests.sweeps.object_store import BUCKET, object_store, surroundings
 from tests.sweeps.slow_task import SLOW_TASK
-from trainer.record.directory import TrialRecord
 
 STEPS = 20
 STORE_PORT = 5057
@@ -54,7 +54,7 @@ def test_a_trial_goes_on_elsewhere_when_its_machine_dies(
         (runs_dir / "go").touch()
         said, _ = sweep.communicate()
     assert sweep.returncode == 0, said
-    assert {row.standing for row in rows(runs_dir)} == {Standing.done}
+    assert {row.standing for row in rows(runs_dir)} == {TrialState.done}
     lost = by_host[machines[2].name]
     assert f"resumed after a process had died: {lost.variant}, seed 0" in said
     record = TrialRecord(lost.path)
@@ -64,5 +64,5 @@ def test_a_trial_goes_on_elsewhere_when_its_machine_dies(
     assert status.host != machines[2].name
 
 
-def rows(runs_dir: Path) -> list[Row]:
+def rows(runs_dir: Path) -> list[TrialRow]:
     return read_ledger(runs_dir / "small") if (runs_dir / "small").exists() else []

@@ -14,26 +14,26 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.progress.ledger import Row, Standing, read_ledger
-from sweeps.running.trial_storage import ASKED_S, STOP_OBJECT
+from minrl.core import keys
+from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger
+from minrl.sweeps.storage.trial import ASKED_S, STOP_OBJECT
+from minrl.trainer.record.directory import TrialRecord
 from tests.sweeps.conftest import start_minrl
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.ray_nodes import SIGNED, head, node
 from tests.sweeps.slow_task import PAUSED, SLOW_TASK, write_paused_task
-from trainer import keys
-from trainer.record.directory import TrialRecord
 
 Numbers = dict[str, list[tuple[int, dict[str, float]]]]
 
 
-def rows(sweep: Path) -> list[Row]:
+def rows(sweep: Path) -> list[TrialRow]:
     return read_ledger(sweep) if sweep.exists() else []
 
 
 def numbers(sweep: Path) -> Numbers:
     """All that a trial logged but times, by the trial; every trial is done."""
     found = rows(sweep)
-    assert {row.standing for row in found} == {Standing.done}, [(row.name, row.standing, row.reason) for row in found]
+    assert {row.standing for row in found} == {TrialState.done}, [(row.name, row.standing, row.reason) for row in found]
     return {
         row.name: [
             (line.step, {key: value for key, value in line.metrics.items() if not keys.is_machine_metric(key)})
@@ -89,7 +89,7 @@ def test_a_stopped_sweep_goes_on_from_a_folder_that_has_never_seen_it(
         said, _ = first.communicate()
         assert first.returncode == 130, said
         (stopped,) = rows(runs_dir / "small")
-        assert stopped.standing is Standing.interrupted
+        assert stopped.standing is TrialState.interrupted
         assert TrialRecord(stopped.path).checkpoint_step() == stopped.step
 
         (tmp_path / "elsewhere").mkdir()

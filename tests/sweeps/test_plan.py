@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.plan import describe, expand, first_wanted, of_what
-from sweeps.spec import find_spec, load_spec
+from minrl.sweeps.plan import describe, expand, first_wanted, of_what
+from minrl.sweeps.spec import find_spec, load_spec
 
 # Fewer problems than evaluation.problems would allow, which no setting tells: the task has to be asked.
 FEW = """
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 class Few(ArithmeticTask):
     def heldout(self):

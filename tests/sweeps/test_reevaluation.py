@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.reevaluation import policy_of
-from sweeps.running.storage import Storage
+from minrl.sweeps.reevaluation import policy_of
+from minrl.sweeps.storage.objects import Storage
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.progress.ledger import Standing, read_ledger
+from minrl.core import keys
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.trainer.record.directory import TrialRecord
 from tests.sweeps.conftest import ROOT, start_python
 from tests.sweeps.ray_nodes import SIGNED, head
-from trainer import keys
-from trainer.record.directory import TrialRecord
 
 AHEAD_S = 3600.0
 # Python imports a module of this name when it starts. Locks fail as on Lustre without `flock`. Every other read of a
@@ -97,7 +97,7 @@ def test_twelve_trials_on_three_nodes_end_as_on_one_machine(
         said, _ = sweep.communicate()
     assert sweep.returncode == 0, said
     rows = read_ledger(shared / "small")
-    assert [row.standing for row in rows] == [Standing.done] * 12
+    assert [row.standing for row in rows] == [TrialState.done] * 12
     ended = {status.host: status.updated_at for row in rows if (status := TrialRecord(row.path).status())}
     assert len(ended) == 3
     assert sum(each > time.time() + AHEAD_S / 2 for each in ended.values()) == 1

@@ -15,7 +15,7 @@ import psutil
 import pytest
 import yaml
 
-from sweeps.progress.ledger import Row, Standing, read_ledger
+from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger
 from tests.sweeps.conftest import ROOT
 from tests.sweeps.ray_nodes import AGENTS
 
@@ -97,7 +97,7 @@ def test_a_job_that_is_stopped_keeps_its_checkpoints(
     first.send_signal(number)
     said, _ = first.communicate()
     assert (first.returncode, told.read_text()) == (128 + number, f"requeue {job_id}\n" * requeued), said
-    assert {row.standing for row in _rows(runs_dir) if row.variant == "grpo"} == {Standing.interrupted}
+    assert {row.standing for row in _rows(runs_dir) if row.variant == "grpo"} == {TrialState.interrupted}
     _, alive = psutil.wait_procs(processes, timeout=30)
     assert not alive
 
@@ -105,9 +105,9 @@ def test_a_job_that_is_stopped_keeps_its_checkpoints(
         second = submit(nodes=1)
         said, _ = second.communicate()
         assert second.returncode == 0, said
-        assert {row.standing for row in _rows(runs_dir)} == {Standing.done}
+        assert {row.standing for row in _rows(runs_dir)} == {TrialState.done}
         assert told.read_text().count("requeue") == requeued
 
 
-def _rows(runs_dir: Path) -> list[Row]:
+def _rows(runs_dir: Path) -> list[TrialRow]:
     return read_ledger(runs_dir / "small") if (runs_dir / "small").exists() else []

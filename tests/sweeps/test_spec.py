@@ -11,10 +11,10 @@ import pytest
 import yaml
 
 import minrl
-from sweeps.plan import as_override, differences, entries, expand
-from sweeps.spec import load_spec, parse_seeds
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import as_override, differences, entries, expand
+from minrl.sweeps.spec import load_spec, parse_seeds
+from minrl.trainer.config.compose import compose
 
 GOOD = """\
 name: small

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from analysis.paper import table_1
-from sweeps.plan import expand
-from sweeps.spec import SPECS_DIR, load_spec, shipped_specs
-from trainer.config.preset_files import presets
+from minrl.analysis.paper import table_1
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.trainer.config.preset_files import presets
 
 TRIALS = {  # variants x axis values x seeds
     "quickstart": 5 * 1 * 5,

@@ -13,13 +13,13 @@ from pathlib import Path
 import psutil
 import pytest
 
-from sweeps.progress.ledger import Standing, read_ledger
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import TrialIdentity
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.record.owner import is_alive
+from minrl.trainer.run import run_trial
 from tests.command import Started
-from trainer.config.compose import compose
-from trainer.record.directory import TrialIdentity
-from trainer.record.identity import trial_id
-from trainer.record.owner import runs
-from trainer.run import run_trial
 
 TIMEOUT_S = 300.0
 NEEDED = {"gcs_server", "raylet", "idle_agent.py", "default_worker.py"}
@@ -50,7 +50,7 @@ def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_comman
         process.send_signal(number)
         printed, _ = process.communicate(timeout=TIMEOUT_S)
         assert process.returncode == 128 + number, printed
-        assert [name for child, name in seen.items() if runs(child.pid)] == []
+        assert [name for child, name in seen.items() if is_alive(child.pid)] == []
 
     process = start("sweep", spec)
     seen = _watch(process, lambda names: False)
@@ -63,8 +63,8 @@ def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_comman
 
     first, second = read_ledger(runs_dir / "small")
     assert [(row.variant, row.standing) for row in (first, second)] == [
-        ("grpo", Standing.done),
-        ("raft", Standing.done),
+        ("grpo", TrialState.done),
+        ("raft", TrialState.done),
     ]
     assert _pid(first.path) == _pid(second.path)
     assert (second.path / "log.txt").is_file()

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 from mlflow import MlflowClient
 
-from sweeps.progress.ledger import Standing, read_ledger
-from sweeps.running.job import Job
-from sweeps.running.stopping import STOP_FILE, stop_requested
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.running.job import Job
+from minrl.sweeps.stopping import STOP_FILE, stop_requested
+from minrl.trainer.record.directory import TrialRecord
 from tests.sweeps.without_ray import recorded, run_jobs
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.record.directory import TrialRecord
 
 GRPO = {"grpo": ["algorithm=grpo"]}
 MINE = {"mine": ["algorithm=grpo"], "raft": ["algorithm=raft"]}
@@ -37,7 +37,7 @@ def sweep(minrl: Minrl, write_spec: WriteSpec, recorded_here: Path) -> Callable[
     return call
 
 
-def standings(runs: Path) -> dict[str, Standing]:
+def standings(runs: Path) -> dict[str, TrialState]:
     return {row.name: row.standing for row in read_ledger(runs / "small")}
 
 
@@ -64,7 +64,7 @@ def test_done_trials_are_not_run_again_and_added_seeds_stay(
     assert "2 trials, 1 done before, 1 to run" in sweep("--offline", "--add-seeds", "5")
     assert {path: path.stat().st_mtime_ns for path in done.path.rglob("*")} == before
     assert "2 trials, 2 done before, 0 to run" in sweep("--offline")
-    assert standings(recorded_here) == {"grpo, seed 0": Standing.done, "grpo, seed 5": Standing.done}
+    assert standings(recorded_here) == {"grpo, seed 0": TrialState.done, "grpo, seed 5": TrialState.done}
     code, printed = minrl("status", "small")
     assert code == 0
     assert "small: 2 done" in printed
@@ -78,7 +78,7 @@ def test_a_sweep_whose_budget_is_used_up_ends_and_runs_by_the_same_command(
     assert not (recorded_here / "mlflow.db").exists()
     assert not stop_requested(recorded_here / "small" / STOP_FILE)
     assert "2 to run" in sweep("--offline", variants=MINE)
-    assert set(standings(recorded_here).values()) == {Standing.done}
+    assert set(standings(recorded_here).values()) == {TrialState.done}
 
 
 def test_what_an_earlier_version_finished_is_kept_unless_it_is_to_run_again(
@@ -89,7 +89,7 @@ def test_what_an_earlier_version_finished_is_kept_unless_it_is_to_run_again(
     with_other_code(row.path)
     assert "1 done before, 0 to run" in sweep("--offline")
     assert "0 done before, 1 to run" in sweep("--offline", "--rerun-changed")
-    assert standings(recorded_here) == {"grpo, seed 0": Standing.done}
+    assert standings(recorded_here) == {"grpo, seed 0": TrialState.done}
     aside = recorded_here / "small" / ".superseded" / f"{row.path.name}-01234567"
     assert (aside / "metrics.jsonl").is_file()
 
@@ -99,7 +99,7 @@ def test_a_trial_that_another_sweep_has_done_is_taken_over(sweep: Callable[..., 
     (first,) = read_ledger(recorded_here / "first")
     assert "1 to run, 0 done, 1 done in other sweeps" in sweep("--dry-run", variants=MINE)
     assert "1 of them are done in first, and are taken over from there" in sweep("--offline", variants=MINE)
-    assert standings(recorded_here) == {"mine, seed 0": Standing.done, "raft, seed 0": Standing.done}
+    assert standings(recorded_here) == {"mine, seed 0": TrialState.done, "raft, seed 0": TrialState.done}
     taken = next(row for row in read_ledger(recorded_here / "small") if row.variant == "mine")
     assert (taken.path / "metrics.jsonl").read_bytes() == (first.path / "metrics.jsonl").read_bytes()
     assert json.loads((taken.path / "environment.json").read_text())["taken_from"] == "first"
@@ -148,7 +148,7 @@ def test_only_one_machine_writes_to_a_sqlite_store(
         stores.append(job.tracking)
         recorded(job)
 
-    monkeypatch.setattr("sweeps.running.tuner.run_jobs", partial(run_jobs, run))
-    monkeypatch.setattr("sweeps.submission.check_cluster", lambda *_: None)
+    monkeypatch.setattr("minrl.sweeps.running.tuner.run_jobs", partial(run_jobs, run))
+    monkeypatch.setattr("minrl.sweeps.submission.check_cluster", lambda *_: None)
     sweep(*options)
     assert [store is not None for store in stores] == [written_by_trials]

@@ -12,12 +12,12 @@ import pytest
 import yaml
 from mlflow import MlflowClient
 
-from sweeps.progress.ledger import Standing, read_ledger
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.trainer.record.directory import TrialRecord
 from tests.in_process import run_minrl
-from tests.sweeps.conftest import ROOT, command_environment
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.record.directory import TrialRecord
+from tests.sweeps.conftest import command_environment
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -27,7 +27,7 @@ OWN_TASKS = """
 import os, signal
 from pathlib import Path
 from letters import ALPHABET  # a module next to it, which the file does not name
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 class Beside(ArithmeticTask):
     assert ALPHABET == "beside the file"
@@ -56,7 +56,7 @@ class Always(Once):
 CALLS = 8 * 4 + 8 * 4 + 5  # the base's evaluation, the first step, and five responses of the second one
 # One without the worked examples that a toy base learns from.
 BARE_TASK = """
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 class Bare:
     def __init__(self, **params):
@@ -100,13 +100,13 @@ def test_trials_fail_or_resume_by_themselves_and_a_sweep_finds_tasks_next_to_its
     }
     (folder / "small.yaml").write_text(yaml.safe_dump({**content, "concurrency": 1, "retries": 1}))
 
-    command = [sys.executable, str(ROOT / "minrl.py"), "sweep", str(folder / "small.yaml")]  # `-c` looks here first
+    command = [sys.executable, "-P", "-m", "minrl", "sweep", str(folder / "small.yaml")]  # -P: as the script `minrl`
     notify, wide = ["--notify", "(cat; echo) >> told"], environment | {"COLUMNS": "200"}
     done = subprocess.run([*command, *notify], cwd=tmp_path, env=wide, capture_output=True, text=True)
     printed = done.stdout
     assert done.returncode == 1, printed + done.stderr
     rows = {row.variant: row for row in read_ledger(tmp_path / "runs" / "small")}
-    standings = {"beside": Standing.done, "broken": Standing.failed, "once": Standing.done}
+    standings = {"beside": TrialState.done, "broken": TrialState.failed, "once": TrialState.done}
     assert {name: rows[name].standing for name in standings} == standings
 
     first, last = (tmp_path / "told").read_text().splitlines()
@@ -147,10 +147,10 @@ def test_a_task_that_no_base_can_be_trained_on_is_refused_in_one_line(
     tmp_path: Path, write_spec: Callable[..., Path], minrl: Minrl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its process fails before any trial: Ray need not start."""
-    monkeypatch.setattr("sweeps.submission._ray_ahead", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.submission._ray_ahead", lambda *_: nullcontext())
     (tmp_path / "bare.py").write_text(BARE_TASK)
     spec = write_spec(variants={"grpo": ["algorithm=grpo", "task.name=bare:Bare"]})
     code, printed = minrl("sweep", str(spec), "--offline")
     assert code == 2, printed
     assert printed.splitlines()[-1].startswith("error: task bare:Bare has no demonstrations to train a toy base on:")
-    assert [row.standing for row in read_ledger(tmp_path / "runs" / "small")] == [Standing.planned]
+    assert [row.standing for row in read_ledger(tmp_path / "runs" / "small")] == [TrialState.planned]

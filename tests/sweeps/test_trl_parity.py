@@ -4,14 +4,14 @@ import json
 
 import pytest
 
-from sweeps.plan import expand
-from sweeps.spec import find_spec, load_spec
-from trainer.config.compose import compose
-from trainer.policy.model import build_model, character_tokenizer
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import find_spec, load_spec
+from minrl.trainer.config.compose import compose
+from minrl.trainer.policy.model import build_model, character_tokenizer
 
 pytest.importorskip("trl")
 
-from sweeps.specs.trl_parity import Trial, settings
+from minrl.sweeps.specs.trl_parity import Trial, settings
 
 
 def test_the_settings_of_the_study_under_trls_names(tmp_path):

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.progress.ledger import Standing, read_ledger
-from trainer import keys
-from trainer.record.directory import TrialRecord
+from minrl.core import keys
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.trainer.record.directory import TrialRecord
 
 pytestmark = [
     pytest.mark.vllm,
@@ -32,7 +32,7 @@ def test_trials_in_one_process_each_have_their_own_engine(
     code, output = minrl_process("sweep", str(spec), "--offline", "--concurrency", "1")
     assert code == 0, output
     first, second = read_ledger(tmp_path / "runs" / "small")
-    assert (first.standing, second.standing) == (Standing.done, Standing.done)
+    assert (first.standing, second.standing) == (TrialState.done, TrialState.done)
     records = [TrialRecord(row.path) for row in (first, second)]
     statuses = [record.status() for record in records]
     assert len({status.pid for status in statuses if status is not None}) == 1, "both in one process"

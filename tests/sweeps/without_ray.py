@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Self
 
 import pytest
 
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.record.directory import State, Status, TrialRecord
-from trainer.record.results import code_hash
+from minrl.core import keys
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import State, Status, TrialRecord
+from minrl.trainer.record.results import code_hash
 
 if TYPE_CHECKING:  # it brings Ray, which most tests need not import
-    from sweeps.running.job import Job
-    from sweeps.running.stopping import StopRequest
+    from minrl.sweeps.running.job import Job
+    from minrl.sweeps.stopping import StopRequest
 
 
 def run_jobs(
@@ -49,8 +49,8 @@ def run_jobs(
 
 def trained(job: Job) -> str | None:
     """Steps the trial as Tune does in a worker."""
-    from sweeps.running.job import FAILED  # here, for it brings what a trial needs
-    from sweeps.running.trial import SweepTrial  # here, for it brings Ray
+    from minrl.sweeps.running.job import FAILED  # here, for it brings what a trial needs
+    from minrl.sweeps.running.trial import SweepTrial  # here, for it brings Ray
 
     trial = SweepTrial.__new__(SweepTrial)  # its constructor needs a cluster
     trial.setup({"index": 0}, jobs=[job])
@@ -62,11 +62,11 @@ def trained(job: Job) -> str | None:
 
 def train_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has `minrl` train a sweep's trials in this process."""
-    monkeypatch.setattr("sweeps.submission._ray_ahead", lambda *_: nullcontext())
-    monkeypatch.setattr("sweeps.running.tuner.run_jobs", partial(run_jobs, trained))
-    monkeypatch.setattr("sweeps.submission.BaseTraining", BasesHere)
-    monkeypatch.setattr("sweeps.running.job.log_to", lambda path: None)  # it would take what pytest prints, too
-    monkeypatch.setattr("sweeps.running.trial.RayLauncher", lambda resources, log: None)
+    monkeypatch.setattr("minrl.sweeps.submission._ray_ahead", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.running.tuner.run_jobs", partial(run_jobs, trained))
+    monkeypatch.setattr("minrl.sweeps.submission.BaseTraining", BasesHere)
+    monkeypatch.setattr("minrl.sweeps.running.job.log_to", lambda path: None)  # it would take what pytest prints, too
+    monkeypatch.setattr("minrl.sweeps.running.trial.RayLauncher", lambda resources, log: None)
 
 
 def recorded(job: Job) -> None:
@@ -80,7 +80,7 @@ def recorded(job: Job) -> None:
 
 
 class NoBases:
-    """`sweeps.running.bases.BaseTraining` for trials that start from nothing."""
+    """`sweeps.bases.BaseTraining` for trials that start from nothing."""
 
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None: ...
 
@@ -97,7 +97,7 @@ class BasesHere(NoBases):
     """The same for trials that are trained: the bases are made first, in this process."""
 
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
-        from trainer.bases.ensure import ensure_base  # here, for it brings PyTorch
+        from minrl.trainer.bases.ensure import ensure_base  # here, for it brings PyTorch
 
         for config in bases.values():
             ensure_base(config, bases_dir)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 from tests.in_process import own_modules
-from trainer.config import TrialConfig
-from trainer.config.compose import compose
-from trainer.rollout import Group, Problem, Rollout, Verdict
 
 # "7=" asks for "#7": a one-layer model learns it in seconds, well enough for groups of every composition.
 TINY = (
@@ -72,8 +72,8 @@ def modules_of_its_own() -> Iterator[None]:
 @pytest.fixture
 def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Answers are compared in this process, by the same code: each process of a pool would first import SymPy."""
-    from trainer.answers.processes import ProcessPool
-    from trainer.answers.worker import check
+    from minrl.trainer.answers.processes import ProcessPool
+    from minrl.trainer.answers.worker import check
 
     def ask(pool: ProcessPool, requests: Sequence[str]) -> list[str]:
         return [check(*json.loads(request)) for request in requests]

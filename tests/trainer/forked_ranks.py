@@ -9,9 +9,9 @@ import time
 from collections.abc import Sequence
 from multiprocessing.process import BaseProcess
 
+from minrl.trainer.parts.member import follow
+from minrl.trainer.ranks.launch import Seat
 from tests.command import SERVER  # a process of pytest has one such server, with one list of what it imports
-from trainer.parts.member import follow
-from trainer.ranks.launch import Seat
 
 
 class ForkedLauncher:

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import yaml
 
+from minrl.trainer.algorithm.custom_check import check_functions
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import TrialIdentity, TrialRecord
+from minrl.trainer.run import run_trial
 from tests.conftest import Minrl
-from trainer.algorithm.custom_check import check_functions
-from trainer.config import TrialConfig
-from trainer.config.compose import compose
-from trainer.record.directory import TrialIdentity, TrialRecord
-from trainer.run import run_trial
 
 PAGE = Path(__file__).parents[2] / "docs" / "custom_algorithms.md"
 LONGEST = 800  # words

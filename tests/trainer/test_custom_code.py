@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from trainer.custom_code import BESIDE, hide_no_package
+from minrl.trainer.custom_code import BESIDE, hide_no_package
 
 
 @pytest.mark.parametrize(

@@ -10,20 +10,20 @@ import pytest
 import torch
 from transformers.utils import is_flash_attn_2_available
 
-from trainer import keys
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.bases.ensure import ensure_base
-from trainer.config import ModelConfig, TrialConfig
-from trainer.engines.torch_engine import TorchEngine
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.collate import collate
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.model import build_model, load_pair, load_policy, load_tokenizer
-from trainer.policy.recompute import enable_recompute
-from trainer.record.directory import State, TrialIdentity, TrialRecord
-from trainer.rollout import Problem, Rollout
-from trainer.run import run_trial
-from trainer.tasks import load_task
+from minrl.core import keys
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config import ModelConfig, TrialConfig
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.collate import collate
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.model import build_model, load_pair, load_policy, load_tokenizer
+from minrl.trainer.policy.recompute import enable_recompute
+from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.run import run_trial
+from minrl.trainer.tasks import load_task
 
 pytestmark = [
     pytest.mark.gpu,

@@ -16,16 +16,16 @@ import torch
 from torch import Tensor
 from transformers import get_scheduler
 
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import MiniBatch
-from trainer.config import AlgorithmConfig, TrialConfig
-from trainer.loop import Clock, learning_rate, train_step
-from trainer.parts import Parts
-from trainer.record.checkpoint import Progress
-from trainer.rollout import Group, Problem, Rollout, Scores, Verdict
-from trainer.seeds import derive
-from trainer.tasks.order import ProblemOrder
+from minrl.core import keys
+from minrl.core.seeds import derive
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.loop import Clock, learning_rate, train_step
+from minrl.trainer.parts import Parts
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
+from minrl.trainer.tasks.order import ProblemOrder
 
 PROBLEMS = [Problem(str(i), f"{i}=", "1", "set", "level") for i in range(12)]
 PROMPT = (5, 6, 7)
@@ -171,7 +171,7 @@ def test_without_a_warm_up_the_first_update_has_the_whole_rate(updates: int, tin
 
 def test_updates_are_counted_through_from_the_first_step_on(stage: Stage, tiny_config: Compose) -> None:
     config = tiny_config(*SCORED, "algorithm=grpo", "optim.lr=1", "optim.warmup_updates=5")
-    parts, progress = stage.parts(config), Progress()
+    parts, progress = stage.parts(config), TrialProgress()
     logged = [train_step(step, parts, progress, silent)[keys.ACTOR_LR] for step in (1, 2, 3)]
     assert [lr for *_, lr in stage.updates] == pytest.approx([0.2, 0.4, 0.6, 0.8, 1.0, 1.0], rel=1e-12)
     assert logged == pytest.approx([0.3, 0.7, 1.0], rel=1e-12), "the mean over a step's updates"
@@ -179,7 +179,7 @@ def test_updates_are_counted_through_from_the_first_step_on(stage: Stage, tiny_c
 
 def test_an_update_without_samples_is_left_out_and_counted_in_the_warm_up(stage: Stage, tiny_config: Compose) -> None:
     config = tiny_config(*SCORED, "algorithm=raft", "optim.lr=1", "optim.warmup_updates=5")
-    parts, progress = stage.parts(config), Progress()
+    parts, progress = stage.parts(config), TrialProgress()
     metrics = [train_step(step, parts, progress, silent) for step in (1, 2)]
     assert [lr for *_, lr in stage.updates] == pytest.approx([0.2, 0.6], rel=1e-12)
     assert [each[keys.BATCH_EMPTY_UPDATES] for each in metrics] == [1.0, 1.0]
@@ -191,7 +191,7 @@ def test_an_update_without_samples_is_left_out_and_counted_in_the_warm_up(stage:
 
 def test_samples_are_those_of_the_step_whatever_the_variant(stage: Stage, tiny_config: Compose) -> None:
     for name in ("grpo", "raft"):
-        parts, progress = stage.parts(tiny_config(*SCORED, f"algorithm={name}", "seed=3")), Progress()
+        parts, progress = stage.parts(tiny_config(*SCORED, f"algorithm={name}", "seed=3")), TrialProgress()
         for step in (1, 2):
             train_step(step, parts, progress, silent)
     expected = [(parts.order.batch(step), 2, derive(3, "rollout", step)) for step in (1, 2)]
@@ -204,7 +204,7 @@ def test_a_step_samples_scores_once_and_hands_the_weights_over_after_its_last_up
 ) -> None:
     config = tiny_config(*SCORED, "algorithm=grpo")
     told: list[str] = []
-    train_step(1, stage.parts(config), Progress(), told.append)
+    train_step(1, stage.parts(config), TrialProgress(), told.append)
     assert stage.events == ["sample", "score", "update", "update", "load_weights"]
     assert stage.loaded == [["after 2 updates"]]
     assert told == [
@@ -220,7 +220,7 @@ def test_a_step_samples_scores_once_and_hands_the_weights_over_after_its_last_up
 @pytest.mark.parametrize("step", [1, 2, 3, 4])
 def test_what_is_drawn_of_a_group_is_drawn_anew_each_step(step: int, stage: Stage, tiny_config: Compose) -> None:
     config = tiny_config(*SCORED, "algorithm=grpo", "algorithm.random_removal=true", "seed=3")
-    train_step(step, stage.parts(config), Progress(step=step - 1), silent)
+    train_step(step, stage.parts(config), TrialProgress(step=step - 1), silent)
     found = [len(sample.rollout.response_ids) for mini, *_ in stage.updates for sample in mini.samples]
     groups = [
         Group(
@@ -244,7 +244,7 @@ def test_what_is_drawn_of_a_group_is_drawn_anew_each_step(step: int, stage: Stag
 def test_a_critics_values_make_advantages_of_the_rewards(stage: Stage, tiny_config: Compose) -> None:
     config = tiny_config(*SCORED, "algorithm=ppo", "algorithm.gamma=1", "algorithm.gae_lambda=1")
     stage.values = 0.25
-    metrics = train_step(1, stage.parts(config), Progress(), silent)
+    metrics = train_step(1, stage.parts(config), TrialProgress(), silent)
     [sample] = [each for each in stage.updates[0][0].samples if len(each.rollout.response_ids) == 3]
     assert sample.tokens is not None
     assert sample.tokens.returns.tolist() == [1.0] * 3
@@ -256,7 +256,7 @@ def test_a_critics_values_make_advantages_of_the_rewards(stage: Stage, tiny_conf
 
 
 def test_tokens_and_seconds_add_up_over_steps(stage: Stage, tiny_config: Compose) -> None:
-    parts, progress = stage.parts(tiny_config(*SCORED, "algorithm=grpo")), Progress()
+    parts, progress = stage.parts(tiny_config(*SCORED, "algorithm=grpo")), TrialProgress()
     first, second = (train_step(step, parts, progress, silent) for step in (1, 2))
     seconds = {"sample": 4.0, "verify": 2.0, "score": 8.0, "update": 33.0, "step": 47.0}
     for metrics in (first, second):
@@ -269,11 +269,11 @@ def test_tokens_and_seconds_add_up_over_steps(stage: Stage, tiny_config: Compose
         assert metrics[keys.PERF_TRAINED_TOKENS] == step * trained
         assert metrics[keys.PERF_WALL_TIME] == step * 47.0
         assert metrics[keys.BATCH_EMPTY_UPDATES] == 0.0
-    assert progress == Progress(2, 2 * TOKENS, 2 * trained, 94.0, progress.sync_floor)
+    assert progress == TrialProgress(2, 2 * TOKENS, 2 * trained, 94.0, progress.sync_floor)
 
 
 def test_a_step_measures_all_samples_and_both_sides_of_the_hand_over(stage: Stage, tiny_config: Compose) -> None:
-    progress = Progress()
+    progress = TrialProgress()
     metrics = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=raft")), progress, silent)
     assert metrics[keys.REWARD_ACCURACY] == 3 / 8
     assert metrics[keys.ROLLOUT_KL_K1] == 0.5
@@ -287,7 +287,7 @@ def test_what_is_sampled_in_the_place_of_rejected_groups_is_counted_and_not_meas
 ) -> None:
     """Three groups are uniform. Of the three tried in their places, with 21 tokens, the second is mixed."""
     config = tiny_config(*SCORED, "algorithm=dapo", "algorithm.resample_rounds=1")
-    metrics = train_step(1, stage.parts(config), Progress(), silent)
+    metrics = train_step(1, stage.parts(config), TrialProgress(), silent)
     assert metrics[keys.PERF_GENERATED_TOKENS] == TOKENS + 21
     assert metrics[keys.RESPONSE_LENGTH_MEAN] == TOKENS / 8
     assert stage.lengths(0) == [3, 4, 3, 4]
@@ -295,11 +295,11 @@ def test_what_is_sampled_in_the_place_of_rejected_groups_is_counted_and_not_meas
 
 
 def test_metrics_of_updates_are_means_over_those_that_were_taken(stage: Stage, tiny_config: Compose) -> None:
-    both = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=grpo")), Progress(), silent)
+    both = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=grpo")), TrialProgress(), silent)
     assert both[keys.ACTOR_GRAD_NORM] == 1.5
     assert (both[keys.ACTOR_RATIO_MAX], both[keys.ACTOR_RATIO_MIN]) == (3.0, 0.5), "but the step's extremes"
     assert stage.lengths(0) == [1, 2, 3, 4]
-    one = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=raft")), Progress(), silent)
+    one = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=raft")), TrialProgress(), silent)
     assert one[keys.ACTOR_GRAD_NORM] == 3.0
     assert stage.lengths(2) == [1, 2, 3]
 
@@ -325,7 +325,7 @@ def test_a_step_that_keeps_nothing_has_no_metrics_of_an_update(
     stage: Stage, tiny_config: Compose, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Stage, "verify", lambda *_: Verdict.unparsable)
-    progress = Progress()
+    progress = TrialProgress()
     metrics = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=raft")), progress, silent)
     assert not [key for key in metrics if key.startswith("actor/")]
     assert metrics[keys.BATCH_EMPTY_UPDATES] == 2.0
@@ -337,7 +337,7 @@ def test_shuffled_responses_depend_only_on_the_seed_and_the_step(tiny_config: Co
         stage = Stage()
         parts = stage.parts(tiny_config(*SCORED, "algorithm=grpo", *overrides))
         for step in steps:
-            train_step(step, parts, Progress(), silent)
+            train_step(step, parts, TrialProgress(), silent)
         return [tuple(sample.index for sample in mini.samples) for mini, *_ in stage.updates[::2]]
 
     shuffled = first_updates((1, 2, 3), "trainer.shuffle_responses=true")
@@ -354,7 +354,7 @@ def test_the_samples_of_several_steps_are_drawn_before_the_first_of_them(tiny_co
     """Each step's own problems by its own seed, as without; only the policy that samples is an older one."""
     late, usual = Stage(), Stage()
     config = tiny_config(*SCORED, "algorithm=grpo", "rollout.refresh_every=2", "trainer.steps=3")
-    parts, progress = late.parts(config), Progress()
+    parts, progress = late.parts(config), TrialProgress()
     metrics = [train_step(step, parts, progress, silent) for step in (1, 2, 3)]
     draw, train = ["sample", "score"], ["update", "update", "load_weights"]
     assert late.events == [*draw, *draw, *train, *train, *draw, *train], (
@@ -362,7 +362,7 @@ def test_the_samples_of_several_steps_are_drawn_before_the_first_of_them(tiny_co
     )
     own = usual.parts(tiny_config(*SCORED, "algorithm=grpo"))
     for step in (1, 2, 3):
-        train_step(step, own, Progress(), silent)
+        train_step(step, own, TrialProgress(), silent)
     assert late.asked == usual.asked
     assert [each[keys.PERF_GENERATED_TOKENS] for each in metrics] == [TOKENS, 2 * TOKENS, 3 * TOKENS]
 
@@ -371,5 +371,5 @@ def test_old_log_probabilities_are_those_of_the_policy_that_has_sampled(tiny_con
     stage = Stage()
     parts = stage.parts(tiny_config(*SCORED, "algorithm=grpo", "rollout.refresh_every=2"))
     for step in (1, 2):
-        train_step(step, parts, Progress(), silent)
+        train_step(step, parts, TrialProgress(), silent)
     assert [scores for _, scores, _, _ in stage.updates] == [stage.scored[0]] * 2 + [stage.scored[1]] * 2

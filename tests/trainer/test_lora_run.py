@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core import keys
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.sums import changed
 from tests.trainer.test_run import numbers, policy, run, start, steps_taken
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.record.directory import TrialRecord
-from trainer.record.sums import changed
 
 pytest.importorskip("peft")  # in an environment that was made before LoRA
 

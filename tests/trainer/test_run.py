@@ -15,17 +15,17 @@ from pathlib import Path
 
 import pytest
 
-from trainer import keys
-from trainer.bases.ensure import ensure_base
-from trainer.config import TrialConfig
-from trainer.config.preset_files import presets
-from trainer.errors import ConfigError, MachineError
-from trainer.record.directory import MetricLine, State, Status, TrialIdentity, TrialRecord
-from trainer.record.identity import trial_id, weights_hash
-from trainer.record.owner import ALIVE, owned
-from trainer.record.samples import read_samples
-from trainer.record.stop_request import request_stop
-from trainer.run import run_trial
+from minrl.core import keys
+from minrl.core.errors import ConfigError, MachineError
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.record.directory import MetricLine, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id, weights_hash
+from minrl.trainer.record.owner import ALIVE, owned
+from minrl.trainer.record.samples import read_samples
+from minrl.trainer.record.stop_request import request_stop
+from minrl.trainer.run import run_trial
 
 Compose = Callable[..., TrialConfig]
 AT_REST = ("optim.lr=0", "trainer.steps=2")
@@ -471,7 +471,7 @@ def test_a_rule_that_holds_before_training_fails_the_trial(
 # --- verifiers --------------------------------------------------------------------------------------------------------
 
 COUNTING = """
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 class Counting(ArithmeticTask):
     asked = closed = 0
@@ -513,7 +513,7 @@ def test_a_verifier_that_keeps_processes_is_closed_with_its_trial(
 def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
     """Not of what it held before, nor of the process that started it: getrusage tells the larger of all three."""
     code = (
-        "from trainer.config.compose import compose; from trainer.memory import peak, start_afresh\n"
+        "from minrl.trainer.config.compose import compose; from minrl.trainer.trial.memory import peak, start_afresh\n"
         "config = compose([]); held = b'x' * 2**29; [before] = peak(config).values(); del held\n"
         "start_afresh(config); print(before, *peak(config).values())"
     )
@@ -528,7 +528,7 @@ def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="another C library")
 def test_freed_tensors_between_others_go_back_to_the_system() -> None:
     code = (
-        "import re, torch; from trainer.memory import give_back\n"
+        "import re, torch; from minrl.trainer.trial.memory import give_back\n"
         "def held(): return int(re.search(r'VmRSS:\\s+(\\d+)', open('/proc/self/status').read())[1]) / 1024\n"
         "torch.ones(7 * 2**20)  # once 28 MB have been freed, such sizes are kept\n"
         "tensors = [torch.ones(2**20) for _ in range(128)]; del tensors[::2]\n"

@@ -11,21 +11,21 @@ from torch import Tensor
 from transformers import PreTrainedModel
 from transformers.generation.logits_process import TemperatureLogitsWarper, TopPLogitsWarper
 
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import cut
-from trainer.config import EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from trainer.config.compose import compose
-from trainer.config.sampling import GREEDY, Sampling
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError
-from trainer.generators import Generator
-from trainer.generators.decoding.draw import shaped
-from trainer.generators.evaluating import evaluating
-from trainer.generators.native_generator import NativeGenerator
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import cut
+from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.sampling import GREEDY, Sampling
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.generators import Generator
+from minrl.trainer.generators.decoding.rows import shaped
+from minrl.trainer.generators.evaluating import evaluating
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2, initializer_range=0.15)
 PROBLEMS = [Problem(f"p{i}", f"{i}+{i}=", "", "set", "level") for i in range(4)]

@@ -13,7 +13,7 @@ safetensors = pytest.importorskip("safetensors.numpy")
 
 
 def test_file_permissions(tmp_path: Path) -> None:
-    """`save_file` ignores the umask and makes files that only their owner can read. Workaround: trainer/files.py."""
+    """`save_file` ignores the umask and makes files that only their owner can read. Workaround: minrl/core/files.py."""
     import numpy as np
 
     file, before = tmp_path / "model.safetensors", os.umask(0o022)

@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 from hydra import compose, initialize_config_dir
 
-from sweeps.plan import expand
-from sweeps.spec import SPECS_DIR, load_spec
-from trainer.config.program import filled
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import SPECS_DIR, load_spec
+from minrl.trainer.config.program import filled
 
 pytestmark = pytest.mark.upstream
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
+from minrl.core.errors import ConfigError
 from tests.analysis.imports.reading import logged_runs
-from trainer.errors import ConfigError
 
 pytestmark = pytest.mark.upstream
 pytest.importorskip("wandb")

@@ -1,8 +1,6 @@
 """Advantages, mini-batches and losses, as pure functions.
 
 Custom functions get the classes below (docs/custom_algorithms.md).
-
-May import: common, `config`.
 """
 
 from __future__ import annotations
@@ -11,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from trainer.rollout import Group, Verdict
+from minrl.trainer.rollout import Group, Verdict
 
 if TYPE_CHECKING:
     from torch import Tensor

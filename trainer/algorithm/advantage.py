@@ -17,12 +17,12 @@ from math import sqrt
 from statistics import fmean, stdev
 from typing import TYPE_CHECKING
 
-from trainer.algorithm.custom import custom_advantages
-from trainer.algorithm.preference import pairs
-from trainer.config import AlgorithmConfig
-from trainer.config.choices import Baseline, Normalize, Objective, Rejected, Reward, Sign
-from trainer.errors import ConfigError
-from trainer.rollout import Group, Verdict
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.custom import custom_advantages
+from minrl.trainer.algorithm.preference import pairs
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Reward, Sign
+from minrl.trainer.rollout import Group, Verdict
 
 if TYPE_CHECKING:
     from torch import Tensor

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import islice
 
-from trainer.algorithm.advantage import Credit, TokenCredit
-from trainer.config import AlgorithmConfig
-from trainer.rollout import Group, Rollout
+from minrl.trainer.algorithm.advantage import Credit, TokenCredit
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.rollout import Group, Rollout
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def cut(
 
     With a `shuffle_seed`, the mini-batches have equally many responses, drawn at random from all groups.
 
-    The last groups, one for each of `places`, are resampled (`trainer.dynamic_sampling`). Their responses join the
+    The last groups, one for each of `places`, are resampled (`trainer.step.dynamic_sampling`). Their responses join the
     mini-batches of those that they replace, and do not count in the split.
     """
     own = len(groups) - len(places)
@@ -106,6 +106,6 @@ def with_gradient(samples: Sequence[Sample], algorithm: AlgorithmConfig) -> list
 def _learns_without_advantage(algorithm: AlgorithmConfig) -> bool:
     if algorithm.loss is None:
         return False
-    from trainer.algorithm.custom_check import learns_without_advantage  # imported here because it brings torch
+    from minrl.trainer.algorithm.custom_check import learns_without_advantage  # imported here because it brings torch
 
     return learns_without_advantage(algorithm)

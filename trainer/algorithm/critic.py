@@ -17,9 +17,9 @@ from dataclasses import replace
 import torch
 from torch import Tensor
 
-from trainer.algorithm.advantage import STD_EPSILON, Credit, TokenCredit
-from trainer.config import AlgorithmConfig
-from trainer.config.choices import Baseline, Normalize
+from minrl.trainer.algorithm.advantage import STD_EPSILON, Credit, TokenCredit
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.choices import Baseline, Normalize
 
 
 def critique(

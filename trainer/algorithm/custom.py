@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from trainer.algorithm import ACROSS, GREEDY, AdvantageInputs
-from trainer.config import AlgorithmConfig
-from trainer.config.preset_files import presets
-from trainer.custom_code import load_custom
-from trainer.errors import ConfigError, nearest
-from trainer.rollout import Group
+from minrl.core.errors import ConfigError, nearest
+from minrl.trainer.algorithm import ACROSS, GREEDY, AdvantageInputs
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.custom_code import load_custom
+from minrl.trainer.rollout import Group
 
 # A loss with a parameter of one of these names gets the setting's value, so that variants share it.
 CLIP_SETTINGS = ("clip_ratio_low", "clip_ratio_high", "clip_ratio_c")

@@ -11,13 +11,13 @@ from typing import Any, TypeVar
 
 import torch
 
-from trainer import keys
-from trainer.algorithm import LossInputs
-from trainer.algorithm.custom import CustomFunction, advantage_function, custom_advantages, loss_function
-from trainer.algorithm.custom_loss import custom_metrics, terms_of
-from trainer.config import AlgorithmConfig
-from trainer.errors import ConfigError
-from trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm import LossInputs
+from minrl.trainer.algorithm.custom import CustomFunction, advantage_function, custom_advantages, loss_function
+from minrl.trainer.algorithm.custom_loss import custom_metrics, terms_of
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 LENGTHS = (6, 4, 2, 5)
 ADVANTAGES = (1.0, -1.0, 0.5, -0.5)
@@ -95,7 +95,7 @@ def _check_loss(function: CustomFunction) -> None:
     if not torch.allclose(torch.cat(halves)[on_tokens], loss[on_tokens], atol=1e-5):
         raise ConfigError(
             f"{function.given} gives a response a loss that depends on other responses: put @compares_responses (from "
-            "trainer.algorithm) above the function, so that it is given the whole mini-batch"
+            "minrl) above the function, so that it is given the whole mini-batch"
         )
 
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 import torch
 from torch import Tensor
 
-from trainer.algorithm import LossInputs
-from trainer.algorithm.custom import CustomFunction, loss_function
-from trainer.config import AlgorithmConfig
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm import LossInputs
+from minrl.trainer.algorithm.custom import CustomFunction, loss_function
+from minrl.trainer.config import AlgorithmConfig
 
 # Prefixes in an update's totals: the sum of a custom metric, and the number of tokens or responses in it.
 TOTAL, COUNT = "custom_total/", "custom_count/"

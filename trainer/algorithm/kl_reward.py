@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from torch import Tensor
 
-from trainer.config import AlgorithmConfig
-from trainer.rollout import Scores
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.rollout import Scores
 
 
 def kl_penalties(scores: Scores, algorithm: AlgorithmConfig) -> list[Tensor]:

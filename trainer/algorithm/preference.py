@@ -11,8 +11,8 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from trainer.rollout import Group, Verdict
-from trainer.seeds import derive
+from minrl.core.seeds import derive
+from minrl.trainer.rollout import Group, Verdict
 
 
 def pairs(groups: Sequence[Group], seed: int) -> list[tuple[int, int] | None]:

@@ -14,8 +14,8 @@ from dataclasses import replace
 
 from torch import Tensor
 
-from trainer.algorithm.advantage import Credit, TokenCredit
-from trainer.config import AlgorithmConfig
+from minrl.trainer.algorithm.advantage import Credit, TokenCredit
+from minrl.trainer.config import AlgorithmConfig
 
 
 def weigh_zero_variance(

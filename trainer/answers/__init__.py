@@ -1,7 +1,4 @@
-"""Checks whether an answer is correct.
-
-May import: common.
-"""
+"""Checks whether an answer is correct."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from trainer.answers.notation import group_end
+from minrl.trainer.answers.notation import group_end
 
 MAX_ANSWER_CHARACTERS = 1000  # no reference answer is nearly as long, and parsing time grows with the length
 MARKS = (r"\boxed", r"\fbox")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from trainer.answers.boxed import MAX_ANSWER_CHARACTERS
-from trainer.answers.notation import clean
-from trainer.answers.reader import read
-from trainer.answers.readings import Choice, Named, Quantity, Reading, Words
+from minrl.trainer.answers.boxed import MAX_ANSWER_CHARACTERS
+from minrl.trainer.answers.notation import clean
+from minrl.trainer.answers.reader import read
+from minrl.trainer.answers.readings import Choice, Named, Quantity, Reading, Words
 
 
 def canonical(answer: str) -> str:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from trainer.answers import formulas
-from trainer.answers.compare_numbers import Slack, same_clock, same_quantity
-from trainer.answers.equations import (
+from minrl.trainer.answers import formulas
+from minrl.trainer.answers.compare_numbers import Slack, same_clock, same_quantity
+from minrl.trainer.answers.equations import (
     bare,
     calculates,
     holds,
@@ -19,8 +19,8 @@ from trainer.answers.equations import (
     text_of,
     turned,
 )
-from trainer.answers.reader import read
-from trainer.answers.readings import (
+from minrl.trainer.answers.reader import read
+from minrl.trainer.answers.readings import (
     Both,
     Choice,
     Clock,
@@ -36,8 +36,8 @@ from trainer.answers.readings import (
     Union,
     Words,
 )
-from trainer.answers.regions import same_region
-from trainer.answers.words import same_words, spoken
+from minrl.trainer.answers.regions import same_region
+from minrl.trainer.answers.words import same_words, spoken
 
 
 def same(reference: Reading, answer: Reading, slack: Slack) -> bool:

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 
-from trainer.answers.numerals import has_last_digit
-from trainer.answers.readings import Clock, Quantity
+from minrl.trainer.answers.numerals import has_last_digit
+from minrl.trainer.answers.readings import Clock, Quantity
 
 TOLERANCE = Fraction(1, 10**6)  # relative distance allowed between a decimal and a value without a last digit
 

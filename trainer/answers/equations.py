@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from fractions import Fraction
 
-from trainer.answers import formulas
-from trainer.answers.latex import UnreadableError
-from trainer.answers.notation import clean
-from trainer.answers.readings import Formula, Matrix, Named, Quantity, Reading, Relation
-from trainer.answers.spelled import latex_of
-from trainer.answers.words import is_word
+from minrl.trainer.answers import formulas
+from minrl.trainer.answers.latex import UnreadableError
+from minrl.trainer.answers.notation import clean
+from minrl.trainer.answers.readings import Formula, Matrix, Named, Quantity, Reading, Relation
+from minrl.trainer.answers.spelled import latex_of
+from minrl.trainer.answers.words import is_word
 
 _APPLIED = re.compile(r"\(?\s*[fgh](?![a-zA-Z]).*\)|\\frac\{\s*(?:d|\\partial)\s*[a-z]?\s*\}.*", re.DOTALL)
 ROUNDED = Fraction(1, 100)  # relative distance allowed between a value calculated by hand and the formula before it

@@ -9,12 +9,12 @@ from __future__ import annotations
 import re
 from fractions import Fraction
 
-from trainer.answers import Expects, Reference
-from trainer.answers.names import name_of
-from trainer.answers.notation import group_end, split_top
-from trainer.answers.numerals import has_last_digit
-from trainer.answers.reader import read, without_thousands
-from trainer.answers.readings import (
+from minrl.trainer.answers import Expects, Reference
+from minrl.trainer.answers.names import name_of
+from minrl.trainer.answers.notation import group_end, split_top
+from minrl.trainer.answers.numerals import has_last_digit
+from minrl.trainer.answers.reader import read, without_thousands
+from minrl.trainer.answers.readings import (
     Both,
     Choice,
     Clock,
@@ -30,7 +30,7 @@ from trainer.answers.readings import (
     Union,
     Words,
 )
-from trainer.answers.statement import statement, two_forms
+from minrl.trainer.answers.statement import statement, two_forms
 
 _COMMA = re.compile("[,;]")
 _SUM = re.compile(r"(?<=[\w})!' ])\s*(?=[+-](?!\s*\\infty))")

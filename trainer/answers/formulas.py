@@ -15,8 +15,8 @@ from functools import lru_cache
 
 import sympy
 
-from trainer.answers.compare_numbers import TOLERANCE
-from trainer.answers.latex import UnreadableError, parsed
+from minrl.trainer.answers.compare_numbers import TOLERANCE
+from minrl.trainer.answers.latex import UnreadableError, parsed
 
 DIGITS = 40
 SAME = sympy.Float("1e-25", DIGITS)  # relative; far above rounding errors of 40 digits, far below real differences

@@ -8,15 +8,15 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-from trainer.answers import Expects, Reference, formulas
-from trainer.answers.boxed import last_boxed
-from trainer.answers.compare import same
-from trainer.answers.compare_numbers import Slack
-from trainer.answers.latex import UnreadableError
-from trainer.answers.notation import clean
-from trainer.answers.quantities import in_a_sentence
-from trainer.answers.reader import read, read_reference
-from trainer.answers.readings import (
+from minrl.trainer.answers import Expects, Reference, formulas
+from minrl.trainer.answers.boxed import last_boxed
+from minrl.trainer.answers.compare import same
+from minrl.trainer.answers.compare_numbers import Slack
+from minrl.trainer.answers.latex import UnreadableError
+from minrl.trainer.answers.notation import clean
+from minrl.trainer.answers.quantities import in_a_sentence
+from minrl.trainer.answers.reader import read, read_reference
+from minrl.trainer.answers.readings import (
     Both,
     Clock,
     Formula,
@@ -31,7 +31,7 @@ from trainer.answers.readings import (
     Union,
     Words,
 )
-from trainer.rollout import Verdict
+from minrl.trainer.rollout import Verdict
 
 _WORD = re.compile(r"(?<![a-zA-Z\\{])[a-zA-Z]{4,}")  # a formula with two of these is a sentence
 MOST_WORDS = 6  # in an answer in words; longer ones are sentences, which no answer repeats exactly

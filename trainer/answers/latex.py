@@ -15,8 +15,8 @@ from latex2sympy2_extended import latex2sympy
 from latex2sympy2_extended.latex2sympy2 import ConversionConfig
 from sympy.core.function import AppliedUndef
 
-from trainer.answers import common_latex
-from trainer.answers.words import is_word
+from minrl.trainer.answers import common_latex
+from minrl.trainer.answers.words import is_word
 
 # The parser takes \gamma for a function, so that \gamma + 1 becomes 1, and E for a number, so that E_1 cannot be read.
 # Needed until the tests in tests/upstream/test_latex2sympy2_extended.py fail.

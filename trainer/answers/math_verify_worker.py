@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2]))
+sys.path.append(str(Path(__file__).absolute().parents[3]))
 
 
 def check(reference: Sequence[str], answer: str | None) -> str:
@@ -28,6 +28,6 @@ def check(reference: Sequence[str], answer: str | None) -> str:
 
 
 if __name__ == "__main__":
-    from trainer.answers.worker import main
+    from minrl.trainer.answers.worker import main
 
     main(check)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from trainer.answers.words import is_word
+from minrl.trainer.answers.words import is_word
 
 _NAME = re.compile(
     r"(?:\\?[a-zA-Z]+|\\(?:text|mathrm)\{[^{}]*\})(?:\s*_\s*(?:\{[^{}]*\}|\w|\\[a-z]+))?'*(?:\s*\^\s*\{?-1\}?)?(?:\s*\([^()+*/^-]*\))?"

@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass
 from fractions import Fraction
 
-from trainer.answers.notation import group_end
+from minrl.trainer.answers.notation import group_end
 
 MOST_EXPONENT = 2000  # of ten; no answer needs a larger one, and it would take too long
 

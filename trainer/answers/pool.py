@@ -9,12 +9,12 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from trainer.answers import Reference
-from trainer.answers.boxed import MAX_ANSWER_CHARACTERS
-from trainer.answers.processes import ProcessPool, Worker
-from trainer.errors import MissingError
-from trainer.installation import install_command
-from trainer.rollout import Verdict
+from minrl.core.errors import MissingError
+from minrl.core.installation import install_command
+from minrl.trainer.answers import Reference
+from minrl.trainer.answers.boxed import MAX_ANSWER_CHARACTERS
+from minrl.trainer.answers.processes import ProcessPool, Worker
+from minrl.trainer.rollout import Verdict
 
 WORKER = Path(__file__).with_name("worker.py")
 MATH_VERIFY = Path(__file__).with_name("math_verify_worker.py")

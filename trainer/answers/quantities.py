@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from fractions import Fraction
 
-from trainer.answers import units
-from trainer.answers.notation import without_text
-from trainer.answers.numerals import Numeral, leading, numeral
-from trainer.answers.readings import Clock, Quantity
-from trainer.answers.words import is_word
+from minrl.trainer.answers import units
+from minrl.trainer.answers.notation import without_text
+from minrl.trainer.answers.numerals import Numeral, leading, numeral
+from minrl.trainer.answers.readings import Clock, Quantity
+from minrl.trainer.answers.words import is_word
 
 _CLOCK = re.compile(
     r"(\d+(?:\.\d+)?)((?: ?: ?\d+(?:\.\d+)?){1,2}) ?(?:\\text\{ ?)?([ap]\.? ?m\.?)?[ }]*", re.IGNORECASE

@@ -9,11 +9,11 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from trainer.answers import units
-from trainer.answers.dates import is_date
-from trainer.answers.notation import split_top
-from trainer.answers.quantities import clock, quantity
-from trainer.answers.readings import (
+from minrl.trainer.answers import units
+from minrl.trainer.answers.dates import is_date
+from minrl.trainer.answers.notation import split_top
+from minrl.trainer.answers.quantities import clock, quantity
+from minrl.trainer.answers.readings import (
     Both,
     Formula,
     Interval,
@@ -26,9 +26,9 @@ from trainer.answers.readings import (
     Union,
     Words,
 )
-from trainer.answers.relations import end, relation
-from trainer.answers.statement import statement, two_forms
-from trainer.answers.words import choice, everything, spoken, words
+from minrl.trainer.answers.relations import end, relation
+from minrl.trainer.answers.statement import statement, two_forms
+from minrl.trainer.answers.words import choice, everything, spoken, words
 
 _COMMA = re.compile(
     r"[,;]|\\text\{\s*,?\s*(?:and|or)\s*\}|(?<![a-zA-Z])(?:and|or)(?![a-zA-Z])|\\(?:land|lor|vee|wedge)(?![a-z])|\\\\"

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 from typing import Literal
 
-from trainer.answers.numerals import Numeral
-from trainer.answers.units import Unit
+from minrl.trainer.answers.numerals import Numeral
+from minrl.trainer.answers.units import Unit
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,9 @@ from typing import Any
 
 import sympy
 
-from trainer.answers.latex import parsed
-from trainer.answers.readings import Both, Formula, Interval, Named, Quantity, Reading, Several, Union
-from trainer.answers.spelled import latex_of
+from minrl.trainer.answers.latex import parsed
+from minrl.trainer.answers.readings import Both, Formula, Interval, Named, Quantity, Reading, Several, Union
+from minrl.trainer.answers.spelled import latex_of
 
 
 def same_region(one: Reading, other: Reading) -> bool:

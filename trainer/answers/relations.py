@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 
-from trainer.answers.names import is_name, name_of
-from trainer.answers.notation import split_top
-from trainer.answers.readings import Interval, Named, Reading, Relation, Several, Union
+from minrl.trainer.answers.names import is_name, name_of
+from minrl.trainer.answers.notation import split_top
+from minrl.trainer.answers.readings import Interval, Named, Reading, Relation, Several, Union
 
 Inner = Callable[[str], Reading]  # reads one side of a relation
 _COMPARED = re.compile(r"\\(?:le|ge|ne|in|approx)(?![a-z])|[<>=]")

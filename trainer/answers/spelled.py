@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from trainer.answers.readings import Formula, Quantity
+from minrl.trainer.answers.readings import Formula, Quantity
 
 
 def latex_of(reading: Formula | Quantity) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from trainer.answers.notation import clean, split_top
+from minrl.trainer.answers.notation import clean, split_top
 
 _BEGUN = re.compile(
     r"^(?:\\approx|\\therefore|\\Rightarrow|:|=|(?:the )?(?:final )?(?:answer|solution|result)(?: is)?:? (?!set))+\s*",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from trainer.answers import Take
-from trainer.answers.boxed import last_boxed
-from trainer.answers.last_number import last_number
+from minrl.trainer.answers import Take
+from minrl.trainer.answers.boxed import last_boxed
+from minrl.trainer.answers.last_number import last_number
 
 OPENS, CLOSES = "<answer>", "</answer>"
 # How a response continues if the model does not stop: with the next question of an exercise, or the next chat turn.

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
 
-from trainer.answers.notation import without_text
+from minrl.trainer.answers.notation import without_text
 
 # Each line: dimension and factor, then every spelling. Factors are exact by definition of the units.
 _TABLE = """

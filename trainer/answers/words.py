@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from trainer.answers.notation import without_text
-from trainer.answers.readings import Choice, Interval, Words
+from minrl.trainer.answers.notation import without_text
+from minrl.trainer.answers.readings import Choice, Interval, Words
 
 _CHOICE = re.compile(
     r"\\(?:text|mathrm)\{\s*\(?\s*([A-J])\s*[).:]?\s*\}(.*)|\\text\{\s*\(([A-J])\)(.*)\}"

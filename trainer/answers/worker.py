@@ -14,7 +14,7 @@ from pathlib import Path
 
 PI = (r"\frac{\pi}{2}", "expression", "")
 EQUAL, UNEQUAL = r"\frac{2\pi}{\lfloor 4 \rfloor}", r"\frac{2\pi}{\lfloor 6 \rfloor}"  # `common_latex` reads no floors
-ROOT = str(Path(__file__).resolve().parents[2])
+ROOT = str(Path(__file__).absolute().parents[3])
 
 Check = Callable[[Sequence[str], str | None], str]
 
@@ -22,8 +22,8 @@ Check = Callable[[Sequence[str], str | None], str]
 def check(reference: Sequence[str], answer: str | None) -> str:
     """The name of the verdict. For an answer of None, whether the reference can be used: correct or unparsable."""
     # Imported here, so that `main` can report a missing or broken Math-Verify.
-    from trainer.answers import Expects, Reference
-    from trainer.answers.judge import can_judge, judge
+    from minrl.trainer.answers import Expects, Reference
+    from minrl.trainer.answers.judge import can_judge, judge
 
     text, expects, tolerance = reference
     wanted = Reference(text, Expects(expects), tolerance)
@@ -35,7 +35,7 @@ def check(reference: Sequence[str], answer: str | None) -> str:
 def main(check: Check = check) -> None:
     """Serves requests with `check`, which `math_verify_worker` and tests replace."""
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from trainer.answers.guard import seal, serve  # here, because it can be found only now
+    from minrl.trainer.answers.guard import seal, serve  # here, because it can be found only now
 
     def answer(line: str) -> str:
         return check(*json.loads(line))

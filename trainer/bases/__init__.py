@@ -1,4 +1,1 @@
-"""Finds or trains the base model of a trial.
-
-May import: common, `config`, `policy`, `tasks`, `record`, `generators`.
-"""
+"""Finds or trains the base model of a trial."""

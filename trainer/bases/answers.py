@@ -14,15 +14,15 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from trainer.bases.kept import ANSWERS, made_once
-from trainer.config import TrialConfig
-from trainer.config.compose import to_dict
-from trainer.config.sampling import evaluation_sampling
-from trainer.generators import Sampler
-from trainer.record.directory import BASE_WEIGHTS, TrialRecord
-from trainer.record.environment import environment, with_commit
-from trainer.record.identity import base_hash, digest
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.bases.kept import ANSWERS, made_once
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.config.sampling import evaluation_sampling
+from minrl.trainer.generators import Sampler
+from minrl.trainer.record.directory import BASE_WEIGHTS, TrialRecord
+from minrl.trainer.record.environment import environment, with_commit
+from minrl.trainer.record.identity import base_hash, digest
+from minrl.trainer.rollout import Problem, Rollout
 
 _FILE = "rollouts.parquet"
 _NUMBERS = pa.list_(pa.float64())

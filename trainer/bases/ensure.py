@@ -5,27 +5,38 @@ Toy models and fine-tuned models are kept under the hash of everything that shap
 
 from __future__ import annotations
 
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import torch
+from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from trainer.bases.given import given_model
-from trainer.bases.kept import made_once
-from trainer.bases.report import Report, base_report
-from trainer.bases.sft import examples, fine_tune
-from trainer.bases.supervise import OnStep, train_toy_base
-from trainer.config import EngineConfig, TrialConfig, is_trained_first
-from trainer.config.choices import Attention
-from trainer.config.device import pick_device
-from trainer.errors import ConfigError
-from trainer.files import as_made_here, disk_errors, write_json
-from trainer.generators.transformers_generator import sampling_settings
-from trainer.policy.model import load_tokenizer, load_trained
-from trainer.policy.saving import copy_settings, save_model
-from trainer.record.identity import base_hash
-from trainer.tasks import DemonstratedTask, Task, load_task
-from trainer.tasks.sample import evaluated_in_training
-from trainer.tasks.verify import close
+from minrl.core.errors import ConfigError
+from minrl.core.files import as_made_here, disk_errors, write_json
+from minrl.core.seeds import derive
+from minrl.trainer.bases.given import given_model
+from minrl.trainer.bases.kept import made_once
+from minrl.trainer.bases.loss import differentiate, encode, lengths
+from minrl.trainer.bases.supervise import OnStep, train_toy_base
+from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, is_trained_first
+from minrl.trainer.config.choices import Attention
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.generators import Generator
+from minrl.trainer.generators.decoding.network import refusal
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.generators.transformers_generator import TransformersGenerator, sampling_settings
+from minrl.trainer.policy.attention import resolved
+from minrl.trainer.policy.model import load_tokenizer, load_trained
+from minrl.trainer.policy.packing import pack
+from minrl.trainer.policy.saving import copy_settings, save_model
+from minrl.trainer.record.identity import base_hash
+from minrl.trainer.rollout import Group, Problem
+from minrl.trainer.tasks import DemonstratedTask, SupervisedTask, Task, load_task
+from minrl.trainer.tasks.accuracy import accuracy
+from minrl.trainer.tasks.sample import evaluated_in_training
+from minrl.trainer.tasks.verify import close, verify
 
 REPORT_PROBLEMS = 32  # for given models, whose responses are long; toy models answer all problems
 
@@ -93,3 +104,96 @@ def _fine_tune(config: TrialConfig, given: Path, task: Task, folder: Path, on_st
     save_model(model, folder)
     copy_settings(given, folder)
     return report
+
+
+# --- sft --------------------------------------------------------------------------------------------------------------
+# Supervised fine-tuning of a given model, before trials start from it.
+#
+# Prompts are encoded exactly as for sampling later, and each response ends with the end-of-sequence token. So the model
+# learns to stop, and the form that the answer checker reads.
+
+
+def examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
+    """An endless stream of problems with responses to learn. Raises `ConfigError` for a task without any."""
+    if isinstance(task, SupervisedTask):
+        return task.supervision(derive(seed, "sft"))
+    if isinstance(task, DemonstratedTask):
+        shown = task.demonstrations(derive(seed, "sft"), 0.0)
+        return ((Problem(prompt, prompt, "", "", ""), response) for prompt, response in shown)
+    raise ConfigError(
+        f"task {name} has nothing to fine-tune on: set model.sft.steps=0, or give the task a supervision() method"
+    )
+
+
+def fine_tune(
+    model: PreTrainedModel,
+    tokenizer: PreTrainedTokenizerBase,
+    shown: Iterator[tuple[Problem, str]],
+    recipe: SftRecipe,
+    on_step: OnStep,
+) -> None:
+    """Trains with AdamW, linear warm-up and linear decay. The loss is the mean over a batch's response tokens.
+
+    The weights stay in float32. It runs in evaluation mode, because dropout would use a random state that no seed
+    holds.
+    """
+    optimizer = torch.optim.AdamW(model.parameters(), lr=recipe.lr, betas=(0.9, 0.95), weight_decay=0.01, fused=True)
+    model.eval()
+    dtype = resolved(recipe.dtype, model.device)
+    for step in range(recipe.steps):
+        batch = encode(tokenizer, list(itertools.islice(shown, recipe.batch_size)))
+        optimizer.zero_grad(set_to_none=True)
+        loss = differentiate(model, batch, pack(lengths(batch), recipe.micro_batch_tokens), dtype)
+        torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
+        for group in optimizer.param_groups:
+            group["lr"] = recipe.lr * min(1.0, (step + 1) / recipe.warmup_steps) * max(0.05, 1 - step / recipe.steps)
+        optimizer.step()
+        on_step(step + 1, recipe.steps, loss)
+
+
+# --- report -----------------------------------------------------------------------------------------------------------
+# Reports what a base model can do: accuracy by difficulty, and the share of groups with right and wrong answers.
+
+
+REPORT_N = 4  # the group size of the report
+
+Report = dict[str, object]
+
+
+def base_report(
+    model: PreTrainedModel,
+    tokenizer: PreTrainedTokenizerBase,
+    task: Task,
+    problems: Sequence[Problem],
+    config: TrialConfig,
+) -> Report:
+    """The content of report.json: the number of parameters, and a summary of "all" problems and of each difficulty."""
+    sampled = _generator(model, tokenizer, config).sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
+    groups = verify(task, sampled, config.task)
+    by_difficulty: dict[str, list[Group]] = {}
+    for group in groups:
+        by_difficulty.setdefault(group.problem.difficulty, []).append(group)
+    return {
+        "parameters": sum(parameter.numel() for parameter in model.parameters()),
+        "all": _summary(groups),
+        **{difficulty: _summary(members) for difficulty, members in sorted(by_difficulty.items())},
+    }
+
+
+def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: TrialConfig) -> Generator:
+    """The faster of the samplers that run everywhere. So the report does not depend on how trials sample."""
+    rollout = replace(config.rollout, temperature=1.0)
+    if refusal(model) is None:
+        dtype = resolved(config.model.sft.dtype, model.device) if config.model.sft.steps else torch.float32
+        return NativeGenerator(model, tokenizer, rollout, dtype)
+    return TransformersGenerator(model, tokenizer, rollout)
+
+
+def _summary(groups: Sequence[Group]) -> dict[str, float]:
+    return {
+        "problems": len(groups),
+        **accuracy(groups, REPORT_N),
+        "all_wrong_frac": sum(group.all_wrong for group in groups) / len(groups),
+        "mixed_frac": sum(group.mixed for group in groups) / len(groups),
+        "all_correct_frac": sum(group.all_correct for group in groups) / len(groups),
+    }

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from trainer.config import ModelConfig
-from trainer.config.hub import download
-from trainer.config.machine import check_hub, model_folder
-from trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, hub_name, place_of
-from trainer.errors import ConfigError, MissingError
-from trainer.files import read_json
-from trainer.record.contents import files_in, hashes
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.files import read_json
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.hub import download
+from minrl.trainer.config.machine import check_hub, model_folder
+from minrl.trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, hub_name, place_of
+from minrl.trainer.record.contents import files_in, hashes
 
 
 def given_model(model: ModelConfig, runs_dir: Path) -> Path | None:

@@ -7,10 +7,10 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from trainer.errors import DamagedError
-from trainer.files import atomic_folder
-from trainer.locks import locked
-from trainer.record.sums import changed, write_sums
+from minrl.core.errors import DamagedError
+from minrl.core.files import atomic_folder
+from minrl.core.locks import locked
+from minrl.trainer.record.sums import changed, write_sums
 
 ANSWERS = "answers"  # next to the base models: their responses before training
 

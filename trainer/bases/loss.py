@@ -7,10 +7,10 @@ from collections.abc import Sequence
 import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from trainer.policy.collate import collate_for
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.prompts import encode_prompts
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.policy.collate import collate_for
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.prompts import encode_prompts
+from minrl.trainer.rollout import Problem, Rollout
 
 LOGIT_CHUNK_TOKENS = 1024
 

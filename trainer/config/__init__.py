@@ -1,11 +1,10 @@
 """Settings of a trial: the schema, the presets, and the checks.
 
 Only `device` imports torch.
-
-May import: common.
 """
 
-from trainer.config.schema import (
+from minrl.core.errors import ConfigError, MissingError
+from minrl.trainer.config.schema import (
     SCHEMA_VERSION,
     AlgorithmConfig,
     BaseRecipe,
@@ -25,7 +24,6 @@ from trainer.config.schema import (
     is_given,
     is_trained_first,
 )
-from trainer.errors import ConfigError, MissingError
 
 __all__ = [
     "SCHEMA_VERSION",

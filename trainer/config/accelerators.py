@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from trainer.config.choices import Dtype
-from trainer.config.machine import slow_arithmetic
-from trainer.config.model import LORA_LR
-from trainer.config.schema import TrialConfig, is_given
+from minrl.trainer.config.choices import Dtype
+from minrl.trainer.config.machine import slow_arithmetic
+from minrl.trainer.config.model import LORA_LR
+from minrl.trainer.config.schema import TrialConfig, is_given
 
 HIGH_LEARNING_RATE = 5e-5  # for all weights of a pretrained model; published runs use 1e-6 to 5e-6
 

@@ -12,17 +12,15 @@ from typing import TYPE_CHECKING, Any, cast, get_type_hints
 from omegaconf import OmegaConf
 from omegaconf.errors import OmegaConfBaseException
 
-from trainer import former
-from trainer.config.free_form import FREE_FORM, is_free_form
-from trainer.config.model import LORA_LR
-from trainer.config.other_names import also_called
-from trainer.config.preset_files import GROUPS, composed, note_former, presets
-from trainer.config.pretrained import ON_THE_HUB
-from trainer.config.schema import ModelConfig, TrialConfig, defaults, is_trained_first
-from trainer.config.validate import validate
-from trainer.encodings import encodable
-from trainer.errors import ConfigError, nearest
-from trainer.limits import check_setting
+from minrl.core import former
+from minrl.core.encodings import encodable
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.limits import check_setting
+from minrl.trainer.config.model import LORA_LR
+from minrl.trainer.config.preset_files import GROUPS, composed, note_former, presets
+from minrl.trainer.config.pretrained import ON_THE_HUB
+from minrl.trainer.config.schema import ModelConfig, TrialConfig, defaults, is_trained_first
+from minrl.trainer.config.validate import validate
 
 if TYPE_CHECKING:
     from hydra.core.override_parser.types import Override
@@ -348,3 +346,50 @@ def _one_line(error: Exception) -> str:
     lines = [line.strip() for line in str(cause).splitlines() if line.strip()]
     where = next((line.removeprefix("full_key: ") for line in lines if line.startswith("full_key: ")), None)
     return f"{where}: {lines[0]}" if where else lines[0]
+
+
+# --- free form --------------------------------------------------------------------------------------------------------
+# Settings that are dictionaries with any keys, such as the parameters of a task.
+
+
+FREE_FORM = (
+    *("task.params", "trainer.stop_at", "trainer.stop_below"),
+    *("algorithm.advantage_params", "algorithm.loss_params"),
+)
+
+
+def is_free_form(key: str, inside: bool = False) -> bool:
+    """Whether `key` is a free-form dictionary, or a key in one. With `inside`, only the latter counts."""
+    return any(key.startswith(f"{name}.") or (key == name and not inside) for name in FREE_FORM)
+
+
+# --- other names ------------------------------------------------------------------------------------------------------
+# Names that other trainers (TRL, verl, OpenRLHF) have for settings, for hints.
+
+
+NAMES = {
+    "optim.lr": "lr learning_rate actor_lr actor_learning_rate step_size",
+    "optim.grad_clip": "max_grad_norm max_norm clip_grad gradient_clipping grad_norm_clip",
+    "optim.warmup_updates": "warmup_steps lr_warmup_steps num_warmup_steps",
+    "model.path": "model_name model_name_or_path pretrain pretrained model_path",
+    "rollout.n": "num_generations group_size n_samples_per_prompt rollout_n num_samples",
+    "rollout.prompts_per_step": "train_batch_size batch_size rollout_batch_size prompts_per_batch",
+    "rollout.max_response_length": "max_completion_length max_new_tokens max_tokens generate_max_len response_length",
+    "algorithm.kl_loss_coef": "beta kl_coef kl_penalty init_kl_coef",
+    "algorithm.clip_ratio_low": "epsilon eps_clip clip_range clip_ratio clip_eps epsilon_low",
+    "algorithm.clip_ratio_high": "epsilon_high eps_clip_high",
+    "algorithm.entropy_coeff": "entropy_coef ent_coef entropy_bonus",
+    "trainer.steps": "max_steps num_steps total_steps total_training_steps train_steps",
+    "trainer.checkpoint_every": "save_steps save_freq checkpoint_interval save_interval",
+    "evaluation.every": "eval_steps test_freq eval_interval eval_every",
+}
+_KEYS = {name: key for key, names in NAMES.items() for name in names.split()}
+
+
+def also_called(key: str) -> str:
+    """A hint for another trainer's name: `` (did you mean 'optim.lr'?)`` for ``learning_rate``.
+
+    Empty for unknown names.
+    """
+    meant = _KEYS.get(key.rpartition(".")[2].lower())
+    return "" if meant is None or meant == key else f" (did you mean {meant!r}?)"

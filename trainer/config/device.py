@@ -13,8 +13,8 @@ from pathlib import Path
 
 import torch
 
-from trainer.config import TrialConfig
-from trainer.errors import MissingError
+from minrl.core.errors import MissingError
+from minrl.trainer.config import TrialConfig
 
 DRIVER = Path("/sys/module/nvidia/version")
 
@@ -49,8 +49,8 @@ def _driver() -> str:
 def ask_for_same_bits(config: TrialConfig) -> None:
     """Makes torch use deterministic kernels if `trainer.deterministic` is set.
 
-    An operation without such a kernel, like `cumsum` on a GPU, logs a warning, and `trainer.rehearsal` tests the
-    results. cuBLAS reads its variable at its first product, so it must not have been used in this process before.
+    An operation without such a kernel, like `cumsum` on a GPU, logs a warning, and `trainer.trial.determinism_check`
+    tests the results. cuBLAS reads its variable at its first product, so this process must not have used it before.
     """
     wanted = config.trainer.deterministic
     torch.use_deterministic_algorithms(wanted, warn_only=True)

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from trainer.config.choices import GeneratorBackend, Schedule
-from trainer.config.compose import key_of
-from trainer.config.schema import TrialConfig, is_given
-from trainer.errors import ConfigError
-from trainer.former import hint
+from minrl.core.errors import ConfigError
+from minrl.core.former import hint
+from minrl.trainer.config.choices import GeneratorBackend, Schedule
+from minrl.trainer.config.compose import key_of
+from minrl.trainer.config.schema import TrialConfig, is_given
 
 _NOT_TRAINED = "no policy is trained, so leave it out"
 _NOT_SCHEDULED = "it is for the scheduler of `minrl sweep`, so leave it out"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from trainer.config.choices import OPERATIONAL
+from minrl.trainer.config.choices import OPERATIONAL
 
 
 @dataclass

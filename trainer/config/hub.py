@@ -10,7 +10,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Literal
 
-from trainer.errors import MissingError
+from minrl.core.errors import MissingError
 
 TIMEOUT_S = 5.0
 LOADED = ("*.json", "*.safetensors", "*.txt", "*.jinja", "*.model")  # files that a model and its tokenizer load

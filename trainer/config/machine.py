@@ -13,13 +13,13 @@ from importlib.util import find_spec
 from pathlib import Path
 from shutil import which
 
-from trainer.config.choices import Dtype, EngineBackend, GeneratorBackend
-from trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
-from trainer.config.pretrained import has_copy
-from trainer.config.schema import TrialConfig
-from trainer.errors import ConfigError, MissingError
-from trainer.files import local_path
-from trainer.installation import install_command, install_extra
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.files import local_path
+from minrl.core.installation import install_command, install_extra
+from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend
+from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
+from minrl.trainer.config.pretrained import has_copy
+from minrl.trainer.config.schema import TrialConfig
 
 ADAPTER = "adapter"  # folder of a LoRA adapter in peft's format, inside the folder of a trained policy
 OWN_GROUPS, GROUPS = Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")

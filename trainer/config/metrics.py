@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from trainer import keys
-from trainer.errors import nearest
+from minrl.core import keys
+from minrl.core.errors import nearest
 
 BY_VERDICT = (keys.RESPONSE_LENGTH_CORRECT, keys.RESPONSE_LENGTH_WRONG)  # each has /mean, /p10 and /p90
 _ANY_K = re.compile(r"(average|pass)_at_\d*")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from trainer.config.choices import OPERATIONAL, Architecture, Dtype
+from minrl.trainer.config.choices import OPERATIONAL, Architecture, Dtype
 
 # Factor for LoRA on a preset's learning rate, which is for full training: "LoRA Without Regret", Schulman and Thinking
 # Machines Lab, 2025.

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from trainer.config.schema import defaults
+from minrl.trainer.config.schema import defaults
 
 TOY_VOCABULARY = 98  # printable ASCII characters, padding, end of sequence
 _SETS, _MIX = "task.params.eval", "task.params.mix"

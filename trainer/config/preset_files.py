@@ -8,8 +8,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from trainer.config.schema import AlgorithmConfig, TrialConfig
-from trainer.former import hint
+from minrl.core.former import hint
+from minrl.trainer.config.schema import AlgorithmConfig, TrialConfig
 
 if TYPE_CHECKING:
     from omegaconf import DictConfig
@@ -48,14 +48,14 @@ def composed(choices: Mapping[str, str]) -> DictConfig:
     """The configuration of the presets in `choices` (group to name). Copy it, do not change it.
 
     Hydra needs a tenth of a second for this, and the trials of a sweep differ more often in seeds than in presets. So
-    each choice is composed once per process, and choices that differ only in an algorithm of `foresee` share one.
+    each choice is composed once per process, and choices that differ only in an algorithm of `precompose` share one.
     """
     if choices.get("algorithm") not in _foreseen:
         return _composed(frozenset(choices.items()))
     return _with_algorithm(frozenset(item for item in choices.items() if item[0] != "algorithm"), choices["algorithm"])
 
 
-def foresee(algorithms: Iterable[str]) -> None:
+def precompose(algorithms: Iterable[str]) -> None:
     """Composes these presets together, in about the time of one.
 
     Unknown names are skipped, and reported when they are used. This requires that no other group sets what an algorithm

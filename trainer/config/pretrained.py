@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from trainer.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, nearest
 
 ON_THE_HUB = {"smollm2_135m": "HuggingFaceTB/SmolLM2-135M-Instruct"}  # short name: name on the Hub
 

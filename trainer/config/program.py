@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from trainer.config.choices import OPERATIONAL
-from trainer.config.shell import HOLE, Place, Quotes
-from trainer.config.shell_code import places_of
-from trainer.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, nearest
+from minrl.trainer.config.choices import OPERATIONAL
+from minrl.trainer.config.shell import HOLE, Place, Quotes
+from minrl.trainer.config.shell_code import places_of
 
 OWN_FIELDS = ("seed", "dir", "variant")  # available to every command
 PORT, RESULTS = "port", "results"  # available too, unless the sweep file gives them a value; the second for `evaluate`

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from trainer.config.schema import TrialConfig
+from minrl.trainer.config.schema import TrialConfig
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from enum import StrEnum
 from functools import cache
 from typing import Any
 
-from trainer.config.choices import (
+from minrl.trainer.config.choices import (
     OPERATIONAL,
     Attention,
     Baseline,
@@ -31,11 +31,44 @@ from trainer.config.choices import (
     Schedule,
     Sign,
 )
-from trainer.config.evaluation import EvaluationConfig
-from trainer.config.model import BaseRecipe, ModelConfig, SftRecipe
-from trainer.config.program import ProgramConfig
-from trainer.config.resources import ResourcesConfig
-from trainer.config.tracking import TrackingConfig
+from minrl.trainer.config.evaluation import EvaluationConfig
+from minrl.trainer.config.model import BaseRecipe, ModelConfig, SftRecipe
+from minrl.trainer.config.program import ProgramConfig
+
+# --- tracking ---------------------------------------------------------------------------------------------------------
+# Where a trial's metrics go besides MLflow.
+
+
+@dataclass
+class TrackingConfig:
+    """Copies of the metrics besides MLflow's."""
+
+    wandb: bool = field(default=False, metadata=OPERATIONAL)
+    """Log to W&B, too (extra `wandb`). `WANDB_MODE=offline` writes files for `wandb sync` to the trial's folder."""
+    tensorboard: bool = field(default=False, metadata=OPERATIONAL)
+    """Log to TensorBoard, too: `tensorboard --logdir runs/SWEEP`."""
+
+
+# --- schema -----------------------------------------------------------------------------------------------------------
+
+# --- resources --------------------------------------------------------------------------------------------------------
+# What a trial reserves.
+
+
+@dataclass
+class ResourcesConfig:
+    """What each rank of a trial reserves."""
+
+    cpus: float = field(default=1.0, metadata=OPERATIONAL)
+    """CPU cores."""
+    gpus: float = 0.0
+    """GPUs. With 0, the trial runs on the CPU even if there is a GPU."""
+    accelerator: str | None = field(default=None, metadata=OPERATIONAL)
+    """Type of GPU for the estimates of `--dry-run`: `l4-24gb`, `a10g-24gb`, `rtx4090-24gb`, `l40s-48gb`, `a100-40gb`,
+    `a100-80gb`, `h100-80gb`, `h200-141gb` or `b200-180gb`."""
+
+
+# --- schema -----------------------------------------------------------------------------------------------------------
 
 __all__ = [
     "SCHEMA_VERSION",

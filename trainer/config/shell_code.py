@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 
-from trainer.config.shell import Command, Place, Quotes, Script, Word
+from minrl.trainer.config.shell import Command, Place, Quotes, Script, Word
 
 # Words that can stand before the name of a program, with options and numbers.
 _BEFORE = re.compile(

@@ -1,8 +1,6 @@
 """Training engines: PyTorch and DeepSpeed.
 
 An engine holds the policy, the reference and the optimizer.
-
-May import: common, `config`, `algorithm`, `policy`, `ranks`.
 """
 
 from __future__ import annotations
@@ -13,9 +11,9 @@ from typing import Any, Protocol
 
 from torch import Tensor
 
-from trainer.algorithm.batch import MiniBatch
-from trainer.config import AlgorithmConfig
-from trainer.rollout import Rollout, Scores
+from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.rollout import Rollout, Scores
 
 WriteParts = Callable[[Path], None]
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from torch.utils import cpp_extension
 
-from trainer.locks import locked
+from minrl.core.locks import locked
 
 TORCHS_LOCK = "lock"
 

@@ -26,15 +26,15 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from trainer.algorithm.batch import MiniBatch
-from trainer.config import AlgorithmConfig, TrialConfig
-from trainer.engines import WriteParts
-from trainer.engines.deepspeed_shard import Shard
-from trainer.engines.deepspeed_state import part_file
-from trainer.policy.lora import has_adapters, save_adapted, trained
-from trainer.policy.saving import save_model
-from trainer.ranks.controller import Controller
-from trainer.rollout import Rollout, Scores
+from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.engines import WriteParts
+from minrl.trainer.engines.deepspeed_shard import Shard
+from minrl.trainer.engines.deepspeed_state import part_file
+from minrl.trainer.policy.lora import has_adapters, save_adapted, trained
+from minrl.trainer.policy.saving import save_model
+from minrl.trainer.ranks.controller import Controller
+from minrl.trainer.rollout import Rollout, Scores
 
 _BY_MODELS = (
     "logprobs",

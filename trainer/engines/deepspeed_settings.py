@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from trainer.config import EngineConfig, OptimConfig
-from trainer.config.choices import Offload
+from minrl.trainer.config import EngineConfig, OptimConfig
+from minrl.trainer.config.choices import Offload
 
 # With ZeRO-3, every rank keeps weights of at most this many values complete: norms and biases, but no matrix.
 PERSISTENT_VALUES = 10_000

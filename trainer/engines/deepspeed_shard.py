@@ -21,21 +21,21 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from trainer.algorithm.batch import MiniBatch
-from trainer.config import AlgorithmConfig, TrialConfig
-from trainer.config.choices import Dtype, Offload
-from trainer.config.device import on_gpu
-from trainer.engines.compiled_ops import load_ops
-from trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings
-from trainer.engines.deepspeed_state import ShardState, gathered, without_padding
-from trainer.engines.passes import Passes
-from trainer.engines.totals import actor_metrics, all_finite, joined
-from trainer.errors import ConfigError, DivergedError
-from trainer.policy.attention import compute_dtype
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.lora import merged_weights, trained
-from trainer.ranks.world import World
-from trainer.rollout import Rollout, Scores
+from minrl.core.errors import ConfigError, DivergedError
+from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.config.choices import Dtype, Offload
+from minrl.trainer.config.device import on_gpu
+from minrl.trainer.engines.compiled_ops import load_ops
+from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings
+from minrl.trainer.engines.deepspeed_state import ShardState, gathered, without_padding
+from minrl.trainer.engines.passes import Passes
+from minrl.trainer.engines.totals import actor_metrics, all_finite, joined
+from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.lora import merged_weights, trained
+from minrl.trainer.ranks.world import World
+from minrl.trainer.rollout import Rollout, Scores
 
 
 class _Root(torch.nn.Module):

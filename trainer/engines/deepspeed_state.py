@@ -16,9 +16,9 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from trainer.files import atomic_path
-from trainer.policy.lora import trained
-from trainer.ranks.world import World
+from minrl.core.files import atomic_path
+from minrl.trainer.policy.lora import trained
+from minrl.trainer.ranks.world import World
 
 MOMENTS = ("exp_avg", "exp_avg_sq")
 LEAVE_S = 1.0  # for a file that is complete: rank 0 waits for the others before it ends

@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 
-from trainer import keys
-from trainer.algorithm.custom_loss import COUNT, TOTAL, custom_metrics
-from trainer.config import AlgorithmConfig
-from trainer.config.choices import Objective
+from minrl.core import keys
+from minrl.trainer.algorithm.custom_loss import COUNT, TOTAL, custom_metrics
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.choices import Objective
 
 _JOINED: Mapping[str, Callable[[Sequence[float]], float]] = {"highest": max, "lowest": min}
 

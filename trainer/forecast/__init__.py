@@ -1,4 +1,1 @@
-"""Estimates memory, operations and time from a configuration.
-
-May import: common, `config`, `policy`.
-"""
+"""Estimates memory, operations and time from a configuration."""

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from trainer.config import ConfigError, TrialConfig
-from trainer.config.choices import EngineBackend, GeneratorBackend, Offload
-from trainer.config.validate import validate
-from trainer.values import written
+from minrl.core.values import written
+from minrl.trainer.config import ConfigError, TrialConfig
+from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.trainer.config.validate import validate
 
 Settings = Mapping[str, Any]
 Lever = Sequence[Settings]  # settings of one kind; each saves more memory than the one before

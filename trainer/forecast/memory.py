@@ -17,12 +17,12 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from trainer.config import TrialConfig
-from trainer.config.accelerators import Accelerator
-from trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
-from trainer.config.evaluation import average_power
-from trainer.forecast.shapes import Shape
-from trainer.policy.lengths import tokens_at_once
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.accelerators import Accelerator
+from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
+from minrl.trainer.config.evaluation import average_power
+from minrl.trainer.forecast.shapes import Shape
+from minrl.trainer.policy.lengths import tokens_at_once
 
 GIB = 2**30
 STATE_BYTES = 12.0  # of a checkpoint, per trained parameter: the float32 weight, and Adam's two moments

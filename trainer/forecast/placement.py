@@ -6,8 +6,8 @@ share of the memory that it needs (`Estimate.gpu_share`), so that all of them fi
 
 from __future__ import annotations
 
-from trainer.config import TrialConfig
-from trainer.config.accelerators import Machine
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.accelerators import Machine
 
 ROUNDING = 1e-6  # 1 / 0.1 is a little less than 10 in floating point
 

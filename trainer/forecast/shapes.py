@@ -15,14 +15,14 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from trainer.config import ModelConfig
-from trainer.config.choices import Architecture
-from trainer.config.hub import download_config
-from trainer.config.names import TOY_VOCABULARY
-from trainer.config.preset_files import PRESETS_DIR
-from trainer.errors import ConfigError
-from trainer.files import local_path
-from trainer.values import read_yaml
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.values import read_yaml
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.config.hub import download_config
+from minrl.trainer.config.names import TOY_VOCABULARY
+from minrl.trainer.config.preset_files import PRESETS_DIR
 
 _fetched: dict[str, Path] = {}  # the config.json of each model
 
@@ -155,7 +155,7 @@ def parameters_on_meta(model: ModelConfig) -> int:
     import torch
     from transformers import AutoConfig, AutoModelForCausalLM
 
-    from trainer.policy.model import architecture
+    from minrl.trainer.policy.model import architecture
 
     file = config_file(model.path)
     shape = (

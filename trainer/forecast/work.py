@@ -11,12 +11,12 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from trainer.config import TrialConfig, every_rank_samples
-from trainer.config.accelerators import Accelerator
-from trainer.config.choices import GeneratorBackend
-from trainer.config.evaluation import average_power
-from trainer.forecast.memory import Memory, has_copy, in_bfloat16
-from trainer.forecast.shapes import Shape
+from minrl.trainer.config import TrialConfig, every_rank_samples
+from minrl.trainer.config.accelerators import Accelerator
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.evaluation import average_power
+from minrl.trainer.forecast.memory import Memory, has_copy, in_bfloat16
+from minrl.trainer.forecast.shapes import Shape
 
 # In training and scoring, matrix products reach this share of the published speed. In addition, each value that a layer
 # keeps is moved this many times through memory, which matters more for small models. Together, an H100 reaches 0.38 of

@@ -3,8 +3,6 @@
 A generator samples responses from the policy at `rollout.temperature`, without top-p or top-k. A response ends with one
 of the model's end-of-sequence tokens (`trainer.policy.ends`), or at the maximum length. Evaluations may sample
 differently.
-
-May import: common, `config`, `policy`, `ranks`.
 """
 
 from __future__ import annotations
@@ -12,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
-from trainer.config.sampling import Sampling
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.rollout import Problem, Rollout
 
 if TYPE_CHECKING:
     from torch import Tensor

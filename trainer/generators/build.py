@@ -8,17 +8,17 @@ from pathlib import Path
 import torch
 from transformers import PreTrainedModel
 
-from trainer.config import TrialConfig
-from trainer.config.choices import GeneratorBackend
-from trainer.config.machine import check_installed
-from trainer.errors import ConfigError
-from trainer.generators import Generator
-from trainer.generators.decoding.network import refusal
-from trainer.generators.native_generator import NativeGenerator
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.attention import compute_dtype
-from trainer.policy.lengths import tokens_at_once
-from trainer.policy.model import load_policy, load_tokenizer
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.machine import check_installed
+from minrl.trainer.generators import Generator
+from minrl.trainer.generators.decoding.network import refusal
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.policy.lengths import tokens_at_once
+from minrl.trainer.policy.model import load_policy, load_tokenizer
 
 log = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ def build_generator(
         case GeneratorBackend.vllm:
             check_installed(config)
             # Imported here because most runs do not need it, and many machines have no vLLM.
-            from trainer.generators.vllm_generator import VllmGenerator
+            from minrl.trainer.generators.vllm_generator import VllmGenerator
 
             dtype, tokens = compute_dtype(config.engine, device), tokens_at_once(config, prompt_tokens)
             same, shared = config.trainer.deterministic, 0 < config.resources.gpus < 1

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from trainer.config import TrialConfig
-from trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
-from trainer.generators import Generator, Sampler
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
+from minrl.trainer.generators import Generator, Sampler
+from minrl.trainer.rollout import Problem, Rollout
 
 
 class _Evaluating:

@@ -14,14 +14,14 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from trainer.config import RolloutConfig
-from trainer.config.sampling import Sampling
-from trainer.generators.decoding.network import Network
-from trainer.generators.decoding.rows import Decoding, Response
-from trainer.policy.ends import decode_response, ends_of
-from trainer.policy.lengths import encode_within, positions_of, prompt_room
-from trainer.rollout import Problem, Rollout
-from trainer.seeds import derive
+from minrl.core.seeds import derive
+from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.generators.decoding.network import Network
+from minrl.trainer.generators.decoding.rows import Decoding, Response
+from minrl.trainer.policy.ends import decode_response, ends_of
+from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.rollout import Problem, Rollout
 
 
 class NativeGenerator:

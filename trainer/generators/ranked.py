@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from torch import Tensor
 
-from trainer.config.sampling import Sampling
-from trainer.generators import Generator
-from trainer.ranks.controller import Controller
-from trainer.ranks.world import World
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.generators import Generator
+from minrl.trainer.ranks.controller import Controller
+from minrl.trainer.ranks.world import World
+from minrl.trainer.rollout import Problem, Rollout
 
 
 class RankSampler:

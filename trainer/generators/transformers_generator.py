@@ -9,15 +9,15 @@ import torch
 from torch import Tensor
 from transformers import GenerationConfig, LogitsProcessorList, PreTrainedModel, PreTrainedTokenizerBase
 
-from trainer.config import RolloutConfig
-from trainer.config.sampling import PLAIN, Sampling
-from trainer.errors import DivergedError
-from trainer.policy.attention import attending_to_padding
-from trainer.policy.ends import decode_response, ends_of
-from trainer.policy.lengths import encode_within, positions_of, prompt_room
-from trainer.policy.packing import pack
-from trainer.rollout import Problem, Rollout
-from trainer.seeds import derive
+from minrl.core.errors import DivergedError
+from minrl.core.seeds import derive
+from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.sampling import PLAIN, Sampling
+from minrl.trainer.policy.attention import attending_to_padding
+from minrl.trainer.policy.ends import decode_response, ends_of
+from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.policy.packing import pack
+from minrl.trainer.rollout import Problem, Rollout
 
 
 class TransformersGenerator:

@@ -20,16 +20,22 @@ import torch
 from torch import Tensor
 from transformers import PretrainedConfig, PreTrainedTokenizerBase
 
-from trainer.config import RolloutConfig
-from trainer.config.sampling import Sampling
-from trainer.errors import ConfigError
-from trainer.generators.own_process import OwnProcess, load_vllm
-from trainer.generators.vllm_limits import check_architecture, check_heads, check_same_bits, check_sleep, left_for_cache
-from trainer.policy.ends import decode_response, ends_of, read_generation
-from trainer.policy.lengths import encode_within, positions_of, prompt_room
-from trainer.policy.model import load_shape
-from trainer.rollout import Problem, Rollout
-from trainer.seeds import derive
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import derive
+from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.generators.own_process import OwnProcess, load_vllm
+from minrl.trainer.generators.vllm_limits import (
+    check_architecture,
+    check_heads,
+    check_same_bits,
+    check_sleep,
+    left_for_cache,
+)
+from minrl.trainer.policy.ends import decode_response, ends_of, read_generation
+from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.policy.model import load_shape
+from minrl.trainer.rollout import Problem, Rollout
 
 if TYPE_CHECKING:
     from vllm import SamplingParams

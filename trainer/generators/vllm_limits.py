@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     import torch

@@ -1,18 +1,15 @@
-"""Builds task, sampler and engine from a configuration.
-
-May import: common, `config`, `ranks`, `policy`, `tasks`, `generators`, `engines`.
-"""
+"""Builds task, sampler and engine from a configuration."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 from typing import Any
 
-from trainer.config import TrialConfig
-from trainer.engines import Engine
-from trainer.generators import Generator
-from trainer.tasks import Task
-from trainer.tasks.order import ProblemOrder
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.engines import Engine
+from minrl.trainer.generators import Generator
+from minrl.trainer.tasks import Task
+from minrl.trainer.tasks.order import ProblemOrder
 
 
 @dataclass(frozen=True)
@@ -24,4 +21,4 @@ class Parts:
     order: ProblemOrder
     generator: Generator
     engine: Engine
-    ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.collect` has drawn ahead, by step
+    ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.step.collect` has drawn ahead, by step

@@ -7,28 +7,28 @@ from pathlib import Path
 
 import torch
 
-from trainer.config import TrialConfig, every_rank_samples
-from trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
-from trainer.config.device import ask_for_same_bits, pick_device
-from trainer.config.machine import check_installed
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError
-from trainer.generators.build import build_generator
-from trainer.parts import Parts
-from trainer.policy.attention import compute_dtype
-from trainer.policy.lengths import Fitting, fit_prompts, positions_of, prompt_room
-from trainer.policy.lora import add_adapters, load_models
-from trainer.policy.model import load_policy, load_shape, load_tokenizer
-from trainer.policy.recompute import enable_recompute
-from trainer.policy.value_model import Critic
-from trainer.ranks.controller import Controller
-from trainer.ranks.launch import Launcher, Seat
-from trainer.rollout import Problem
-from trainer.seeds import derive
-from trainer.tasks import Task, load_task
-from trainer.tasks.order import ProblemOrder
-from trainer.tasks.overlap import refuse_overlap
-from trainer.tasks.sample import evaluated_in_training, split
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import derive
+from minrl.trainer.config import TrialConfig, every_rank_samples
+from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
+from minrl.trainer.config.device import ask_for_same_bits, pick_device
+from minrl.trainer.config.machine import check_installed
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.generators.build import build_generator
+from minrl.trainer.parts import Parts
+from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.policy.lengths import Fitting, fit_prompts, positions_of, prompt_room
+from minrl.trainer.policy.lora import add_adapters, load_models
+from minrl.trainer.policy.model import load_policy, load_shape, load_tokenizer
+from minrl.trainer.policy.recompute import enable_recompute
+from minrl.trainer.policy.value_model import Critic
+from minrl.trainer.ranks.controller import Controller
+from minrl.trainer.ranks.launch import Launcher, Seat
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks import Task, load_task
+from minrl.trainer.tasks.order import ProblemOrder
+from minrl.trainer.tasks.overlap import refuse_overlap
+from minrl.trainer.tasks.sample import evaluated_in_training, split
 
 
 def build_parts(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
@@ -96,9 +96,9 @@ def _with_deepspeed(
 ) -> Parts:
     check_installed(config)
     # Imported here because most runs do not need it and it takes seconds.
-    from trainer.engines.deepspeed_engine import DeepSpeedEngine
-    from trainer.generators.ranked import RankedGenerator
-    from trainer.parts.member import build_member
+    from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
+    from minrl.trainer.generators.ranked import RankedGenerator
+    from minrl.trainer.parts.member import build_member
 
     alone = None if every_rank_samples(config) else build_generator(config, base, None, device, prompt_tokens)
     seat = Seat(config, base, 0, config.engine.ranks, prompt_tokens)

@@ -1,6 +1,6 @@
 """The part of a DeepSpeed trial on each rank: a shard of the engine and, with vLLM, a generator.
 
-Rank 0's part is in the trial's process. The others run as `python -m trainer.parts.member`.
+Rank 0's part is in the trial's process. The others run as `python -m minrl.trainer.parts.member`.
 """
 
 from __future__ import annotations
@@ -9,16 +9,16 @@ from dataclasses import dataclass
 
 import torch
 
-from trainer.config import every_rank_samples
-from trainer.config.device import pick_device
-from trainer.engines.deepspeed_shard import Shard
-from trainer.generators.build import build_generator
-from trainer.generators.ranked import RankSampler
-from trainer.policy.attention import compute_dtype
-from trainer.policy.lora import load_models
-from trainer.ranks.controller import follow_commands
-from trainer.ranks.launch import Seat, read_seat
-from trainer.ranks.world import World
+from minrl.trainer.config import every_rank_samples
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.engines.deepspeed_shard import Shard
+from minrl.trainer.generators.build import build_generator
+from minrl.trainer.generators.ranked import RankSampler
+from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.policy.lora import load_models
+from minrl.trainer.ranks.controller import follow_commands
+from minrl.trainer.ranks.launch import Seat, read_seat
+from minrl.trainer.ranks.world import World
 
 
 @dataclass(frozen=True)

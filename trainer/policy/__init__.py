@@ -1,4 +1,1 @@
-"""The model and its tokens: loading, attention, prompts, packing, log-probabilities.
-
-May import: common, `config`.
-"""
+"""The model and its tokens: loading, attention, prompts, packing, log-probabilities."""

@@ -17,11 +17,11 @@ import torch
 from transformers import PreTrainedConfig, PreTrainedModel
 from transformers.utils import is_flash_attn_2_available
 
-from trainer.config import EngineConfig
-from trainer.config.choices import Attention, Dtype
-from trainer.errors import ConfigError
-from trainer.installation import install_command
-from trainer.policy.rows import ROWS
+from minrl.core.errors import ConfigError
+from minrl.core.installation import install_command
+from minrl.trainer.config import EngineConfig
+from minrl.trainer.config.choices import Attention, Dtype
+from minrl.trainer.policy.rows import ROWS
 
 SDPA, FLASH = "sdpa", "flash_attention_2"  # Hugging Face's names
 PADDED = (SDPA, "eager", ROWS)  # ROWS pads too if it gets no rows

@@ -10,10 +10,10 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from trainer.policy.attention import takes_packed, takes_shared
-from trainer.policy.rows import Rows, rows_of
-from trainer.policy.tree import Numbers, tree_of
-from trainer.rollout import Rollout
+from minrl.trainer.policy.attention import takes_packed, takes_shared
+from minrl.trainer.policy.rows import Rows, rows_of
+from minrl.trainer.policy.tree import Numbers, tree_of
+from minrl.trainer.rollout import Rollout
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,8 @@ from pathlib import Path
 
 from transformers import GenerationConfig, PreTrainedConfig, PreTrainedTokenizerBase
 
-from trainer.errors import ConfigError
-from trainer.policy.folder import NO_END, ends_among
+from minrl.core.errors import ConfigError
+from minrl.trainer.policy.folder import NO_END, ends_among
 
 
 def ends_of(

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 NO_END = (
     "names no end of sequence, in generation_config.json, config.json or its tokenizer, so that every response would "

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from trainer.config import RolloutConfig, TrialConfig, every_rank_samples
-from trainer.config.choices import GeneratorBackend
-from trainer.errors import ConfigError
-from trainer.policy.prompts import encode_prompts, encode_texts, prompt_texts
-from trainer.rollout import Problem
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import RolloutConfig, TrialConfig, every_rank_samples
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.policy.prompts import encode_prompts, encode_texts, prompt_texts
+from minrl.trainer.rollout import Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedConfig, PreTrainedTokenizerBase

@@ -19,12 +19,12 @@ from safetensors.torch import save_file
 from torch import Tensor, nn
 from transformers import PreTrainedModel
 
-from trainer.config import ModelConfig, TrialConfig
-from trainer.config.machine import ADAPTER as FOLDER
-from trainer.files import as_made_here, disk_errors
-from trainer.policy.model import load_pair, load_policy, load_trained
-from trainer.policy.saving import GENERATION, save_model
-from trainer.seeds import derive
+from minrl.core.files import as_made_here, disk_errors
+from minrl.core.seeds import derive
+from minrl.trainer.config import ModelConfig, TrialConfig
+from minrl.trainer.config.machine import ADAPTER as FOLDER
+from minrl.trainer.policy.model import load_pair, load_policy, load_trained
+from minrl.trainer.policy.saving import GENERATION, save_model
 
 ADAPTER = "default"  # peft's name for a single adapter
 WEIGHTS = "adapter_model.safetensors"

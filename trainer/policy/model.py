@@ -26,12 +26,12 @@ from transformers import (
 )
 from transformers.utils import logging as transformers_logging
 
-from trainer.errors import ConfigError
-from trainer.policy.attention import attend_by
-from trainer.policy.recompute import enable_recompute
+from minrl.core.errors import ConfigError
+from minrl.trainer.policy.attention import attend_by
+from minrl.trainer.policy.recompute import enable_recompute
 
 if TYPE_CHECKING:
-    from trainer.config import EngineConfig, ModelConfig
+    from minrl.trainer.config import EngineConfig, ModelConfig
 
 transformers_logging.disable_progress_bar()  # a bar for loading 38 tensors only clutters the logs
 

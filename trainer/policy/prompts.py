@@ -10,9 +10,9 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from trainer.errors import ConfigError
-from trainer.policy.folder import RefusedError, rendered, template
-from trainer.rollout import Problem
+from minrl.core.errors import ConfigError
+from minrl.trainer.policy.folder import RefusedError, rendered, template
+from minrl.trainer.rollout import Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -14,7 +14,7 @@ import torch
 from transformers import PreTrainedModel
 from transformers.modeling_layers import GradientCheckpointingLayer
 
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 
 def enable_recompute(model: PreTrainedModel) -> None:

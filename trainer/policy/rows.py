@@ -27,7 +27,7 @@ from transformers import AttentionInterface, AttentionMaskInterface
 from transformers.integrations.sdpa_attention import sdpa_attention_forward
 from transformers.masking_utils import sdpa_mask
 
-from trainer.policy.tree import Numbers, Tree
+from minrl.trainer.policy.tree import Numbers, Tree
 
 ROWS = "minrl_rows"  # its name in transformers
 SHORTEST = 0.75  # shortest row of a block, relative to its longest

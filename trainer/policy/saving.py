@@ -12,7 +12,7 @@ from torch import Tensor
 from transformers import AutoTokenizer, PreTrainedModel, PreTrainedTokenizerBase
 from transformers.utils import cached_file
 
-from trainer.files import disk_errors
+from minrl.core.files import disk_errors
 
 GENERATION = "generation_config.json"
 TEMPLATES = "additional_chat_templates"  # named templates, in addition to the default

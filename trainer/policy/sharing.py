@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from trainer.policy.packing import MicroBatch, deal
-from trainer.rollout import Rollout
+from minrl.trainer.policy.packing import MicroBatch, deal
+from minrl.trainer.rollout import Rollout
 
 
 def deal_shared(rollouts: Sequence[Rollout], token_budget: int, ranks: int) -> list[list[MicroBatch]]:

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from trainer.errors import ConfigError
-from trainer.tasks.layouts import DECIMAL_COMMA, damage
+from minrl.core.errors import ConfigError
+from minrl.trainer.tasks.layouts import DECIMAL_COMMA, damage
 
 MOST_NAMED = 100  # rows per reason in the manifest; these are enough to see what a set is like
 MOST_SHOWN = 80  # characters of an answer in a message

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from importlib.metadata import PackageNotFoundError, version
 
-from trainer.answers import Expects, Reference
-from trainer.answers.boxed import MAX_ANSWER_CHARACTERS
-from trainer.answers.forms import near_misses, other_forms
-from trainer.answers.pool import CheckerPool
-from trainer.rollout import Verdict
-from trainer.tasks.prepared import PreparedProblem
+from minrl.trainer.answers import Expects, Reference
+from minrl.trainer.answers.boxed import MAX_ANSWER_CHARACTERS
+from minrl.trainer.answers.forms import near_misses, other_forms
+from minrl.trainer.answers.pool import CheckerPool
+from minrl.trainer.rollout import Verdict
+from minrl.trainer.tasks.prepared import PreparedProblem
 
 # Includes the parser's runtime: another version reads references differently, and verdicts change.
 PACKAGES = ("math-verify", "latex2sympy2_extended", "sympy", "antlr4-python3-runtime")

@@ -3,33 +3,35 @@
 from __future__ import annotations
 
 import hashlib
+import re
+import unicodedata
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from trainer.answers.pool import CheckerPool, require_math_verify
-from trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
-from trainer.errors import ConfigError
-from trainer.files import local_path
-from trainer.policy.prompts import encode_prompt
-from trainer.prepare.clean import (
-    name_doubtful,
-    not_too_long,
-    with_readable_answer,
-    without_overlap,
-    without_repeats,
-    without_unclear_separators,
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.trainer.answers.pool import CheckerPool, require_math_verify
+from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
+from minrl.trainer.policy.prompts import encode_prompt
+from minrl.trainer.prepare.counts import Counts, Ledger
+from minrl.trainer.prepare.judge import Judge, versions
+from minrl.trainer.prepare.rows import Reading, Unusable, choose_columns, problem_of
+from minrl.trainer.prepare.sets import MOST_LOST, NOT_OWN, OWN, DataSet, OwnColumns, data_set
+from minrl.trainer.prepare.sources import Source, open_source
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks.math import INSTRUCTION
+from minrl.trainer.tasks.prepared import (
+    MANIFEST,
+    PROBLEMS,
+    PreparedProblem,
+    read_manifest,
+    read_prepared,
+    write_prepared,
 )
-from trainer.prepare.counts import Counts, Ledger
-from trainer.prepare.judge import Judge, versions
-from trainer.prepare.rows import Reading, Unusable, choose_columns, problem_of
-from trainer.prepare.sets import MOST_LOST, NOT_OWN, OWN, DataSet, OwnColumns, data_set
-from trainer.prepare.sources import Source, open_source
-from trainer.rollout import Problem
-from trainer.tasks.math import INSTRUCTION
-from trainer.tasks.prepared import MANIFEST, PROBLEMS, PreparedProblem, read_manifest, read_prepared, write_prepared
 
 OnRow = Callable[[Counts], None]  # called after every row
 
@@ -115,7 +117,7 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
         if reason is not None:
             raise ConfigError(f"--tokenizer {name} is neither a folder nor a model of the hub ({reason})")
     # Imported here because it brings torch, which a data set without a length limit does not need.
-    from trainer.policy.model import load_tokenizer
+    from minrl.trainer.policy.model import load_tokenizer
 
     try:
         tokenizer = load_tokenizer(name)
@@ -159,3 +161,103 @@ def _refuse_other_folder(out: Path) -> None:
         raise ConfigError(f"--out {out} is a file: give a folder")
     if out.is_dir() and {file.name for file in out.iterdir()} - {PROBLEMS, MANIFEST}:
         raise ConfigError(f"--out {out} holds other files: give a folder that is new, empty, or an earlier preparation")
+
+
+# --- clean ------------------------------------------------------------------------------------------------------------
+# Filters problems: removes held-out questions, long ones, answers that cannot be checked, and duplicates.
+
+
+BATCH = 1024  # problems whose answers are checked at once
+
+_MARKUP = re.compile(r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])|[\s$]")
+
+_GROUPED = re.compile(r"[-+]?\d{1,3}(?:[.,]\d{3})+")
+
+
+def normalized(text: str) -> str:
+    """The text for comparing questions: lower case, without spaces, dollar signs, and commands for spacing and size."""
+    return _MARKUP.sub("", unicodedata.normalize("NFKC", text)).casefold()
+
+
+def without_overlap(
+    problems: Iterable[PreparedProblem], evaluation: Mapping[str, Sequence[str]], ledger: Ledger
+) -> Iterator[PreparedProblem]:
+    """Leaves out questions of the held-out sets (name -> their questions).
+
+    Questions are the same if their `normalized` texts are; a reworded question is not found.
+    """
+    overlap = ledger.counts.overlap = dict.fromkeys(evaluation, 0)
+    asked = {normalized(question): name for name, questions in evaluation.items() for question in questions}
+    for problem in problems:
+        name = asked.get(normalized(problem.prompt))
+        if name is None:
+            yield problem
+        else:
+            overlap[name] += 1
+
+
+def not_too_long(
+    problems: Iterable[PreparedProblem], tokens: Callable[[PreparedProblem], int], most: int, ledger: Ledger
+) -> Iterator[PreparedProblem]:
+    for problem in problems:
+        if tokens(problem) <= most:
+            yield problem
+        else:
+            ledger.counts.too_long += 1
+
+
+def with_readable_answer(
+    problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger
+) -> Iterator[PreparedProblem]:
+    """Leaves out problems whose reference the answer checker cannot read, because no response could be graded."""
+    remaining = iter(problems)
+    while batch := list(islice(remaining, BATCH)):
+        for problem, readable in zip(batch, judge.readable(batch), strict=True):
+            if readable:
+                yield problem
+            else:
+                ledger.name("unparsable_gold", problem.id, problem.answer)
+
+
+def without_unclear_separators(problems: Sequence[PreparedProblem], ledger: Ledger) -> list[PreparedProblem]:
+    """Leaves out ambiguous references. If another one has a decimal comma (0,5), then 1.250 may be 1250 or 1.25."""
+    if not ledger.has_decimal_commas:
+        return list(problems)
+    kept = []
+    for problem in problems:
+        if _GROUPED.fullmatch(problem.answer):
+            ledger.name("unparsable_gold", problem.id, problem.answer)
+        else:
+            kept.append(problem)
+    return kept
+
+
+def name_doubtful(problems: Sequence[PreparedProblem], judge: Judge, ledger: Ledger) -> None:
+    """Counts the unreadable references of a benchmark, which is kept complete nevertheless.
+
+    Without these problems, accuracy would not be comparable with published results.
+    """
+    for problem, readable in zip(problems, judge.readable(problems), strict=True):
+        if not readable:
+            ledger.name("doubtful", problem.id, problem.answer)
+
+
+def without_repeats(problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger) -> list[PreparedProblem]:
+    """Keeps the first copy of each question. If the copies have different answers, all are left out: one must be wrong.
+
+    Two answers are the same if the answer checker accepts the second for the first.
+    """
+    prints: dict[str, list[PreparedProblem]] = {}
+    for problem in problems:
+        prints.setdefault(normalized(problem.prompt), []).append(problem)
+    pairs = [(first, other) for first, *others in prints.values() for other in others if other.answer != first.answer]
+    doubted = {id(first) for (first, _), same in zip(pairs, judge.same(pairs), strict=True) if not same}
+    kept = []
+    for first, *others in prints.values():
+        if id(first) in doubted:
+            for problem in (first, *others):
+                ledger.name("contradictory", problem.id, problem.answer)
+        else:
+            ledger.counts.duplicates += len(others)
+            kept.append(first)
+    return kept

@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from trainer.answers.boxed import last_boxed
-from trainer.errors import ConfigError
-from trainer.prepare.sets import OWN, DataSet
-from trainer.tasks.layouts import (
+from minrl.core.errors import ConfigError
+from minrl.trainer.answers.boxed import last_boxed
+from minrl.trainer.prepare.sets import OWN, DataSet
+from minrl.trainer.tasks.layouts import (
     ANSWERS,
     GROUND_TRUTH,
     QUESTIONS,
@@ -22,8 +22,8 @@ from trainer.tasks.layouts import (
     resolve,
     unclear,
 )
-from trainer.tasks.prepared import NUMBER, PreparedProblem
-from trainer.tasks.values import answer_text, text_of, tolerance_text
+from minrl.trainer.tasks.prepared import NUMBER, PreparedProblem
+from minrl.trainer.tasks.values import answer_text, text_of, tolerance_text
 
 Why = Literal["no_question", "no_answer", "no_match", "unparsable_gold"]
 

@@ -9,8 +9,8 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from trainer.errors import ConfigError
-from trainer.tasks.prepared import EXPRESSION, NUMBER, check_expects
+from minrl.core.errors import ConfigError
+from minrl.trainer.tasks.prepared import EXPRESSION, NUMBER, check_expects
 
 OWN = "own"
 MOST_LOST = 0.1  # share of a source's rows; a set that loses more is another set, or is read wrongly

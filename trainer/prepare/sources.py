@@ -12,14 +12,14 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from trainer.config.hub import is_hub_name, why_not_on_hub
-from trainer.errors import ConfigError
-from trainer.files import local_path, read_json
-from trainer.installation import install_extra
-from trainer.prepare.sets import DataSet
-from trainer.tables import Table, open_table
-from trainer.tasks.layouts import field, first_rows, resolve, with_nested
-from trainer.tasks.prepared import first_line
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path, read_json
+from minrl.core.installation import install_extra
+from minrl.core.tables import Table, open_table
+from minrl.trainer.config.hub import is_hub_name, why_not_on_hub
+from minrl.trainer.prepare.sets import DataSet
+from minrl.trainer.tasks.layouts import field, first_rows, resolve, with_nested
+from minrl.trainer.tasks.prepared import first_line
 
 # Only the files of the first type that occurs in a folder are read: next to Parquet files, JSON files are descriptions.
 SUFFIXES = (".parquet", ".arrow", ".jsonl", ".ndjson", ".json", ".csv", ".tsv", ".xlsx", ".xls", ".feather")

@@ -1,4 +1,1 @@
-"""Starts several processes for one trial, and sends them commands.
-
-May import: common, `config`.
-"""
+"""Starts several processes for one trial, and sends them commands."""

@@ -16,9 +16,9 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any
 
-from trainer.errors import ConfigError, DivergedError, RankDiedError
-from trainer.ranks.launch import Launcher, Seat
-from trainer.ranks.world import JOIN_TIMEOUT, World
+from minrl.core.errors import ConfigError, DivergedError, RankDiedError
+from minrl.trainer.ranks.launch import Launcher, Seat
+from minrl.trainer.ranks.world import JOIN_TIMEOUT, World
 
 END_PATIENCE_S = 10.0
 END_NOTICE_S = 2.0

@@ -19,10 +19,10 @@ from typing import Protocol
 
 import torch
 
-from trainer.config import TrialConfig
-from trainer.config.device import on_gpu
-from trainer.errors import ConfigError
-from trainer.signals import REQUESTS
+from minrl.core.errors import ConfigError
+from minrl.core.signals import REQUESTS
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.device import on_gpu
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ class LocalLauncher:
             environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}  # imports the same code
             if devices is not None:
                 environment["CUDA_VISIBLE_DEVICES"] = devices[seat.rank]
-            command = [sys.executable, "-P", "-m", "trainer.parts.member", str(os.getpid())]
+            command = [sys.executable, "-P", "-m", "minrl.trainer.parts.member", str(os.getpid())]
             process = subprocess.Popen(command, stdin=subprocess.PIPE, env=environment)
             assert process.stdin is not None
             process.stdin.write(pickle.dumps(seat))

@@ -14,8 +14,8 @@ import torch
 import torch.distributed as dist
 from torch.distributed import distributed_c10d
 
-from trainer.config.device import on_gpu
-from trainer.ranks.launch import Seat
+from minrl.trainer.config.device import on_gpu
+from minrl.trainer.ranks.launch import Seat
 
 COLLECTIVE_TIMEOUT = timedelta(minutes=10)
 WAIT_FOR_A_COMMAND = timedelta(days=30)  # other ranks wait while rank 0 samples, evaluates, or waits for a base model

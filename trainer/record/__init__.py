@@ -1,4 +1,1 @@
-"""The folder of a trial: metrics, samples, checkpoints, its id and environment.
-
-May import: common, `config`, `tasks`.
-"""
+"""The folder of a trial: metrics, samples, checkpoints, its id and environment."""

@@ -11,12 +11,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from trainer.config import TrialConfig, is_trained_first
-from trainer.config.compose import to_dict
-from trainer.errors import DamagedError
-from trainer.record.directory import BASE_WEIGHTS, TrialRecord
-from trainer.record.identity import digest, weights_hash
-from trainer.record.results import VERSIONS
+from minrl.core.errors import DamagedError
+from minrl.trainer.config import TrialConfig, is_trained_first
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.record.directory import BASE_WEIGHTS, TrialRecord
+from minrl.trainer.record.identity import digest, weights_hash
+from minrl.trainer.record.results import VERSIONS
 
 log = logging.getLogger(__name__)
 

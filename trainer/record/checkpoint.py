@@ -16,22 +16,22 @@ from typing import Any
 
 import torch
 
-from trainer.files import atomic_folder, atomic_path
-from trainer.record.directory import steps_in
-from trainer.record.parts import FILES, joined
+from minrl.core.files import atomic_folder, atomic_path
+from minrl.trainer.record.directory import steps_in
+from minrl.trainer.record.parts import FILES, joined
 
 log = logging.getLogger(__name__)
 
 
 @dataclass
-class Progress:
+class TrialProgress:
     """What a trial counts and remembers besides its steps. Every checkpoint contains it."""
 
     step: int = 0
     generated_tokens: int = 0
     trained_tokens: int = 0
     wall_time_s: float = 0.0
-    sync_floor: float | None = None  # see `trainer.canary`
+    sync_floor: float | None = None  # see `trainer.step.sync_check`
 
 
 def has_checkpoint(folder: Path, step: int) -> bool:
@@ -40,7 +40,7 @@ def has_checkpoint(folder: Path, step: int) -> bool:
 
 def save_checkpoint(
     folder: Path,
-    progress: Progress,
+    progress: TrialProgress,
     engine_state: dict[str, Any],
     write_parts: Callable[[Path], None] | None = None,
 ) -> None:
@@ -69,7 +69,7 @@ def drop_checkpoints(folder: Path, keep: int) -> None:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def load_checkpoint(folder: Path) -> tuple[Progress, dict[str, Any]] | None:
+def load_checkpoint(folder: Path) -> tuple[TrialProgress, dict[str, Any]] | None:
     """The newest intact checkpoint in `folder`, or None. Damaged ones are removed."""
     for step in steps_in(folder):
         checkpoint = folder / f"step_{step}"
@@ -80,7 +80,7 @@ def load_checkpoint(folder: Path) -> tuple[Progress, dict[str, Any]] | None:
             files = [checkpoint / name for name in state.get(FILES, ())]
             fault = next(filter(None, map(_fault, files)), None)
             if fault is None:
-                return Progress(**content["progress"]), joined(state, files) if files else state
+                return TrialProgress(**content["progress"]), joined(state, files) if files else state
         log.warning("%s: resuming from the previous checkpoint, or from the start", fault)
         shutil.rmtree(checkpoint)
     return None

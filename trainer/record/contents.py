@@ -17,8 +17,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from trainer.errors import ConfigError
-from trainer.files import cache_folder, write_json
+from minrl.core.errors import ConfigError
+from minrl.core.files import cache_folder, write_json
 
 LARGE = 1 << 20  # bytes; hashes of smaller files are not cached, because reading them takes a millisecond
 YOUNG_NS = 2_000_000_000  # file systems round times, FAT to two seconds

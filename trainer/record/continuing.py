@@ -9,16 +9,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from trainer.config import TrialConfig
-from trainer.config.choices import Schedule
-from trainer.config.compose import compose, flatten, from_dict, key_of, to_dict
-from trainer.config.schema import operational_settings
-from trainer.config.validate import validate
-from trainer.errors import ConfigError
-from trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
-from trainer.record.reevaluation import drop
-from trainer.record.results import VERSIONS, code_hash
-from trainer.record.sums import SUMS
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Schedule
+from minrl.trainer.config.compose import compose, flatten, from_dict, key_of, to_dict
+from minrl.trainer.config.schema import operational_settings
+from minrl.trainer.config.validate import validate
+from minrl.trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.reevaluation import drop
+from minrl.trainer.record.results import VERSIONS, code_hash
+from minrl.trainer.record.sums import SUMS
 
 GIVEN = "given"  # in environment.json: the settings of `minrl train` as the user wrote them
 ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name

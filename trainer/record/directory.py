@@ -30,13 +30,13 @@ from typing import Any, cast
 
 import yaml
 
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.config.compose import flatten, from_dict, to_dict
-from trainer.config.names import Names, names_of
-from trainer.errors import DamagedError, damaged
-from trainer.files import read_bytes, read_sealed, write_atomically, write_sealed
-from trainer.values import settings
+from minrl.core import keys
+from minrl.core.errors import DamagedError, damaged
+from minrl.core.files import read_bytes, read_sealed, write_atomically, write_sealed
+from minrl.core.values import settings
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import flatten, from_dict, to_dict
+from minrl.trainer.config.names import Names, names_of
 
 LONGEST_NAME = 200  # characters; file systems allow 255, and temporary files add a suffix
 _NUMBERED = re.compile(r"step_(\d+)")

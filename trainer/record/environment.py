@@ -14,15 +14,15 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from trainer.config import TrialConfig
-from trainer.config.hub import cached_commit
-from trainer.config.machine import available_cores, model_folder
-from trainer.files import FORMAT
-from trainer.installation import installed_commit
-from trainer.record.own_code import CODE, code_of
-from trainer.record.results import code_hash
-from trainer.record.sources import PACKAGE
-from trainer.record.task_sources import algorithm_code
+from minrl.core.files import FORMAT
+from minrl.core.installation import installed_commit
+from minrl.core.moved import OWN
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.hub import cached_commit
+from minrl.trainer.config.machine import available_cores, model_folder
+from minrl.trainer.record.own_code import CODE, code_of
+from minrl.trainer.record.results import code_hash
+from minrl.trainer.record.task_sources import algorithm_code
 
 COMMIT = "MINRL_COMMIT"  # variable with the commit of sources sent to a cluster, and " dirty" if they had changed since
 PACKAGES = (
@@ -102,7 +102,7 @@ def git_state() -> tuple[str | None, bool | None]:
         return told.partition(" ")[0], " " in told
     if installed := installed_commit():
         return installed, False
-    for folder in (PACKAGE, Path.cwd()):
+    for folder in (OWN, Path.cwd()):
         commit = _git(folder, "rev-parse", "HEAD")
         if commit:
             return commit, bool(_git(folder, "status", "--porcelain", "--untracked-files=no"))

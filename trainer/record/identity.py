@@ -10,18 +10,19 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from trainer.config import SCHEMA_VERSION, ModelConfig, ProgramConfig, TrialConfig, is_trained_first
-from trainer.config.compose import to_dict
-from trainer.config.machine import model_folder
-from trainer.config.pretrained import COPIES, COPY_RECORD
-from trainer.config.program import scripts
-from trainer.config.schema import defaults, operational_settings
-from trainer.errors import ConfigError
-from trainer.files import local_path
-from trainer.record.contents import file_hash, files_in, hashes
-from trainer.record.results import sft_hash, toy_base_hash
-from trainer.record.task_sources import algorithm_code, foreign_source_hash, task_packages, task_source_hash
-from trainer.tasks import data_parameters, foreign_modules, module_of, one_name
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.moved import stored_name
+from minrl.trainer.config import SCHEMA_VERSION, ModelConfig, ProgramConfig, TrialConfig, is_trained_first
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.config.machine import model_folder
+from minrl.trainer.config.pretrained import COPIES, COPY_RECORD
+from minrl.trainer.config.program import scripts
+from minrl.trainer.config.schema import defaults, operational_settings
+from minrl.trainer.record.contents import file_hash, files_in, hashes
+from minrl.trainer.record.results import sft_hash, toy_base_hash
+from minrl.trainer.record.task_sources import algorithm_code, foreign_source_hash, task_packages, task_source_hash
+from minrl.trainer.tasks import data_parameters, foreign_modules, module_of, one_name
 
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
 # list of what they open: many kinds of tokenizers, shards named in an index, code named in a configuration.
@@ -186,6 +187,9 @@ def _content(config: TrialConfig) -> dict[str, Any]:
             _drop(content, key, None if key in operational_settings() else [default])
     for name in ("advantage_params", "loss_params"):
         _drop(content, f"algorithm.{name}", [{}])
+    for name in ("advantage", "loss"):
+        if name in content["algorithm"]:
+            content["algorithm"][name] = stored_name(content["algorithm"][name])
     _drop(content, "program.values", [{}])
     _drop(content, "trainer.stop_below", [{}])
     task = content["task"]
@@ -232,7 +236,7 @@ def contents_hash(path: Path) -> str:
     if path.is_file():
         return file_hash(path)
     # Imported here because it brings pyarrow, which a trial without such data does not need.
-    from trainer.tasks.prepared import AGAIN, MANIFEST, PROBLEMS, read_manifest
+    from minrl.trainer.tasks.prepared import AGAIN, MANIFEST, PROBLEMS, read_manifest
 
     if (path / MANIFEST).is_file() and (path / PROBLEMS).is_file():
         sha256 = (read_manifest(path) or {}).get("sha256")

@@ -10,14 +10,14 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from trainer.config import TrialConfig
-from trainer.config.program import scripts
-from trainer.errors import ConfigError
-from trainer.files import local_path
-from trainer.record import identity, task_sources
-from trainer.record.contents import hashes
-from trainer.record.own_code import code_of
-from trainer.tasks import data_parameters
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.program import scripts
+from minrl.trainer.record import identity, task_sources
+from minrl.trainer.record.contents import hashes
+from minrl.trainer.record.own_code import code_of
+from minrl.trainer.tasks import data_parameters
 
 
 def inputs(config: TrialConfig) -> dict[str, str]:

@@ -10,12 +10,12 @@ import json
 from pathlib import Path
 from typing import Any
 
-from trainer.config import TaskConfig
-from trainer.custom_code import module_file
-from trainer.errors import ConfigError
-from trainer.files import write_atomically
-from trainer.record.task_sources import foreign_source_hash, task_source_hash
-from trainer.tasks import foreign_modules, module_of
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.custom_code import module_file
+from minrl.trainer.record.task_sources import foreign_source_hash, task_source_hash
+from minrl.trainer.tasks import foreign_modules, module_of
 
 CODE = "task_code"
 ALLOWED = ".allowed_code.json"  # in a runs folder: the hash of each module that the user has allowed to run

@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from trainer.errors import ConfigError, DamagedError
-from trainer.locks import lock
-from trainer.record.directory import State, Status, TrialRecord
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.locks import lock
+from minrl.trainer.record.directory import State, Status, TrialRecord
 
 REMOTE_SILENCE_S = 180.0  # an owner on another host counts as gone after this long without a heartbeat
 HEARTBEAT_S = 30.0  # a status is written only after a step, and a step or an evaluation can take longer
@@ -161,7 +161,7 @@ def owner_alive(status: Status, trial: Path) -> bool:
     """
     if _elsewhere(status):
         return time.time() - _last_word(status, trial) < REMOTE_SILENCE_S
-    return runs(status.pid, status.updated_at)
+    return is_alive(status.pid, status.updated_at)
 
 
 def _elsewhere(status: Status) -> bool:
@@ -176,7 +176,7 @@ def _last_word(status: Status, trial: Path) -> float:
         return status.updated_at
 
 
-def runs(pid: int, moment: float = math.inf) -> bool:
+def is_alive(pid: int, moment: float = math.inf) -> bool:
     """Whether process `pid` runs, is not a zombie, and had started by `moment`, in seconds since the epoch.
 
     A dead process keeps its id until its parent has read its exit status. Orphans belong to the system's first process,

@@ -16,7 +16,7 @@ import torch
 from torch import Tensor
 
 FILES = "files"  # in the layout: the names of the ranks' files
-AVERAGE = "average"  # in the layout and in a complete state: that of `trainer.averaging`, if there is one
+AVERAGE = "average"  # in the layout and in a complete state: that of `trainer.trial.averaging`, if there is one
 WEIGHT, START = "weight", "start"
 
 K = TypeVar("K")

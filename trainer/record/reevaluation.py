@@ -10,9 +10,9 @@ import shutil
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from trainer.files import read_sealed, write_sealed
-from trainer.record.directory import AVERAGED, FINAL, MIRROR, MetricLine, TrialRecord
-from trainer.rollout import Group
+from minrl.core.files import read_sealed, write_sealed
+from minrl.trainer.record.directory import AVERAGED, FINAL, MIRROR, MetricLine, TrialRecord
+from minrl.trainer.rollout import Group
 
 FILE = "evaluation.json"
 
@@ -38,7 +38,7 @@ def write(
 
     `groups` are those of the last policy, `averaged` those of the averaged weights.
     """
-    from trainer.record.solved import write_solved  # here, because it brings pyarrow, which reading does not need
+    from minrl.trainer.record.solved import write_solved  # here, because it brings pyarrow, which reading does not need
 
     if (record.path / FILE).exists():
         (record.path / MIRROR).unlink(missing_ok=True)

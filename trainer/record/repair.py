@@ -13,12 +13,12 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict
 from pathlib import Path
 
-from trainer.config import TrialConfig
-from trainer.errors import DamagedError, damaged
-from trainer.files import write_sealed
-from trainer.record.directory import MIRROR, State, TrialIdentity, TrialRecord
-from trainer.record.reevaluation import asked, drop
-from trainer.record.sums import SUMS
+from minrl.core.errors import DamagedError, damaged
+from minrl.core.files import write_sealed
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import MIRROR, State, TrialIdentity, TrialRecord
+from minrl.trainer.record.reevaluation import asked, drop
+from minrl.trainer.record.sums import SUMS
 
 ASIDE = ".damaged"
 

@@ -10,9 +10,9 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from trainer import keys
-from trainer.errors import damaged
-from trainer.files import atomic_path
+from minrl.core import keys
+from minrl.core.errors import damaged
+from minrl.core.files import atomic_path
 
 
 @dataclass(frozen=True, slots=True)

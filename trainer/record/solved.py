@@ -8,8 +8,8 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from trainer.files import atomic_path
-from trainer.rollout import Group, Verdict
+from minrl.core.files import atomic_path
+from minrl.trainer.rollout import Group, Verdict
 
 SCHEMA = pa.schema(
     [

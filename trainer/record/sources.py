@@ -13,8 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Lock
 
-PACKAGE = Path(__file__).parents[1]
-
 _PARSING = Lock()
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from trainer.files import write_atomically
+from minrl.core.files import write_atomically
 
 STOP = "stop.txt"  # its text is the reason
 

@@ -8,8 +8,8 @@ import zlib
 from collections.abc import Iterable
 from pathlib import Path
 
-from trainer.errors import damaged
-from trainer.files import read_bytes, write_atomically
+from minrl.core.errors import damaged
+from minrl.core.files import read_bytes, write_atomically
 
 SUMS = "SHA256SUMS"
 _LINE = re.compile(r"([0-9a-f]{64})  (.+)")

@@ -16,12 +16,13 @@ from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
-from trainer.config import AlgorithmConfig
-from trainer.custom_code import custom_file, module_file
-from trainer.errors import ConfigError, MissingError
-from trainer.installation import install_command
-from trainer.record.sources import PACKAGE, modules_hash, parsed
-from trainer.tasks import module_of, task_class
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.installation import install_command
+from minrl.core.moved import OWN, PACKAGES, own_module
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.custom_code import custom_file, module_file
+from minrl.trainer.record.sources import modules_hash, parsed
+from minrl.trainer.tasks import module_of, task_class
 
 INSTALLED = ("purelib", "platlib", "stdlib", "platstdlib")  # names of `sysconfig` paths
 
@@ -36,7 +37,7 @@ def task_source_hash(name: str) -> str | None:
     task_class(name)
     module = module_of(name) or ""
     file = getattr(sys.modules.get(module), "__file__", None)
-    if module.partition(".")[0] == PACKAGE.name or file is None or not Path(file).is_file():
+    if own_module(module) or file is None or not Path(file).is_file():
         return None
     return _sources_hash(module, Path(file), f"task.name={name}")
 
@@ -67,7 +68,7 @@ def algorithm_code(algorithm: AlgorithmConfig) -> dict[str, str]:
     Nothing is imported. Raises `ConfigError` for a missing module.
     """
     named = (name for name in (algorithm.advantage, algorithm.loss) if name is not None)
-    own = [custom_file(name) for name in named if not name.startswith(f"{PACKAGE.name}.")]
+    own = [custom_file(name) for name in named if own_module(name.partition(":")[0]) is None]
     return {module: foreign_source_hash(module, file) for module, file in own}
 
 
@@ -86,13 +87,14 @@ def _reached(module: str, file: Path) -> dict[str, Path]:
     root = _root(module, file)
     installed = root in {Path(sysconfig.get_path(name)).resolve() for name in INSTALLED}
     own_package = module.partition(".")[0]
+    of_minrl = ("minrl", *PACKAGES) if root == OWN.parent.resolve() else ("minrl",)
     reached, waiting = dict[str, Path](), {module: file}
     while waiting:
         name, file = waiting.popitem()
         reached[name] = file
         for each in _imported_by(name, file):
             package = each.partition(".")[0]
-            if each in reached or package == PACKAGE.name or (installed and package != own_package):
+            if each in reached or package in of_minrl or (installed and package != own_package):
                 continue
             found = module_file(each, root)
             if found is not None:

@@ -14,8 +14,6 @@ Some attributes of the class affect the ids of its trials:
   their versions.
 - The static method ``foreign(params)`` returns other code that the task runs, as a dictionary from module to file. The
   id then depends on that code.
-
-May import: common, `config`, `answers`.
 """
 
 from __future__ import annotations
@@ -27,10 +25,11 @@ from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
-from trainer.config import TaskConfig
-from trainer.custom_code import attribute_of, load_custom
-from trainer.errors import ConfigError, MissingError, nearest
-from trainer.rollout import Graded, Problem, Verdict
+from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.moved import own_module, stored_name
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.custom_code import attribute_of, load_custom
+from minrl.trainer.rollout import Graded, Problem, Verdict
 
 ENTRY_POINTS = "minrl.tasks"
 METHODS = ("train", "heldout", "verify")  # every task has these
@@ -147,7 +146,7 @@ def _known_as_task(name: str) -> type[Any]:
 
 def offered_modules() -> frozenset[str]:
     """The modules in which installed packages, including minrl, offer a task."""
-    return frozenset(entry.module for entry in _entries().values())
+    return frozenset(stored_name(entry.module) for entry in _entries().values())
 
 
 @cache
@@ -182,7 +181,7 @@ def foreign_modules(config: TaskConfig) -> dict[str, Path]:
 @cache
 def module_of(name: str) -> str | None:
     """The module of the task that ``task.name`` names, without importing it; None for an unknown name."""
-    target = _targets().get(name, name)
+    target = _targets().get(name, stored_name(name))
     return target.partition(":")[0] if ":" in target else None
 
 
@@ -193,14 +192,14 @@ def one_name(name: str) -> str:
     A built-in task has the name of its entry point. Others have ``module:Class``, because their entry points depend on
     what is installed here.
     """
-    target = _targets().get(name, name)
-    own = {value: entry for entry, value in _targets().items() if value.startswith(f"{__name__}.")}
+    target = _targets().get(name, stored_name(name))
+    own = {value: entry for entry, value in _targets().items() if own_module(value.partition(":")[0])}
     return own.get(target, target)
 
 
 def _targets() -> dict[str, str]:
     """The ``module:Class`` of every entry point."""
-    return {name: f"{entry.module}:{entry.attr}" for name, entry in _entries().items()}
+    return {name: stored_name(f"{entry.module}:{entry.attr}") for name, entry in _entries().items()}
 
 
 def _installed(name: str) -> Any:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from math import comb
 
-from trainer import keys
-from trainer.rollout import Group
+from minrl.core import keys
+from minrl.trainer.rollout import Group
 
 
 def accuracy(groups: Sequence[Group], k: int) -> dict[str, float]:

@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import ClassVar
 
-from trainer.rollout import Problem, Verdict
-from trainer.seeds import derive
+from minrl.core.seeds import derive
+from minrl.trainer.rollout import Problem, Verdict
 
 HELD_OUT_ONE_IN = 8
 MOST_PROBLEMS = 1_000_000

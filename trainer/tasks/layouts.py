@@ -14,13 +14,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from trainer.answers.boxed import MAX_ANSWER_CHARACTERS
-from trainer.answers.dates import is_date
-from trainer.answers.reader import read_reference
-from trainer.answers.readings import Clock, Quantity
-from trainer.errors import ConfigError
-from trainer.tables import name_key
-from trainer.tasks.values import answer_text, text_of
+from minrl.core.errors import ConfigError
+from minrl.core.tables import name_key
+from minrl.trainer.answers.boxed import MAX_ANSWER_CHARACTERS
+from minrl.trainer.answers.dates import is_date
+from minrl.trainer.answers.reader import read_reference
+from minrl.trainer.answers.readings import Clock, Quantity
+from minrl.trainer.tasks.values import answer_text, text_of
 
 WORKED_OUT = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
 DECIMAL_COMMA = "a decimal comma"

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from trainer.rollout import Group, Verdict
-from trainer.tasks import AnsweringTask
+from minrl.trainer.rollout import Group, Verdict
+from minrl.trainer.tasks import AnsweringTask
 
 
 def majority(task: AnsweringTask, groups: Sequence[Group]) -> float:

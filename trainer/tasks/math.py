@@ -15,20 +15,42 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
+from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
-from trainer.answers import Checker, Expects, Reference, Take
-from trainer.answers.canonical import canonical
-from trainer.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
-from trainer.answers.take import taken
-from trainer.errors import ConfigError
-from trainer.files import local_path
-from trainer.rollout import Problem, Verdict
-from trainer.seeds import derive
-from trainer.tasks.prepared import check_prepared, is_tolerance, read_expects, read_prepared
-from trainer.tasks.raw import is_raw, read_raw
-from trainer.tasks.sample import fixed_sample
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.seeds import derive
+from minrl.core.tables import open_table
+from minrl.trainer.answers import Checker, Expects, Reference, Take
+from minrl.trainer.answers.canonical import canonical
+from minrl.trainer.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
+from minrl.trainer.answers.take import taken
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks.layouts import (
+    ANSWERS,
+    QUESTIONS,
+    choose,
+    damage,
+    field,
+    first_rows,
+    names_a_number,
+    question_text,
+    reference_text,
+    with_nested,
+)
+from minrl.trainer.tasks.prepared import (
+    COLUMNS,
+    EXPRESSION,
+    NUMBER,
+    PreparedProblem,
+    check_prepared,
+    is_tolerance,
+    read_expects,
+    read_prepared,
+)
+from minrl.trainer.tasks.sample import fixed_sample
 
 HELD_BACK = "heldout"  # name of the held-out part of the training set
 W = TypeVar("W", bound=StrEnum)
@@ -220,3 +242,60 @@ def _path(what: str, path: object) -> Path:
             f"{what}={path!r} is not a prepared data set: give task.params.{what.replace(' ', '.')}=<folder>"
         )
     return local_path(path, f"task.params.{what.replace(' ', '.')}")
+
+
+# --- raw --------------------------------------------------------------------------------------------------------------
+# Reads problems from data files directly, without `minrl data prepare`: verl's Parquet files, GSM8K, similar tables.
+#
+# Preparing a data set also checks each reference answer, and removes questions of held-out sets.
+
+
+TOP = 20  # first rows, whose nested fields become columns
+MOSTLY = 0.9  # smallest share of numbers among the references for which the data set counts as asking for numbers
+
+
+def is_raw(path: Path) -> bool:
+    """Whether `path` is a data file that was not prepared."""
+    return path.is_file() and not set(COLUMNS) <= set(open_table(path).columns)
+
+
+def read_raw(path: Path) -> tuple[list[PreparedProblem], str]:
+    """The problems of a file, without duplicate questions, and what they ask for.
+
+    Raises `ConfigError` if it is unclear which columns to use, and for a row without a question or a usable answer.
+    """
+    table = open_table(path)
+    top = [row for _, row in islice(table.rows(), TOP)]
+    columns = with_nested(table.columns, top)
+    question, answer = (_only(what, choose(columns, names), path, first_rows(table.columns, top)) for what, names in
+                        (("question", QUESTIONS), ("answer", ANSWERS)))  # fmt: skip
+    found: dict[str, tuple[int, str]] = {}
+    for number, row in table.rows():
+        try:
+            asked, reference = question_text(field(row, question)), reference_text(field(row, answer))
+        except TypeError as error:
+            raise ConfigError(f"{path}, row {number}: {error}") from None
+        if not asked or not reference:
+            raise ConfigError(f"{path}, row {number} has no {'answer' if asked else 'question'}: {_prepare(path)}")
+        found.setdefault(asked, (number, reference))
+    others = [(number, text) for number, text in found.values() if not names_a_number(text)]
+    expects = NUMBER if len(others) <= (1 - MOSTLY) * len(found) else EXPRESSION
+    if expects == NUMBER and others:
+        number, text = others[0]
+        cause = damage(text) or "the other answers are numbers"
+        raise ConfigError(f"{path}, row {number}: {text!r} is no number ({cause}): {_prepare(path)}")
+    problems = [
+        PreparedProblem(f"row-{number}", asked, text, "data", "data") for asked, (number, text) in found.items()
+    ]
+    return problems, expects
+
+
+def _only(what: str, found: list[str], path: Path, shown: str) -> str:
+    if len(found) != 1:
+        why = f"both {' and '.join(found[:2])} may hold" if found else "no column has a usual name for"
+        raise ConfigError(f"{path}: {why} the {what}: {_prepare(path)} --{what}-column NAME. Its first rows: {shown}")
+    return found[0]
+
+
+def _prepare(path: Path) -> str:
+    return f"correct the file, or run minrl data prepare own --source {path} --out FOLDER"

@@ -6,8 +6,8 @@ import random
 from collections.abc import Sequence
 from functools import lru_cache
 
-from trainer.rollout import Problem
-from trainer.seeds import derive
+from minrl.core.seeds import derive
+from minrl.trainer.rollout import Problem
 
 
 class ProblemOrder:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from trainer.errors import ConfigError
-from trainer.rollout import Problem
+from minrl.core.errors import ConfigError
+from minrl.trainer.rollout import Problem
 
 
 def overlap(train: Sequence[Problem], heldout: Sequence[Problem]) -> list[Problem]:

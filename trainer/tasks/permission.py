@@ -3,20 +3,20 @@
 A command line may name any module, because the user wrote it. But a sweep file or a trial's record may come from
 somebody else, and users also open one only to read it. So a module named there is imported only in these cases: an
 installed package offers it as a task, it is next to the file or on PYTHONPATH, or the user allows it, on the command
-line or when `trainer.cli.consent` asks.
+line or when `cli.consent` asks.
 """
 
 from __future__ import annotations
 
-import importlib.util
 from collections.abc import Collection
 from pathlib import Path
 
-from trainer.config import AlgorithmConfig, TaskConfig
-from trainer.custom_code import look_beside, module_file, on_pythonpath
-from trainer.errors import ConfigError
-from trainer.files import is_module_name
-from trainer.tasks import foreign_modules, module_of, offered_modules
+from minrl.core.errors import ConfigError
+from minrl.core.files import is_module_name
+from minrl.core.moved import own_module, stored_name
+from minrl.trainer.config import AlgorithmConfig, TaskConfig
+from minrl.trainer.custom_code import look_beside, module_file, on_pythonpath, package_spec
+from minrl.trainer.tasks import foreign_modules, module_of, offered_modules
 
 OPTION = "--allow-code"
 METHODS = "trainer.algorithm.methods."  # where the functions in presets are
@@ -38,8 +38,12 @@ def check_code(task: TaskConfig, allowed: Collection[str], folder: Path | None =
 def check_algorithm_code(algorithm: AlgorithmConfig, allowed: Collection[str], folder: Path | None = None) -> None:
     """`check_code` for the functions in `algorithm.advantage` and `algorithm.loss`."""
     for setting, name in (("advantage", algorithm.advantage), ("loss", algorithm.loss)):
-        if name is not None and not name.startswith(METHODS):
+        if name is not None and not _is_method(name):
             _permit(name.partition(":")[0], f"algorithm.{setting}={name}", allowed, folder)
+
+
+def _is_method(name: str) -> bool:
+    return stored_name(name).startswith(METHODS) and own_module(name.partition(":")[0]) is not None
 
 
 def _permit(module: str, told: str, allowed: Collection[str], folder: Path | None) -> None:
@@ -65,7 +69,7 @@ def _permit(module: str, told: str, allowed: Collection[str], folder: Path | Non
 def _elsewhere(package: str, folder: Path) -> str | None:
     """Where Python finds `package`, if not in `folder`. Nothing is imported if the name has no dots."""
     try:
-        spec = importlib.util.find_spec(package)
+        spec = package_spec(package)
     except ValueError:  # for a module that was created without a file, like __main__
         return "one that is running"
     found = None if spec is None else next(iter(spec.submodule_search_locations or ()), spec.origin)

@@ -18,8 +18,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from trainer.errors import ConfigError, MissingError
-from trainer.files import atomic_path, write_json
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.files import atomic_path, write_json
 
 PROBLEMS, MANIFEST = "problems.parquet", "manifest.json"
 COLUMNS = ("id", "prompt", "answer", "source", "difficulty")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from trainer.rollout import Problem
-from trainer.seeds import derive
-from trainer.tasks import Task
+from minrl.core.seeds import derive
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks import Task
 
 
 def fixed_sample(problems: Sequence[Problem], size: int | None) -> list[Problem]:

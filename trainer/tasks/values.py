@@ -7,8 +7,8 @@ import re
 from datetime import date, time, timedelta
 from decimal import Decimal
 
-from trainer.answers.boxed import MARKS, last_boxed
-from trainer.tasks.prepared import is_tolerance
+from minrl.trainer.answers.boxed import MARKS, last_boxed
+from minrl.trainer.tasks.prepared import is_tolerance
 
 WRITTEN_OUT = 20  # digits before or after the point up to which numbers have no exponent
 NOISE = range(16, 18)  # digits of a float with rounding noise, like 0.1 + 0.2

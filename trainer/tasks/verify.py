@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-from trainer.config import TaskConfig
-from trainer.errors import ConfigError
-from trainer.rollout import Graded, Group, Problem, Rollout, Verdict
-from trainer.tasks import BatchVerifier, GradingTask, Task
-from trainer.tasks.waiting import FailedCallError, answers, finish, in_thread, status_of
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
+from minrl.trainer.tasks import BatchVerifier, GradingTask, Task
+from minrl.trainer.tasks.waiting import FailedCallError, answers, finish, in_thread, status_of
 
 
 def verify(task: Task, sampled: Sequence[Sequence[Rollout]], config: TaskConfig | None = None) -> list[Group]:
@@ -112,7 +112,7 @@ def _checked(task: Task, problem: Problem, answer: object, grades: bool) -> Grad
         if isinstance(answer, Verdict):
             return Graded(answer, 0.0)
         hint = "give the task a threshold" if isinstance(answer, Graded) else "e.g. Verdict.correct or Verdict.wrong"
-        raise ConfigError(f"{_judged(task, problem, answer)}: return a trainer.rollout.Verdict, {hint}")
+        raise ConfigError(f"{_judged(task, problem, answer)}: return a minrl.Verdict, {hint}")
     if isinstance(answer, Graded) and not _finite(answer.score):
         raise ConfigError(
             f"{_name(task)} gave problem {problem.id!r} the score {answer.score}: return a finite number for every "
@@ -120,7 +120,7 @@ def _checked(task: Task, problem: Problem, answer: object, grades: bool) -> Grad
         )
     if not isinstance(answer, Graded) or not isinstance(answer.verdict, Verdict):
         raise ConfigError(
-            f"{_judged(task, problem, answer)}: a task with a threshold must return a trainer.rollout.Graded, "
+            f"{_judged(task, problem, answer)}: a task with a threshold must return a minrl.Graded, "
             "e.g. Graded(Verdict.wrong, 0.5)"
         )
     for name, value in answer.parts.items():

@@ -18,8 +18,8 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any
 
-from trainer.config import TaskConfig
-from trainer.errors import ServiceError
+from minrl.core.errors import ServiceError
+from minrl.trainer.config import TaskConfig
 
 log = logging.getLogger(__name__)
 

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import ClassVar
 
-from trainer.answers.canonical import canonical
-from trainer.answers.last_number import last_number
-from trainer.rollout import Problem, Verdict
-from trainer.seeds import derive
-from trainer.tasks.arithmetic import HELD_OUT_ONE_IN, is_held_out
+from minrl.core.seeds import derive
+from minrl.trainer.answers.canonical import canonical
+from minrl.trainer.answers.last_number import last_number
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, is_held_out
 
 MOST_PROBLEMS = 100_000  # the templates give a few million
 LARGEST_RESULT = 100

@@ -1,4 +1,1 @@
-"""Writes to MLflow, and repairs what it lacks.
-
-May import: common, `config`, `record`.
-"""
+"""Writes to MLflow, and repairs what it lacks."""

@@ -6,6 +6,7 @@ are imported after the first step, because each import blocks the interpreter fo
 
 from __future__ import annotations
 
+import shutil
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -14,11 +15,11 @@ from pathlib import Path
 from threading import Event
 from typing import Protocol
 
-from trainer.record.directory import MetricLine, State, TrialRecord
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.store import Tracking
-from trainer.tracking.tensorboard_log import TensorboardLog
-from trainer.tracking.wandb_run import WandbRun
+from minrl.trainer.record.directory import MetricLine, State, TrialRecord
+from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.tracking.wandb_run import WandbRun
 
 FIRST_STEP_S = 10.0  # if the first step takes longer, the run appears in MLflow before it ends
 
@@ -105,3 +106,43 @@ class _Thread:
     def wait(self) -> None:
         while self._asked:
             self._asked.popleft().result()
+
+
+# --- tensorboard log --------------------------------------------------------------------------------------------------
+# Writes a trial's metrics to an event file for TensorBoard.
+#
+# When a trial resumes, a new file with all steps replaces the old one. So no step is missing or duplicated.
+
+
+FOLDER = "tensorboard"  # in the trial's folder
+
+
+class TensorboardLog:
+    """The trial's event file."""
+
+    def __init__(self, record: TrialRecord) -> None:
+        from tensorboardX import SummaryWriter  # here, because few trials need it; Ray Tune brings it
+
+        folder = record.path / FOLDER
+        shutil.rmtree(folder, ignore_errors=True)
+        self._writer = SummaryWriter(str(folder))
+        self._logged: set[tuple[int, int]] = set()
+        for line in all_lines(record):
+            self.log(line)
+
+    def log(self, line: MetricLine) -> None:
+        """Writes a line, unless it was there when the file was created."""
+        if (line.step, line.timestamp_ms) in self._logged:
+            return
+        self._logged.add((line.step, line.timestamp_ms))
+        for name, value in line.metrics.items():
+            self._writer.add_scalar(name, value, line.step, walltime=line.timestamp_ms / 1000)
+
+    def log_artifacts(self, paths: Iterable[Path]) -> None:
+        """The event file has only metrics."""
+
+    def log_names(self) -> None:
+        """The event file has only metrics."""
+
+    def finish(self, state: State, reason: str | None = None) -> None:
+        self._writer.close()

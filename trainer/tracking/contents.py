@@ -8,11 +8,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from trainer import keys
-from trainer.config.compose import flatten
-from trainer.errors import DamagedError
-from trainer.files import read_sealed
-from trainer.record.directory import (
+from minrl.core import keys
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_sealed
+from minrl.trainer.config.compose import flatten
+from minrl.trainer.record.directory import (
     BASE_WEIGHTS,
     DIED,
     MIRROR,
@@ -22,7 +22,7 @@ from trainer.record.directory import (
     TrialRecord,
     steps_in,
 )
-from trainer.record.owner import owner_alive
+from minrl.trainer.record.owner import owner_alive
 
 PARAM_LENGTH = 6000  # MLflow's limit
 SAMPLES_TABLE = "samples.json"
@@ -37,7 +37,7 @@ RUN_STATUS = {
 }
 
 
-class End(NamedTuple):
+class RunEnd(NamedTuple):
     """How a trial ended; at_ms is milliseconds since the epoch."""
 
     state: State
@@ -54,13 +54,13 @@ class Point(NamedTuple):
     value: float
 
 
-def end_of(record: TrialRecord) -> End | None:
+def end_of(record: TrialRecord) -> RunEnd | None:
     """How the trial ended. None if it never started or still runs, because then its process writes to MLflow."""
     status = record.status()
     if status is None or (status.state is State.running and owner_alive(status, record.path)):
         return None
     state = State.interrupted if status.state is State.running else status.state  # a killed process wrote no end
-    return End(state, status.reason, int(status.updated_at * 1000))
+    return RunEnd(state, status.reason, int(status.updated_at * 1000))
 
 
 def points_of(lines: Iterable[MetricLine]) -> list[Point]:
@@ -83,7 +83,9 @@ def samples_table(record: TrialRecord, step: int | None = None) -> dict[str, lis
 
     None if there are none yet, and for a damaged file. That file is sent as it is, and `minrl doctor` reports it.
     """
-    from trainer.record.samples import read_rows  # here, because it imports pyarrow, which `minrl status` does not need
+    from minrl.trainer.record.samples import (
+        read_rows,
+    )  # here, because it imports pyarrow, which `minrl status` does not need
 
     folder = record.path / "samples"
     steps = steps_in(folder, ".parquet")

@@ -16,9 +16,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import unquote, urlparse
 
-from trainer import keys
-from trainer.addresses import sqlite_uri
-from trainer.locks import locked
+from minrl.core import keys
+from minrl.core.addresses import sqlite_uri
+from minrl.core.locks import locked
 
 ARTIFACTS = "mlartifacts"  # next to the database
 OURS = ("minrl.artifacts", "beside the database")  # tag of the experiment if minrl chose where artifacts go
@@ -29,7 +29,7 @@ _LEFT_BESIDE = ("-journal", "-wal", "-shm")
 def prepare_database(file: Path) -> None:
     """Creates the file and its folder, or updates an existing file. Only one process at a time does this.
 
-    Raises the errors of SQLite and MLflow. For a damaged file, `trainer.addresses.remedy` returns what to do.
+    Raises the errors of SQLite and MLflow. For a damaged file, `core.addresses.remedy` returns what to do.
     """
     file = file.resolve()
     with locked(file.with_name(f".{file.name}.lock")):

@@ -19,12 +19,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from trainer import keys
-from trainer.addresses import public
-from trainer.files import write_sealed
-from trainer.record.directory import MIRROR, MetricLine, State, TrialRecord
-from trainer.record.reevaluation import all_lines
-from trainer.tracking.contents import (
+from minrl.core import keys
+from minrl.core.addresses import public
+from minrl.core.files import write_sealed
+from minrl.trainer.record.directory import MIRROR, MetricLine, State, TrialRecord
+from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.tracking.contents import (
     RUN_STATUS,
     SAMPLES_TABLE,
     end_tags,
@@ -35,8 +35,8 @@ from trainer.tracking.contents import (
     samples_table,
     tags_of,
 )
-from trainer.tracking.missing import Missing
-from trainer.tracking.store import (
+from minrl.trainer.tracking.missing import Missing
+from minrl.trainer.tracking.store import (
     Tracking,
     connect,
     experiment_id,

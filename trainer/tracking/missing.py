@@ -17,15 +17,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from trainer import keys
-from trainer.addresses import public, sqlite_file
-from trainer.record.directory import TrialRecord
-from trainer.record.reevaluation import all_lines
-from trainer.record.repair import faults
-from trainer.tracking.contents import (
+from minrl.core import keys
+from minrl.core.addresses import public, sqlite_file
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.record.repair import faults
+from minrl.trainer.tracking.contents import (
     RUN_STATUS,
-    End,
     Point,
+    RunEnd,
     end_of,
     end_tags,
     files_of,
@@ -35,8 +35,8 @@ from trainer.tracking.contents import (
     tags_of,
     written_settings,
 )
-from trainer.tracking.database import artifacts_of, is_current, opened, points_in
-from trainer.tracking.store import DamagedStoreError, Tracking, connect, live, load_mlflow, probe, runs_with_tags
+from minrl.trainer.tracking.database import artifacts_of, is_current, opened, points_in
+from minrl.trainer.tracking.store import DamagedStoreError, Tracking, connect, live, load_mlflow, probe, runs_with_tags
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -58,7 +58,7 @@ class Missing:
     """
 
     record: TrialRecord
-    end: End
+    end: RunEnd
     points: int = 0
     files: tuple[str, ...] = ()
     settings: tuple[str, ...] = ()
@@ -120,7 +120,7 @@ def _compare(
     database: sqlite3.Connection | None,
     runs: list[Run],
     record: TrialRecord,
-    end: End,
+    end: RunEnd,
     tracking: Tracking,
 ) -> Missing:
     """What the store lacks of one trial. With a `client`, all points and files are compared.
@@ -144,7 +144,7 @@ def _compare(
     return Missing(record, end, lacking, files, settings, twins, other, only_newer)
 
 
-def _settings(run: Run, record: TrialRecord, end: End, parent: str | None) -> Iterator[str]:
+def _settings(run: Run, record: TrialRecord, end: RunEnd, parent: str | None) -> Iterator[str]:
     """The settings that are missing or differ.
 
     Parameters count by name only, because MLflow cannot change them and some may differ within one trial.

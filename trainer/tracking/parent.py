@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from trainer import keys
-from trainer.addresses import public, remedy
-from trainer.errors import ConfigError
-from trainer.record.directory import State, TrialRecord
-from trainer.tracking.mirror import Mirror, send
-from trainer.tracking.missing import Missing, missing
-from trainer.tracking.store import (
+from minrl.core import keys
+from minrl.core.addresses import public, remedy
+from minrl.core.errors import ConfigError
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.tracking.mirror import Mirror, send
+from minrl.trainer.tracking.missing import Missing, missing
+from minrl.trainer.tracking.store import (
     Tracking,
     answering,
     connect,
@@ -33,7 +33,7 @@ from trainer.tracking.store import (
     store_errors,
     supersede,
 )
-from trainer.tracking.view import page_of, save_view
+from minrl.trainer.tracking.view import page_of, save_view
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient

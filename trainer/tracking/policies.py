@@ -14,13 +14,13 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from trainer import keys
-from trainer.config.machine import check_merged
-from trainer.errors import damaged
-from trainer.record.directory import State, TrialRecord
-from trainer.record.sums import changed
-from trainer.tracking.contents import read_mark
-from trainer.tracking.store import connect
+from minrl.core import keys
+from minrl.core.errors import damaged
+from minrl.trainer.config.machine import check_merged
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.record.sums import changed
+from minrl.trainer.tracking.contents import read_mark
+from minrl.trainer.tracking.store import connect
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient

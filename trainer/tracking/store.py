@@ -18,10 +18,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from trainer import keys
-from trainer.addresses import RUNS_A_PAGE, certificates, kind, public, remedy, sqlite_file, without_secrets
-from trainer.errors import ConfigError
-from trainer.tracking.database import OURS, artifacts_beside, prepare_database
+from minrl.core import keys
+from minrl.core.addresses import RUNS_A_PAGE, certificates, kind, public, remedy, sqlite_file, without_secrets
+from minrl.core.errors import ConfigError
+from minrl.trainer.tracking.database import OURS, artifacts_beside, prepare_database
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient

@@ -15,9 +15,9 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from trainer import keys
-from trainer.tracking.store import connect, live, probe, runs_with_tags
-from trainer.values import settings
+from minrl.core import keys
+from minrl.core.values import settings
+from minrl.trainer.tracking.store import connect, live, probe, runs_with_tags
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient

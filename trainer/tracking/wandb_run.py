@@ -16,12 +16,12 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from trainer.errors import DamagedError
-from trainer.files import read_sealed, write_sealed
-from trainer.record.directory import MetricLine, State, TrialRecord
-from trainer.record.reevaluation import final_metrics
-from trainer.tracking.contents import samples_table, settings_of
-from trainer.tracking.store import probe
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_sealed, write_sealed
+from minrl.trainer.record.directory import MetricLine, State, TrialRecord
+from minrl.trainer.record.reevaluation import final_metrics
+from minrl.trainer.tracking.contents import samples_table, settings_of
+from minrl.trainer.tracking.store import probe
 
 if TYPE_CHECKING:
     from wandb import Run

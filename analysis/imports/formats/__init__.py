@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from analysis.imports.formats import (
+from minrl.analysis.imports.formats import (
     console,
     inspect_ai,
     lighteval,
@@ -16,7 +16,7 @@ from analysis.imports.formats import (
     tinker,
     verl_dumps,
 )
-from analysis.imports.sheet import Format
+from minrl.analysis.imports.sheet import Format
 
 FORMATS: Sequence[Format] = (  # the first one that recognises a file reads it
     lm_eval.FORMAT,

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from analysis.imports.formats.printed_dicts import PrintedDicts, pairs_in
-from analysis.imports.formats.reading import NO_METRICS, Unused, by_step, numbers
-from analysis.imports.sheet import Format, Sheet
-from trainer.limits import lines_of
+from minrl.analysis.imports.formats.printed_dicts import PrintedDicts, pairs_in
+from minrl.analysis.imports.formats.reading import NO_METRICS, Unused, by_step, numbers
+from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.core.limits import lines_of
 
 SUFFIXES = (".log", ".txt", ".out", ".err", ".stdout", "")
 _MARKS = (  # each begins with fixed text, which makes the search fast

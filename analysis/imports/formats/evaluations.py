@@ -11,9 +11,9 @@ from itertools import takewhile
 from pathlib import Path
 from statistics import fmean
 
-from analysis.imports.formats.reading import NO_METRICS, Row, Unused
-from analysis.imports.sheet import Sheet
-from trainer.values import few
+from minrl.analysis.imports.formats.reading import NO_METRICS, Row, Unused
+from minrl.analysis.imports.sheet import Sheet
+from minrl.core.values import few
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d[-:]\d\d[-:]\d\d(?:\.\d+)?"  # in names of files
 _ACCURACY = re.compile(

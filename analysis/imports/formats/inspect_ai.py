@@ -16,11 +16,11 @@ from typing import Any
 
 import pyarrow as pa
 
-from analysis.imports.formats.evaluations import Evaluation, place_of, sheets_of, time_of
-from analysis.imports.formats.reading import Row, Unused, json_of, mapping, numbers, object_in
-from analysis.imports.sheet import Format, Sheet
-from trainer import limits
-from trainer.errors import ConfigError
+from minrl.analysis.imports.formats.evaluations import Evaluation, place_of, sheets_of, time_of
+from minrl.analysis.imports.formats.reading import Row, Unused, json_of, mapping, numbers, object_in
+from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.core import limits
+from minrl.core.errors import ConfigError
 
 _JSON = re.compile(rb'\W*"version"\s*:\s*\d+\s*,\s*"status"\s*:\s*"\w+"\s*,\s*"eval"\s*:')
 _ZSTANDARD = 93  # Python's zipfile reads this method only from 3.14 on

@@ -10,12 +10,12 @@ from pathlib import Path
 import pyarrow as pa
 from pyarrow import parquet
 
-from analysis.imports.formats.evaluations import TIME, Evaluation, accuracies_in, place_of, sheets_of, time_of
-from analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in
-from analysis.imports.sheet import Format, Sheet
-from analysis.runs.problems import text_id
-from trainer import limits
-from trainer.errors import ConfigError
+from minrl.analysis.imports.formats.evaluations import TIME, Evaluation, accuracies_in, place_of, sheets_of, time_of
+from minrl.analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in
+from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.analysis.runs.problems import text_id
+from minrl.core import limits
+from minrl.core.errors import ConfigError
 
 _RESULTS = re.compile(rb'\W*"config_general"\s*:')
 _DETAILS = re.compile(rf"details_(?P<task>.+)_{TIME}\.parquet")

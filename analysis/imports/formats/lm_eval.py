@@ -10,10 +10,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from analysis.imports.formats.evaluations import TIME, Evaluation, accuracies_in, place_of, sheets_of, time_of
-from analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in, objects_in
-from analysis.imports.sheet import Format, Sheet
-from trainer.errors import ConfigError
+from minrl.analysis.imports.formats.evaluations import TIME, Evaluation, accuracies_in, place_of, sheets_of, time_of
+from minrl.analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in, objects_in
+from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.core.errors import ConfigError
 
 _RESULTS = re.compile(rb'\W*"results"\s*:\s*\{\s*"[^"]+"\s*:\s*\{')
 _METRIC = re.compile(rb'"[\w@-]+,[\w@-]+"\s*:')

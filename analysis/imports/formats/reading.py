@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from analysis.imports.sheet import Sheet
-from trainer.errors import ConfigError
-from trainer.limits import LimitError, lines_of, parsed_json
+from minrl.analysis.imports.sheet import Sheet
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LimitError, lines_of, parsed_json
 
 Row = dict[str, Any]
 Unused = dict[Path, str]

@@ -9,8 +9,8 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from analysis.imports.formats.reading import Unused
-from analysis.imports.sheet import Format, Sheet
+from minrl.analysis.imports.formats.reading import Unused
+from minrl.analysis.imports.sheet import Format, Sheet
 
 REASON = "a tool's settings, model files or samples"
 _NAMES = re.compile(

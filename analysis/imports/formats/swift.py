@@ -11,10 +11,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from analysis.imports.formats.printed_dicts import BOOKKEEPING
-from analysis.imports.formats.reading import NO_METRICS, Row, Unused, by_step, numbers, object_in, objects_in, whole
-from analysis.imports.settings import flat
-from analysis.imports.sheet import Format, Sheet
+from minrl.analysis.imports.formats.printed_dicts import BOOKKEEPING
+from minrl.analysis.imports.formats.reading import (
+    NO_METRICS,
+    Row,
+    Unused,
+    by_step,
+    numbers,
+    object_in,
+    objects_in,
+    whole,
+)
+from minrl.analysis.imports.settings import flat
+from minrl.analysis.imports.sheet import Format, Sheet
 
 LOG, ARGUMENTS = "logging.jsonl", "args.json"
 _STEPS = ("global_step/max_steps", "iteration")  # the second with Megatron

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pandas as pd
 
-from analysis.imports.formats.reading import NO_METRICS, Row, Unused, numbers, objects_in, whole
-from analysis.imports.sheet import Format, Sheet
-from analysis.runs.problems import text_id
+from minrl.analysis.imports.formats.reading import NO_METRICS, Row, Unused, numbers, objects_in, whole
+from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.analysis.runs.problems import text_id
 
 _NAME = re.compile(r"\d{1,18}\.jsonl")
 _START = re.compile(rb'\W*"input"\s*:')

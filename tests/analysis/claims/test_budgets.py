@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.claims.budgets import at_other_budgets, changes
-from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.decision import Status, label
-from analysis.claims.judge import judge
-from analysis.claims.sentences import sentence
-from analysis.compare.comparisons import Comparisons
-from analysis.figures import METRIC_KEYS
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.load import load
-from dashboards.documents.shown import Shown
-from dashboards.documents.summary import summary
-from sweeps.outcome import outcome
-from trainer import keys
+from minrl.analysis.claims.budgets import at_other_budgets, changes
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.decision import ClaimStatus, label
+from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.figures import METRIC_KEYS
+from minrl.analysis.judging.judge import judge
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.core import keys
+from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.summary import summary
+from minrl.sweeps.submission import outcome
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -53,7 +53,7 @@ def test_the_first_result_that_users_see_names_it_too(empty_store: Store) -> Non
     found = outcome("costs", empty_store.runs_dir, empty_store.uri)
     assert found is not None
     assert found.caveat == "At equal generated tokens instead of steps, the result changes for dear."
-    [shown] = summary(Shown(["costs"], empty_store.runs_dir))["mind"]
+    [shown] = summary(Session(["costs"], empty_store.runs_dir))["mind"]
     assert shown == found.caveat
 
 
@@ -85,8 +85,8 @@ def test_a_verdict_names_its_budget_and_those_that_change_it(runs: Runs) -> None
     """After 4 steps, `dear` is 0.4 ahead. After 40 tokens, it is 0.003 ahead."""
     [steps] = judge([runs], claims(BETTER), budgets=[XAxis.generated_tokens, XAxis.wall_time])  # time was not logged
     [tokens] = judge([runs], claims(BETTER).at_budget(XAxis.generated_tokens))
-    assert (steps.status, tokens.status) == (Status.supported, Status.irrelevant)
-    assert steps.budgets == {XAxis.generated_tokens: Status.irrelevant}
+    assert (steps.status, tokens.status) == (ClaimStatus.supported, ClaimStatus.irrelevant)
+    assert steps.budgets == {XAxis.generated_tokens: ClaimStatus.irrelevant}
     assert sentence(steps).endswith('At equal generated tokens, the verdict is "no relevant difference".')
     assert "late held-out accuracy at equal generated tokens: +0.0030" in sentence(tokens)
     assert at_other_budgets(tokens) == []
@@ -98,9 +98,9 @@ def test_a_failed_equivalence_is_no_opposite_direction(runs: Runs) -> None:
     [claim] = claims(close, BETTER).claims
     of_paper = replace(claim, paper="a paper")
     [verdict] = judge([runs], replace(claims(close), claims=(of_paper,)))
-    assert (verdict.status, verdict.label) == (Status.contradicted, "not equivalent")
-    assert label(Status.contradicted, of_paper, BETTER) == "opposite direction"
-    assert label(Status.contradicted, claim, close) == "contradicted"
+    assert (verdict.status, verdict.label) == (ClaimStatus.contradicted, "not equivalent")
+    assert label(ClaimStatus.contradicted, of_paper, BETTER) == "opposite direction"
+    assert label(ClaimStatus.contradicted, claim, close) == "contradicted"
     [said] = at_other_budgets(replace(verdict, at_budgets={XAxis.samples: verdict}))
     assert "dear is above grpo" in said
 
@@ -108,7 +108,7 @@ def test_a_failed_equivalence_is_no_opposite_direction(runs: Runs) -> None:
 def test_a_test_keeps_its_own_budget(runs: Runs) -> None:
     own = BETTER.at_budget(XAxis.generated_tokens)
     [verdict] = judge([runs], claims(own).at_budget(XAxis.wall_time))
-    assert verdict.status is Status.irrelevant
+    assert verdict.status is ClaimStatus.irrelevant
 
 
 def test_what_has_no_value_at_a_budget_is_not_tested(runs: Runs) -> None:

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 import yaml
 
-from analysis.claims.catalogue import Kind
-from analysis.claims.reading import CLAIMS_FILE, OTHERS, find_claims, load_claims
-from analysis.measures.endpoints import KEY_PATTERNS
-from analysis.runs.untrained import UNTRAINED
-from analysis.stores.points import matches
-from sweeps.spec import SPECS_DIR, load_spec
-from trainer.config.preset_files import presets
-from trainer.errors import ConfigError
+from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.reading import CLAIMS_FILE, OTHERS, find_claims, load_claims
+from minrl.analysis.measures.endpoints import KEY_PATTERNS
+from minrl.analysis.runs.untrained import UNTRAINED
+from minrl.analysis.stores.points import matches
+from minrl.core.errors import ConfigError
+from minrl.sweeps.spec import SPECS_DIR, load_spec
+from minrl.trainer.config.preset_files import presets
 
 CONTENT = yaml.safe_load(CLAIMS_FILE.read_text())
 

@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from analysis.claims.catalogue import Comparison, Direction, Kind
-from analysis.claims.decision import Status, decide, evidence
-from analysis.statistics.means import Array, estimate
+from minrl.analysis.claims.catalogue import Comparison, Direction, Kind
+from minrl.analysis.claims.decision import ClaimStatus, decide, evidence
+from minrl.analysis.statistics.means import Array, estimate
 
 SD = 0.004
 D = np.array([0.004, 0.0, 0.005, 0.008, 0.003])  # two-sided p 0.038
@@ -19,32 +19,32 @@ EQUAL = Comparison("score", ("GRPO",), ("RAFT",), Kind.equivalence, relevant=0.0
 NO_GAIN = Comparison("score", ("GRPO",), ("RAFT",), Kind.non_superiority, relevant=0.02)
 
 
-def status(*claim: tuple[Comparison, Array], family: int = 1) -> Status:
+def status(*claim: tuple[Comparison, Array], family: int = 1) -> ClaimStatus:
     return decide([[(test, estimate(differences)) for test, differences in claim]], family).status(0)
 
 
 @pytest.mark.parametrize(
     ("test", "mean", "expected"),
     [
-        (UP, 0.05, Status.supported),
-        (UP, -0.05, Status.contradicted),
-        (UP, 0.0, Status.irrelevant),
-        (UP, 0.01, Status.irrelevant),  # above zero beyond doubt, and too near to it
-        (UP, 0.02, Status.supported),  # that it matters is not shown, and not claimed
-        (UP, -0.01, Status.irrelevant),
-        (DOWN, -0.05, Status.supported),
-        (DOWN, 0.05, Status.contradicted),
-        (EQUAL, 0.0, Status.supported),
-        (EQUAL, 0.01, Status.supported),
-        (EQUAL, 0.05, Status.contradicted),
-        (EQUAL, -0.05, Status.contradicted),
-        (EQUAL, 0.02, Status.undecided),
-        (NO_GAIN, -0.05, Status.supported),
-        (NO_GAIN, 0.05, Status.contradicted),
-        (NO_GAIN, 0.02, Status.undecided),
+        (UP, 0.05, ClaimStatus.supported),
+        (UP, -0.05, ClaimStatus.contradicted),
+        (UP, 0.0, ClaimStatus.irrelevant),
+        (UP, 0.01, ClaimStatus.irrelevant),  # above zero beyond doubt, and too near to it
+        (UP, 0.02, ClaimStatus.supported),  # that it matters is not shown, and not claimed
+        (UP, -0.01, ClaimStatus.irrelevant),
+        (DOWN, -0.05, ClaimStatus.supported),
+        (DOWN, 0.05, ClaimStatus.contradicted),
+        (EQUAL, 0.0, ClaimStatus.supported),
+        (EQUAL, 0.01, ClaimStatus.supported),
+        (EQUAL, 0.05, ClaimStatus.contradicted),
+        (EQUAL, -0.05, ClaimStatus.contradicted),
+        (EQUAL, 0.02, ClaimStatus.undecided),
+        (NO_GAIN, -0.05, ClaimStatus.supported),
+        (NO_GAIN, 0.05, ClaimStatus.contradicted),
+        (NO_GAIN, 0.02, ClaimStatus.undecided),
     ],
 )
-def test_each_test_says_one_thing_of_a_difference(test: Comparison, mean: float, expected: Status) -> None:
+def test_each_test_says_one_thing_of_a_difference(test: Comparison, mean: float, expected: ClaimStatus) -> None:
     assert status((test, mean + SPREAD)) is expected
 
 
@@ -53,51 +53,51 @@ def test_no_difference_is_an_effect_in_one_claim_and_none_in_another() -> None:
     for mean in rng.uniform(-0.05, 0.05, 200):
         d = mean + rng.normal(0, 0.01, 8)
         up, down, equal = (status((test, d)) for test in (UP, DOWN, EQUAL))
-        assert (up is Status.irrelevant) == (down is Status.irrelevant) == (equal is Status.supported)
-        assert (up is Status.supported) == (down is Status.contradicted)
+        assert (up is ClaimStatus.irrelevant) == (down is ClaimStatus.irrelevant) == (equal is ClaimStatus.supported)
+        assert (up is ClaimStatus.supported) == (down is ClaimStatus.contradicted)
 
 
 def test_two_pairs_that_happen_to_agree_decide_nothing() -> None:
     for mean in (0.0, 0.05, -0.05):
         for test in (UP, EQUAL, NO_GAIN):
-            assert status((test, mean + np.array([0.0, 1e-4]))) is Status.undecided
-            assert status((test, mean + np.array([0.0, 1e-4, 2e-4]))) is not Status.undecided
+            assert status((test, mean + np.array([0.0, 1e-4]))) is ClaimStatus.undecided
+            assert status((test, mean + np.array([0.0, 1e-4, 2e-4]))) is not ClaimStatus.undecided
 
 
 def test_too_much_spread_decides_nothing() -> None:
-    assert status((UP, 0.01 + 20 * SPREAD)) is Status.undecided
+    assert status((UP, 0.01 + 20 * SPREAD)) is ClaimStatus.undecided
 
 
 def test_a_verdict_is_read_off_the_two_sided_interval() -> None:
     """A single claim is supported exactly where the 95% interval lies beyond zero."""
     d = np.array([0.0, 1.0, 2.0, 3.0, 4.0])
     low = scipy.stats.ttest_1samp(d, 0).confidence_interval().low
-    for shift, expected in ((0.001, Status.supported), (-0.001, Status.undecided)):
+    for shift, expected in ((0.001, ClaimStatus.supported), (-0.001, ClaimStatus.undecided)):
         assert status((UP, d - low + shift)) is expected
 
 
 def test_a_conjunction_needs_every_part_and_fails_with_one() -> None:
     up, down, none = (mean + SPREAD for mean in (0.05, -0.05, 0.0))
-    assert status((UP, up), (UP, up)) is Status.supported
-    assert status((UP, up), (UP, down)) is Status.contradicted
-    assert status((UP, none), (DOWN, none)) is Status.irrelevant
-    assert status((UP, up), (UP, none)) is Status.partial  # one part is large
-    assert status((UP, none), (UP, down)) is Status.contradicted  # the stronger statement
-    assert status((UP, up), (EQUAL, none)) is Status.supported
-    assert status((UP, none), (EQUAL, none)) is Status.partial
+    assert status((UP, up), (UP, up)) is ClaimStatus.supported
+    assert status((UP, up), (UP, down)) is ClaimStatus.contradicted
+    assert status((UP, none), (DOWN, none)) is ClaimStatus.irrelevant
+    assert status((UP, up), (UP, none)) is ClaimStatus.partial  # one part is large
+    assert status((UP, none), (UP, down)) is ClaimStatus.contradicted  # the stronger statement
+    assert status((UP, up), (EQUAL, none)) is ClaimStatus.supported
+    assert status((UP, none), (EQUAL, none)) is ClaimStatus.partial
 
 
 def test_one_part_that_fails_is_bonferronis() -> None:
     wide = Comparison("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
     assert float(scipy.stats.ttest_1samp(D, 0).pvalue) == pytest.approx(0.038, abs=0.001)
-    assert status((wide, -D)) is Status.contradicted
-    assert status((wide, -D), (wide, 0.05 + SPREAD)) is Status.undecided
+    assert status((wide, -D)) is ClaimStatus.contradicted
+    assert status((wide, -D), (wide, 0.05 + SPREAD)) is ClaimStatus.undecided
 
 
 def test_claims_that_were_not_tested_count_in_the_correction() -> None:
     fine = Comparison("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
-    assert status((fine, D), family=1) is Status.supported
-    assert status((fine, D), family=2) is Status.undecided
+    assert status((fine, D), family=1) is ClaimStatus.supported
+    assert status((fine, D), family=2) is ClaimStatus.undecided
     decision = decide([[(fine, estimate(D))]], 2)
     assert float(decision.p[0]) == pytest.approx(4 * float(estimate(D).above()))
 
@@ -117,7 +117,9 @@ def test_many_studies_are_decided_like_each_by_itself() -> None:
             assert together.p[claim, study] == pytest.approx(alone.p[claim])
             assert together.level[claim, study] == pytest.approx(alone.level[claim])
             shown = (together.supported, together.contradicted, together.irrelevant, together.partial)
-            assert [each[claim, study] for each in shown] == [alone.status(claim) is each for each in list(Status)[:4]]
+            assert [each[claim, study] for each in shown] == [
+                alone.status(claim) is each for each in list(ClaimStatus)[:4]
+            ]
             found.add(alone.status(claim))
     assert len(found) == 5
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.claims.judge import judge
-from analysis.claims.reading import load_claims
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.judging.judge import judge
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

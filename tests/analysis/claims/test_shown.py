@@ -12,21 +12,20 @@ import pandas as pd
 import pytest
 import scipy.stats
 
-from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.chances import commands
-from analysis.claims.decision import Status
-from analysis.claims.files import as_json, verdict_frame
-from analysis.claims.judge import judge
-from analysis.claims.markdown import markdown
-from analysis.claims.next_step import with_next_steps
-from analysis.claims.page import page
-from analysis.claims.sentences import sentence
-from analysis.claims.shown import progress, shown
-from analysis.claims.verdicts import Verdict
-from analysis.runs import Runs
-from analysis.runs.pool import pool
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.chances import commands
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.claims.shown import progress, shown
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.analysis.judging.judge import judge
+from minrl.analysis.planning.next_step import with_next_steps
+from minrl.analysis.report.files import as_json, markdown, verdict_frame
+from minrl.analysis.report.page import page
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.pool import pool
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import ACCURACY, SCORE
-from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -58,14 +57,14 @@ def catalogue(*claims: tuple[Comparison, ...]) -> Catalogue:
     return Catalogue({name: name for name in ("mine", "grpo", "absent")}, {}, {"": ""}, found)
 
 
-def judged(runs: Runs, *claims: tuple[Comparison, ...]) -> list[Verdict]:
+def judged(runs: Runs, *claims: tuple[Comparison, ...]) -> list[ClaimVerdict]:
     return with_next_steps(judge([runs], catalogue(*claims)), [runs], catalogue(*claims))[: len(claims)]
 
 
 def test_a_clear_direction_differs_from_no_signal_in_all_outputs(planted: Planted) -> None:
     [clear], [none] = (judged(study(planted, t), (CLOSE,)) for t in (4.0, 0.0))
     half = scipy.stats.t.ppf(1 - 0.025 / 9, 9) * SE
-    assert (clear.status, none.status) == (Status.undecided, Status.undecided)
+    assert (clear.status, none.status) == (ClaimStatus.undecided, ClaimStatus.undecided)
     assert (progress(clear), progress(none)) == ("direction shown", "")
     [said] = shown(clear)
     assert (said.joint.low, said.joint.high) == pytest.approx((4 * SE - half, 4 * SE + half))
@@ -90,14 +89,14 @@ def test_a_single_test_is_also_corrected_for_the_tests_of_its_claim(planted: Pla
 
 def test_equal_differences_of_few_runs_show_nothing(planted: Planted) -> None:
     [verdict] = judged(planted({"grpo": {}, "mine": {SCORE: 0.1}}, range(3), noise=0.0), (BETTER,))
-    assert (verdict.status, shown(verdict), progress(verdict)) == (Status.undecided, [], "")
+    assert (verdict.status, shown(verdict), progress(verdict)) == (ClaimStatus.undecided, [], "")
 
 
 def test_a_direction_that_depends_on_failed_runs_is_not_stated(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05}}, stopped={("mine", 0): 12, ("mine", 1): 12})
     [verdict] = judged(runs, (BETTER,))
     assert verdict.deciding.interval[0] > 0
-    assert (verdict.status, progress(verdict), verdict.outlook) == (Status.undecided, "", None)
+    assert (verdict.status, progress(verdict), verdict.outlook) == (ClaimStatus.undecided, "", None)
 
 
 def test_only_hopeful_claims_and_their_variants_are_confirmed(planted: Planted) -> None:
@@ -157,7 +156,7 @@ def test_planned_looks_pool_their_seeds_and_keep_the_whole_correction(planted: P
 def test_a_confirmation_is_corrected_only_for_the_claims_of_its_plan(planted: Planted) -> None:
     claims, runs = catalogue((BETTER,), (TRAINS,)), study(planted, 3.0, confirms={"1": "Claim 1."})
     [verdict] = judge([runs], claims)
-    assert (verdict.status, verdict.confirms) == (Status.supported, (1,))
+    assert (verdict.status, verdict.confirms) == (ClaimStatus.supported, (1,))
     assert verdict.p == pytest.approx(2 * scipy.stats.t.sf(3.0, 9))
     assert judge([study(planted, 3.0)], claims, confirm=[1, 2])[0].p == pytest.approx(2 * verdict.p)
     with pytest.raises(ConfigError, match="leave out --confirm"):
@@ -181,7 +180,7 @@ def test_runs_with_other_seeds_get_welchs_test(planted: Planted) -> None:
     sides = [planted({"mine": {SCORE: 0.1}}, range(10, 14), sweep="a"), planted({"grpo": {}}, range(6), sweep="b")]
     values = [each.metrics.query("key == @SCORE and step == 20")["value"] for each in sides]
     [verdict] = judge(sides, catalogue((BETTER,)), confirm=[1])
-    assert verdict.status is Status.supported
+    assert verdict.status is ClaimStatus.supported
     assert verdict.p == pytest.approx(scipy.stats.ttest_ind(*values, equal_var=False).pvalue)
     assert "Welch" in markdown([verdict])
     [test] = json.loads(as_json([verdict]))[0]["tests"]

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from analysis.runs.archive import BUILT_IN, read_archive
-from sweeps.progress.imported import archived_rows
+from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.sweeps.progress.imported import archived_rows
 from tests.conftest import Minrl
 
 

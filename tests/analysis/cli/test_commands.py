@@ -14,11 +14,11 @@ import pandas as pd
 import pytest
 import typer
 
-import analysis.figures
 import minrl
-from analysis.cli.export import export_command
-from trainer import keys
-from trainer.errors import ConfigError
+import minrl.analysis.figures
+from minrl.cli.export import export_command
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -58,9 +58,11 @@ def every_figure(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[
 @pytest.fixture
 def figures(every_figure: Command, monkeypatch: pytest.MonkeyPatch) -> Command:
     """The command, which knows three figures and one summary: drawing all of them takes seconds."""
-    few = {name: analysis.figures.FIGURES[name] for name in ("differences", "learning_curves", "ablation")}
-    monkeypatch.setattr(analysis.figures, "FIGURES", few)
-    monkeypatch.setattr(analysis.figures, "SUMMARIES", {"pass_at_k": analysis.figures.SUMMARIES["pass_at_k"]})
+    few = {name: minrl.analysis.figures.FIGURES[name] for name in ("differences", "learning_curves", "ablation")}
+    monkeypatch.setattr(minrl.analysis.figures, "FIGURES", few)
+    monkeypatch.setattr(
+        minrl.analysis.figures, "SUMMARIES", {"pass_at_k": minrl.analysis.figures.SUMMARIES["pass_at_k"]}
+    )
     return every_figure
 
 

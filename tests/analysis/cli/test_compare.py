@@ -11,8 +11,8 @@ import pandas as pd
 import pytest
 
 import minrl
-from analysis.study import SHIPPED, open_study
-from trainer import keys
+from minrl.api.study import SHIPPED, open_study
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from trainer import keys
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

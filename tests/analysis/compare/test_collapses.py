@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from analysis.compare.beside import beside, beside_rows, findings, run_notes
-from analysis.compare.comparisons import Comparisons, compare
-from analysis.compare.methods import not_excluded
-from analysis.statistics.falls import highest_rate
+from minrl.analysis.compare.beside import beside, beside_rows, findings, run_notes
+from minrl.analysis.compare.comparisons import Comparisons, compare
+from minrl.analysis.compare.methods import not_excluded
+from minrl.analysis.statistics.falls import highest_rate
 from tests.analysis.single import imported
 
 NAMES = {"old": "old", "new": "new"}

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from analysis.compare.comparisons import Comparisons, compare
-from analysis.compare.contrast import TOLD, contrast, sentence, switched
-from analysis.compare.ranking import ranking
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.source import open_source
+from minrl.analysis.compare.comparisons import Comparisons, compare
+from minrl.analysis.compare.contrast import TOLD, contrast, sentence, switched
+from minrl.analysis.compare.ranking import ranking
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.source import open_source
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import ACCURACY, ENTROPY, KL, SCORE
-from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

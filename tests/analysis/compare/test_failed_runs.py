@@ -9,21 +9,21 @@ import pandas as pd
 import pytest
 from scipy import stats
 
-from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.decision import Status
-from analysis.claims.judge import judge
-from analysis.compare import require
-from analysis.compare.beside import beside, beside_rows, everyone, run_notes
-from analysis.compare.comparisons import Comparisons, NoPairError, compare
-from analysis.compare.estimator import Doubt
-from analysis.compare.ranking import ranking, told
-from analysis.figures.caption import caption
-from analysis.figures.findings import difference_from
-from analysis.runs import IMPORTED, Runs
-from analysis.tables.final import final_markdown
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.compare import require
+from minrl.analysis.compare.beside import beside, beside_rows, everyone, run_notes
+from minrl.analysis.compare.comparisons import Comparisons, NoPairError, compare
+from minrl.analysis.compare.estimator import Doubt
+from minrl.analysis.compare.ranking import ranking, told
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.findings import difference_from
+from minrl.analysis.judging.judge import judge
+from minrl.analysis.runs import IMPORTED, Runs
+from minrl.analysis.tables.final import final_markdown
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import ACCURACY, ENTROPY, KL, SCORE, Planted
-from trainer import keys
-from trainer.errors import ConfigError
 
 NAMES = {name: name for name in ("old", "new", "other")}
 FINAL = keys.final(keys.VAL_ALL, keys.average_at(8))
@@ -115,8 +115,8 @@ def test_a_claim_is_not_supported_by_diverged_runs(planted: Planted) -> None:
     catalogue = Catalogue(NAMES, {}, {"": ""}, (Claim(1, "It is better.", (test,)),))
     world = {"old": {}, "new": {SCORE: 0.05}}
     [clean], [failed] = (judge([planted(world, stopped=each)], catalogue) for each in ({}, {("new", 0): 12}))
-    assert (clean.status, clean.doubt) == (Status.supported, None)
-    assert (failed.status, failed.doubt, failed.more_seeds) == (Status.undecided, Doubt.failed_runs, None)
+    assert (clean.status, clean.doubt) == (ClaimStatus.supported, None)
+    assert (failed.status, failed.doubt, failed.more_seeds) == (ClaimStatus.undecided, Doubt.failed_runs, None)
 
 
 def test_a_custom_trainer_that_ends_before_its_other_runs_is_marked(planted: Planted) -> None:

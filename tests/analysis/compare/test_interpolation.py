@@ -5,14 +5,14 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from analysis.claims.decision import Status
-from analysis.claims.judge import judge
-from analysis.compare import require
-from analysis.compare.comparisons import Comparisons, compare
-from analysis.compare.estimator import Doubt
-from analysis.measures.x_axis import XAxis
 from benchmarks.interpolation import equal_curves
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.compare import require
+from minrl.analysis.compare.comparisons import Comparisons, compare
+from minrl.analysis.compare.estimator import Doubt
+from minrl.analysis.judging.judge import judge
+from minrl.analysis.measures.x_axis import XAxis
 
 TOKENS = XAxis.generated_tokens
 
@@ -46,7 +46,7 @@ def test_a_claim_is_not_tested_there(endpoint: str, budget: XAxis) -> None:
     test = Comparison(endpoint, ("dear",), ("cheap",), Kind.superiority, Direction.less, 0.01, budget=budget)
     catalogue = Catalogue({"dear": "dear", "cheap": "cheap"}, {}, {"": ""}, (Claim(1, "It is worse.", (test,)),))
     [verdict] = judge(study(8), catalogue)
-    assert verdict.status is Status.not_tested
+    assert verdict.status is ClaimStatus.not_tested
     assert "evaluation.every" in verdict.missing[0]
 
 

@@ -5,19 +5,19 @@ import pandas as pd
 import pytest
 from scipy import stats
 
-from analysis.compare.advice import Action, next_step
-from analysis.compare.beside import beside, beside_frame, note
-from analysis.compare.comparisons import Comparisons, compare
-from analysis.compare.estimator import Doubt
-from analysis.compare.ranking import corrected
-from analysis.figures.differences import differences
-from analysis.measures.x_axis import XAxis
-from analysis.runs.pool import pool
-from analysis.study import open_study
 from benchmarks.few_seeds import compared, rate
+from minrl.analysis.compare.advice import Action, next_step
+from minrl.analysis.compare.beside import beside, beside_frame, note
+from minrl.analysis.compare.comparisons import Comparisons, compare
+from minrl.analysis.compare.estimator import Doubt
+from minrl.analysis.compare.ranking import corrected
+from minrl.analysis.figures.differences import differences
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.pool import pool
+from minrl.api.study import open_study
+from minrl.core import keys
 from tests.analysis.conftest import SCORE
 from tests.analysis.single import imported
-from trainer import keys
 
 OLD = [0.50, 0.52, 0.49, 0.53, 0.51, 0.47, 0.50, 0.52, 0.54, 0.48]
 NEW = [0.55, 0.60, 0.52, 0.58]

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from analysis.figures import SUMMARIES
-from analysis.figures.differences import reference
-from analysis.figures.findings import variant_names
-from analysis.runs.archive import BUILT_IN
-from analysis.runs.manifest import read_manifest
-from analysis.study import open_study
-from analysis.tables.final import final_table
-from dashboards.documents import answer
-from dashboards.documents.shown import Shown
+from minrl.analysis.figures import SUMMARIES
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.findings import variant_names
+from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.manifest import read_manifest
+from minrl.analysis.tables.final import final_table
+from minrl.api.study import open_study
+from minrl.dashboards.documents import answer
+from minrl.dashboards.documents.session import Session
 from tests.conftest import Minrl
 
 PM = "\N{PLUS-MINUS SIGN}"
@@ -47,7 +47,7 @@ def named(sentence: str, names: dict[str, str]) -> dict[str, str]:
 @pytest.mark.parametrize("sweep", included())
 def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     study = open_study(sweep, tmp_path)
-    shown = Shown([sweep], tmp_path)
+    shown = Session([sweep], tmp_path)
     runs = shown.seen().runs
     against, labels = reference(runs), {str(name): str(name) for name in runs.runs["variant"]}
     table = study.beside(against)
@@ -102,7 +102,7 @@ def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) 
 
 def test_the_figure_of_effects_has_the_intervals_of_a_comparison() -> None:
     study = open_study("tiny.zip:positive_only_base1")
-    drawing = SUMMARIES["effects"](Shown(["tiny.zip:positive_only_base1"], Path("nowhere")).seen().runs)
+    drawing = SUMMARIES["effects"](Session(["tiny.zip:positive_only_base1"], Path("nowhere")).seen().runs)
     drawn = drawing.data.set_index(["outcome", "effect"]).loc["val/all/average_at_4", "clip-higher - RAFT++"]
     found = study.compare("raftpp_clip_higher", "raftpp")
     assert drawn[["mean", "low", "high"]].tolist() == pytest.approx([found.effect, found.low, found.high])

@@ -9,12 +9,12 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from analysis.compare.beside import Column, beside_tables
-from analysis.compare.comparisons import Comparisons, PairedDifference, compare
-from analysis.compare.ranking import TOO_FEW, Ranked, ranking, told
-from analysis.measures.x_axis import XAxis
-from analysis.runs.source import open_source
-from analysis.study import SHIPPED
+from minrl.analysis.compare.beside import Column, beside_tables
+from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
+from minrl.analysis.compare.ranking import TOO_FEW, Ranked, ranking, told
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.source import open_source
+from minrl.api.study import SHIPPED
 
 NAMES = {"a": "RAFT", "b": "RAFT++", "c": "PPO", "grpo": "GRPO"}
 

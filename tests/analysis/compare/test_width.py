@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.pairs import Cells, Differences
-from analysis.compare.width import Width, Widths
-from analysis.measures.evaluations import Drawn, by_problem
-from analysis.runs.archive import read_archive
-from analysis.runs.archiving import write_archive
-from analysis.runs.load import load
-from analysis.statistics.components import Components
-from trainer import keys
-from trainer.record.solved import write_solved
-from trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.pairs import Cells, Differences
+from minrl.analysis.compare.width import Width, Widths
+from minrl.analysis.measures.evaluations import Drawn, by_problem
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.load import load
+from minrl.analysis.statistics.components import Components
+from minrl.core import keys
+from minrl.trainer.record.solved import write_solved
+from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

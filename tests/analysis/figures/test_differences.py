@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.figures import FIGURES, METRIC_KEYS, figures_against
-from analysis.figures.canvas import broken
-from analysis.figures.differences import reference
-from analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.load import load
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.figures import FIGURES, METRIC_KEYS, figures_against
+from minrl.analysis.figures.canvas import broken
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted, Store

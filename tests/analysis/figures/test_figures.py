@@ -13,16 +13,16 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from analysis.figures import FIGURES, METRIC_KEYS
-from analysis.figures.canvas import Drawing
-from analysis.figures.caption import caption
-from analysis.figures.style import looks
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.load import load
-from analysis.runs.replicates import seed_range
-from trainer import keys
-from trainer.config.preset_files import presets
+from minrl.analysis.figures import FIGURES, METRIC_KEYS
+from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.replicates import seed_range
+from minrl.core import keys
+from minrl.trainer.config.preset_files import presets
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

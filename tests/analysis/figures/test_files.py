@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.figures import METRIC_KEYS
-from analysis.figures.ablation import ablation
-from analysis.figures.canvas import Drawing
-from analysis.figures.files import browser, export
-from analysis.figures.index import write_index
-from analysis.figures.page import head_of
-from analysis.measures.x_axis import XAxis
-from analysis.runs.load import load
+from minrl.analysis.figures import METRIC_KEYS
+from minrl.analysis.figures.ablation import ablation
+from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.files import browser, write_drawings
+from minrl.analysis.figures.index import write_index
+from minrl.analysis.figures.page import head_of
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.load import load
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -29,13 +29,13 @@ def drawing(store: Store) -> Drawing:
 
 
 def test_the_csv_is_the_table_of_the_drawing(drawing: Drawing, tmp_path: Path) -> None:
-    page, table = export([drawing], tmp_path, pictures=[])
+    page, table = write_drawings([drawing], tmp_path, pictures=[])
     assert (page.name, table.name) == ("ablation.html", "ablation.csv")
     pd.testing.assert_frame_equal(pd.read_csv(table), drawing.data, check_dtype=False)
 
 
 def test_the_html_opens_without_a_network(drawing: Drawing, tmp_path: Path) -> None:
-    page, _ = export([drawing], tmp_path, "_by_wall_time", pictures=[])
+    page, _ = write_drawings([drawing], tmp_path, "_by_wall_time", pictures=[])
     assert page.name == "ablation_by_wall_time.html"
     scripts = re.findall(r'<script[^>]*src="([^"]*)"', page.read_text())
     assert scripts == ["plotly.min.js"]
@@ -43,7 +43,7 @@ def test_the_html_opens_without_a_network(drawing: Drawing, tmp_path: Path) -> N
 
 
 def test_a_page_is_headed_by_what_its_figure_says(drawing: Drawing, tmp_path: Path) -> None:
-    page, _ = export([drawing], tmp_path, pictures=[])
+    page, _ = write_drawings([drawing], tmp_path, pictures=[])
     assert drawing.heading.title
     assert drawing.heading.finding
     assert head_of(page) == (drawing.heading, drawing.figure.layout.height)
@@ -54,7 +54,7 @@ def test_a_page_is_headed_by_what_its_figure_says(drawing: Drawing, tmp_path: Pa
 
 
 def test_nothing_but_the_files_named_is_left_behind(drawing: Drawing, tmp_path: Path) -> None:
-    paths = export([drawing], tmp_path, pictures=[])
+    paths = write_drawings([drawing], tmp_path, pictures=[])
     assert set(tmp_path.iterdir()) == {*paths, tmp_path / "plotly.min.js"}
 
 
@@ -64,7 +64,7 @@ def test_a_browser_paints_the_png_at_twice_the_figures_size(drawing: Drawing, tm
         pytest.skip("no Chrome or Chromium on this machine")
 
     async def notebook() -> Path:
-        return export([drawing], tmp_path)[-1]
+        return write_drawings([drawing], tmp_path)[-1]
 
     picture = asyncio.run(notebook()).read_bytes()  # where an event loop runs already
     assert picture.startswith(b"\x89PNG")
@@ -76,7 +76,7 @@ def test_a_browser_paints_the_png_at_twice_the_figures_size(drawing: Drawing, tm
 def test_pictures_for_a_paper_are_as_wide_as_asked(drawing: Drawing, tmp_path: Path) -> None:
     if browser() is None:
         pytest.skip("no Chrome or Chromium on this machine")
-    *_, svg, pdf = export([drawing], tmp_path, pictures=["svg", "pdf"], width=700)
+    *_, svg, pdf = write_drawings([drawing], tmp_path, pictures=["svg", "pdf"], width=700)
     assert 'width="700"' in svg.read_text()[:300]
     assert pdf.read_bytes().startswith(b"%PDF")
 

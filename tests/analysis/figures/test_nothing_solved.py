@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.figures import draw_all
-from analysis.measures.x_axis import XAxis
-from analysis.runs.load import load
-from analysis.tables.final import final_markdown, final_table
-from analysis.tables.late import late_report
-from trainer import keys
+from minrl.analysis.figures import draw_all
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.load import load
+from minrl.analysis.tables.final import final_markdown, final_table
+from minrl.analysis.tables.late import late_report
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

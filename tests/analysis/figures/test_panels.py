@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pandas as pd
 
-from analysis.figures.panels import KL, KL_K1, kl_panel
+from minrl.analysis.figures.panels import KL, KL_K1, kl_panel
 
 
 def test_kl_is_shown_by_the_estimator_that_all_variants_logged(planted):

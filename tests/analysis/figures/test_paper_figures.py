@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.figures import FIGURES, METRIC_KEYS
-from analysis.figures.paper_figure_3 import paper_figure_3
-from analysis.figures.paper_rows import PAPER, RUNS
-from analysis.measures.x_axis import XAxis
-from analysis.paper import LLAMA, QWEN
-from analysis.runs import Runs
-from analysis.runs.load import load
+from minrl.analysis.figures import FIGURES, METRIC_KEYS
+from minrl.analysis.figures.paper_figure_3 import paper_figure_3
+from minrl.analysis.figures.paper_rows import PAPER, RUNS
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.paper import LLAMA, QWEN
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.core import keys
 from tests.analysis.conftest import made_up
-from trainer import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

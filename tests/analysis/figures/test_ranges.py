@@ -5,7 +5,7 @@ from __future__ import annotations
 import pandas as pd
 import pytest
 
-from analysis.figures.ranges import usual_ends, within
+from minrl.analysis.figures.ranges import usual_ends, within
 
 
 def _table(far: float, seeds: int) -> pd.DataFrame:

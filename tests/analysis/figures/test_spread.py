@@ -5,12 +5,12 @@ from dataclasses import replace
 import pandas as pd
 import pytest
 
-from analysis.figures import FIGURES, METRIC_KEYS
-from analysis.measures.x_axis import XAxis
-from analysis.runs.load import load
-from analysis.tables.spread import spread_markdown
+from minrl.analysis.figures import FIGURES, METRIC_KEYS
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.load import load
+from minrl.analysis.tables.spread import spread_markdown
+from minrl.core import keys
 from tests.analysis.conftest import SCORE
-from trainer import keys
 
 
 @pytest.fixture(scope="module")

@@ -8,18 +8,17 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.compare.comparisons import compare
-from analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, figures_against
-from analysis.figures.divergence import COLLAPSED, DIVERGED, divergence_table
-from analysis.figures.effects import effect_table
-from analysis.figures.plane import MEAN, PATH, RUN
-from analysis.figures.switches import EFFECTS
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.load import load
-from analysis.runs.replicates import BASE_SEED
-from trainer import keys
-from trainer.config.preset_files import presets
+from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, figures_against
+from minrl.analysis.figures.divergence import COLLAPSED, DIVERGED, divergence_table
+from minrl.analysis.figures.effects import EFFECTS, effect_table
+from minrl.analysis.figures.plane import MEAN, PATH, RUN
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.core import keys
+from minrl.trainer.config.preset_files import presets
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from analysis.imports import Log, LoggedRun
-from analysis.imports.metric_names import our_names
-from analysis.imports.study import Imported
-from analysis.imports.tensorboard import run_name
-from analysis.imports.wandb_files import joined
+from minrl.analysis.imports import Log, LoggedRun
+from minrl.analysis.imports.metric_names import our_names
+from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports.tensorboard import run_name
+from minrl.analysis.imports.wandb_files import joined
 from tests.analysis.imports.reading import of_runs, read
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from analysis import open_study
+from minrl import open_study
 
 # Accuracies on 20 problems. Curves rise to them at step 40, and stay there.
 RIGHT = {"grpo": (10, 11, 9), "dapo": (14, 12, 13)}

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from analysis.figures.canvas import broken
-from analysis.figures.style import looks
-from analysis.imports.cells import variant_named
+from minrl.analysis.figures.canvas import broken
+from minrl.analysis.figures.style import looks
+from minrl.analysis.imports.cells import variant_named
 from tests.conftest import Minrl
 
 

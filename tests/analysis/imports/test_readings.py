@@ -10,13 +10,13 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from analysis import open_study
-from analysis.imports import sources
+from minrl import open_study
+from minrl.analysis.imports import sources
+from minrl.core.limits import LimitError
 from tests.analysis.imports.reading import read
 from tests.analysis.imports.test_layouts import FIRST, LAYOUTS, RUNS, STEPS, csv, curve, lines, problems, state, write
 from tests.conftest import Minrl
-from tests.trainer.tables.test_workbook import write as workbook
-from trainer.limits import LimitError
+from tests.core.tables.test_workbook import write as workbook
 
 
 def logs(*names: str):

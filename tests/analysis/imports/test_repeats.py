@@ -7,12 +7,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from analysis.imports import LoggedRun
-from analysis.imports.writing import write as store
-from analysis.runs import Runs, without_seed
-from analysis.runs.archive import read_archive
-from analysis.runs.archiving import write_archive
-from analysis.runs.pool import pool
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.writing import write as store
+from minrl.analysis.runs import Runs, without_seed
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.pool import pool
 from tests.analysis.imports.reading import of_runs, read
 from tests.analysis.imports.test_layouts import csv, curve, lines, write
 

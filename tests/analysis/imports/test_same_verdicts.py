@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from analysis.runs.archive import read_archive
-from analysis.study import SHIPPED, Study
+from minrl.analysis.runs.archive import read_archive
+from minrl.api.study import SHIPPED, Study
 from tests.analysis.imports.reading import read
 
 

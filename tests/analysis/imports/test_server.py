@@ -11,8 +11,8 @@ from urllib.parse import parse_qs, urlparse
 
 import pytest
 
+from minrl.core.errors import ConfigError
 from tests.analysis.imports.reading import logged_runs
-from trainer.errors import ConfigError
 
 RUNS = [
     {

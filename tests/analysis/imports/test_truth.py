@@ -7,8 +7,8 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
+from minrl.core import keys
 from tests.analysis.imports.reading import read
-from trainer import keys
 
 DATA = Path(__file__).parent / "data"
 HELD_OUT = keys.val(keys.VAL_ALL, keys.average_at(1))

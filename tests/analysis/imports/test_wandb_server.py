@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from analysis.imports.wandb_server import project_of, read_project
-from trainer.errors import ConfigError
+from minrl.analysis.imports.wandb_server import project_of, read_project
+from minrl.core.errors import ConfigError
 
 
 @pytest.mark.parametrize(

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from analysis.measures.budget import Budget, check_budget
-from analysis.measures.endpoints import ENDPOINTS
-from analysis.measures.histories import Histories
-from analysis.measures.spent import spending
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
+from minrl.analysis.measures.budget import Budget, check_budget
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.spent import spending
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 from tests.analysis.measures.test_endpoints import history
-from trainer import keys
-from trainer.errors import ConfigError
 
 TOKENS, SCORE = keys.PERF_GENERATED_TOKENS, "val/all/average_at_4"
 # 120 tokens are what both have generated: step 12 of 20 for the cheap run, step 4 of 4 for the dear one.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pandas as pd
 
-from analysis.measures.changes import RULE, between_variants, in_training
+from minrl.analysis.measures.changes import RULE, between_variants, in_training
 
 
 def evaluations(rng: np.random.Generator, rates: list[np.ndarray], seeds: int, k: int = 4) -> pd.DataFrame:

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 import pandas as pd
 import pytest
 
-from analysis.measures.curves import curves
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 
 def runs_of(by_seed: Mapping[int, Mapping[str, Mapping[int, float]]]) -> Runs:

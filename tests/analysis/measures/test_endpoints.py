@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from analysis.measures.endpoints import (
+from minrl.analysis.measures.endpoints import (
     ENDPOINTS,
     KEY_PATTERNS,
     Curves,
@@ -23,10 +23,10 @@ from analysis.measures.endpoints import (
     smoothed,
     thin,
 )
-from analysis.measures.histories import Histories
-from analysis.measures.pair_endpoints import accuracy_at_common_kl, crossover_step, score_at_common_tokens
-from analysis.runs import Runs
-from trainer import keys
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.pair_endpoints import accuracy_at_common_kl, crossover_step, score_at_common_tokens
+from minrl.analysis.runs import Runs
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

@@ -11,20 +11,20 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.baselines import save_baseline
-from analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
-from analysis.claims.files import frame
-from analysis.claims.judge import judge
-from analysis.compare.beside import beside
-from analysis.compare.comparisons import Comparisons, compare
-from analysis.compare.contrast import contrast, sentence
-from analysis.figures.findings import difference_from
-from analysis.measures.outcomes import end_key
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
+from minrl.analysis.baselines import save_baseline
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from minrl.analysis.compare.beside import beside
+from minrl.analysis.compare.comparisons import Comparisons, compare
+from minrl.analysis.compare.contrast import contrast, sentence
+from minrl.analysis.figures.findings import difference_from
+from minrl.analysis.judging.judge import judge
+from minrl.analysis.measures.outcomes import end_key
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.report.files import frame
+from minrl.analysis.runs import Runs
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE
-from trainer import keys
-from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

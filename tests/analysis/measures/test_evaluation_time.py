@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.measures.evaluation_time import (
+from minrl.analysis.measures.evaluation_time import (
     evaluation_seconds,
     final_seconds,
     heldout_problems,
     problems_to_ask,
     response_seconds,
 )
-from analysis.runs import Runs
+from minrl.analysis.runs import Runs
+from minrl.core import keys
 from tests.analysis.conftest import ACCURACY, SCORE
-from trainer import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 import pandas as pd
 import pytest
 
-from analysis.measures.outcomes import base_values, end_key, final_by_run, held_out_keys, late_by_run
-from analysis.runs import Runs
-from trainer import keys
+from minrl.analysis.measures.outcomes import base_values, end_key, final_by_run, held_out_keys, late_by_run
+from minrl.analysis.runs import Runs
+from minrl.core import keys
 
 HELD_OUT = keys.val("all", keys.average_at(4))
 

@@ -8,16 +8,16 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from analysis.imports.writing import write as store
-from analysis.measures.benchmarks import MEAN, with_mean
-from analysis.measures.endpoints import FINAL, HELD_OUT, PASS
-from analysis.measures.problems import ProblemResults
-from analysis.runs import Runs
-from analysis.runs.archive import BUILT_IN, read_archive
-from analysis.runs.archiving import write_archive
-from analysis.runs.load import load
-from analysis.runs.pool import pool
-from analysis.runs.untrained import with_untrained
+from minrl.analysis.imports.writing import write as store
+from minrl.analysis.measures.benchmarks import MEAN, with_mean
+from minrl.analysis.measures.endpoints import FINAL, HELD_OUT, PASS
+from minrl.analysis.measures.problems import ProblemResults
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.untrained import with_untrained
 from tests.analysis.conftest import Store
 from tests.analysis.imports.reading import read
 from tests.analysis.imports.test_layouts import csv, lines, write

@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from analysis.measures.saturation import fitted
-from analysis.statistics.means import Array
+from minrl.analysis.measures.endpoints import fitted
+from minrl.analysis.statistics.means import Array
 
 STEPS = np.arange(1, 51, dtype=float)
 

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any
 import pandas as pd
 import pytest
 
-from analysis.runs import Runs
-from analysis.runs.archive import read_archive
-from analysis.runs.archiving import write_archive
-from analysis.runs.load import load
-from analysis.runs.manifest import MANIFEST
-from analysis.runs.source import open_source, open_sources
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.manifest import MANIFEST
+from minrl.analysis.runs.source import open_source, open_sources
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pyarrow.parquet as pq
 import pytest
 
-from analysis.runs import archive
-from analysis.runs.archive import BUILT_IN, read_archive
-from trainer import limits
-from trainer.limits import LimitError
+from minrl.analysis.runs import archive
+from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.core import limits
+from minrl.core.limits import LimitError
 
 TINY = BUILT_IN / "tiny.zip"
 

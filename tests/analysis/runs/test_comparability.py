@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 import pandas as pd
 import pytest
 
-from analysis.runs import Runs
-from analysis.runs.comparability import check_comparable, studied
-from analysis.runs.load import load
-from trainer.errors import ConfigError
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.comparability import check_comparable, studied
+from minrl.analysis.runs.load import load
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.runs.completeness import completeness, incomplete
-from analysis.runs.load import load
-from trainer import keys
+from minrl.analysis.runs.completeness import completeness, incomplete
+from minrl.analysis.runs.load import load
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -16,11 +16,11 @@ import pyarrow.parquet as pq
 import pytest
 
 import minrl
-from analysis.runs.archive import read_archive
-from analysis.runs.archiving import write_archive
-from analysis.runs.manifest import MANIFEST
-from analysis.study import SHIPPED
-from trainer.errors import ConfigError
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.manifest import MANIFEST
+from minrl.api.study import SHIPPED
+from minrl.core.errors import ConfigError
 
 ODD = (None, 1.5, "..", [], {"x": []}, [None], 10**30)
 NAMES = ("..", ".", "../../out", "/tmp/out", "a/b", "a\\b", "C:", "~", "-rf", "", "x" * 300, "a\nb", "\x1b[2J", "a\0")

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.runs.load import load
+from minrl.analysis.runs.load import load
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 from tests.ports import free_port
-from trainer import keys
-from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from analysis.compare.comparisons import compare
-from analysis.figures import METRIC_KEYS
-from analysis.runs import Runs
-from analysis.runs.load import load
-from analysis.runs.pool import pool
-from analysis.runs.slices import at, read_values, where_most_are
+from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.figures import METRIC_KEYS
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.slices import at, read_values, where_most_are
+from minrl.core import keys
 from tests.analysis.conftest import made_up
-from trainer import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.figures.caption import caption
-from analysis.runs.archive import read_archive
-from analysis.runs.archiving import write_archive
-from analysis.runs.load import load
-from analysis.runs.names import described, name_columns
-from analysis.study import SHIPPED
-from trainer import keys
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.names import described, name_columns
+from minrl.api.study import SHIPPED
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

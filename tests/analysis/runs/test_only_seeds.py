@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.cli.options import with_seeds
-from trainer.errors import ConfigError
+from minrl.cli.result_options import with_seeds
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

@@ -9,17 +9,17 @@ from typing import Any
 import pandas as pd
 import pytest
 
-from analysis.figures.caption import caption
-from analysis.measures.curves import curves
-from analysis.measures.histories import Histories
-from analysis.runs import Runs
-from analysis.runs.frames import point_name
-from analysis.runs.pool import pool
-from analysis.runs.replicates import bases
-from analysis.runs.settings import differing, studied_settings
-from analysis.tables.late import late_means
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import point_name
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.replicates import bases
+from minrl.analysis.runs.settings import differing, studied_settings
+from minrl.analysis.tables.late import late_means
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 NOON = pd.Timestamp("2026-01-01T12:00", tz="UTC")
 

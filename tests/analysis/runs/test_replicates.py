@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.runs.pool import pool
-from analysis.runs.replicates import BASE_SEED, bases, seed_range
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.replicates import BASE_SEED, bases, seed_range
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.runs.archive import read_archive
-from analysis.runs.archiving import write_archive
-from analysis.runs.load import load
-from analysis.runs.recorded import recorded_steps
-from analysis.runs.samples import SAMPLES, read_samples
-from analysis.stores import sqlite
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.recorded import recorded_steps
+from minrl.analysis.runs.samples import SAMPLES, read_samples
+from minrl.analysis.stores import sqlite
+from minrl.core.errors import ConfigError
+from minrl.trainer.record.samples import SampleRow, write_samples
 from tests.analysis.conftest import made_up
-from trainer.errors import ConfigError
-from trainer.record.samples import SampleRow, write_samples
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.runs import Runs
-from analysis.runs.comparability import Difference
-from analysis.runs.settings import Switch, by_variant, differing, no_switch, studied_settings, switches
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.comparability import Difference
+from minrl.analysis.runs.settings import Switch, by_variant, differing, no_switch, studied_settings, switches
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

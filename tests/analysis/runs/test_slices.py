@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.figures import FIGURES, METRIC_KEYS
-from analysis.measures.x_axis import XAxis
-from analysis.runs import Runs
-from analysis.runs.load import load
-from analysis.runs.slices import at, averaged, read_values, where_most_are
+from minrl.analysis.figures import FIGURES, METRIC_KEYS
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.slices import at, averaged, read_values, where_most_are
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import made_up
-from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

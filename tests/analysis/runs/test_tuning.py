@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from analysis.claims.decision import Status
-from analysis.claims.judge import judge
-from analysis.claims.markdown import markdown
-from analysis.runs.settings import switches
-from analysis.runs.tuning import tuned
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.judging.judge import judge
+from minrl.analysis.report.files import markdown
+from minrl.analysis.runs.settings import switches
+from minrl.analysis.runs.tuning import tuned
+from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE, Planted, as_tuned
-from trainer.errors import ConfigError
 
 LR = "optim.lr_scale"
 
@@ -43,7 +43,7 @@ def test_a_tuned_choice_of_presets_is_named_although_runs_do_not_record_it(plant
 def test_variants_may_differ_in_tuned_settings_that_their_claim_does_not_name(planted: Planted) -> None:
     runs = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}), raftpp=3.0)
     (verdict,) = judge([runs], only=[4])
-    assert verdict.status is Status.supported
+    assert verdict.status is ClaimStatus.supported
     with pytest.raises(ConfigError, match=r"optim\.lr_scale: . \| ."):
         judge([replace(runs, plan=None)], only=[4])
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.compare.comparisons import compare
-from analysis.measures.endpoints import ENDPOINTS
-from analysis.measures.histories import AfterStop, Histories
-from analysis.runs import Runs
-from analysis.runs.untrained import has_untrained, with_untrained
-from trainer import keys
-from trainer.errors import ConfigError
+from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.measures.histories import AfterStop, Histories
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.untrained import has_untrained, with_untrained
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from analysis.statistics.components import components
-from analysis.statistics.means import About, as_float, estimate
+from minrl.analysis.statistics.components import components
+from minrl.analysis.statistics.means import About, as_float, estimate
 
 PROBLEMS, RESPONSES = 60, 8
 TRAINING, BASES, OWN = 0.03, 0.04, 0.15  # standard deviations

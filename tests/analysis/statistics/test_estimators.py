@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from analysis.statistics.estimators import area_under_curve, bootstrap_band, interquartile_mean
-from analysis.statistics.factorial import contrasts
+from minrl.analysis.statistics.estimators import area_under_curve, bootstrap_band, interquartile_mean
+from minrl.analysis.statistics.factorial import contrasts
 
 
 def test_the_area_is_divided_by_the_steps_that_it_spans() -> None:

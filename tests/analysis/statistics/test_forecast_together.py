@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from analysis.statistics.forecast import correlation_of, new_studies, new_studies_together
-from analysis.statistics.means import Estimate, estimate
+from minrl.analysis.statistics.forecast import correlation_of, new_studies, new_studies_together
+from minrl.analysis.statistics.means import Estimate, estimate
 
 FIRST = estimate([0.1, 0.5, -0.2, 0.9, 0.4, 0.7])
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from analysis.statistics.holm import holm
+from minrl.analysis.statistics.holm import holm
 
 
 def test_holm_by_hand() -> None:

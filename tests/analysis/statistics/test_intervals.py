@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from analysis.statistics.intervals import paired_interval, t_interval, wilson_interval
+from minrl.analysis.statistics.intervals import paired_interval, t_interval, wilson_interval
 
 
 def test_a_t_interval_by_hand() -> None:

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from analysis.statistics.looks import Looks
+from minrl.analysis.statistics.looks import Looks
 
 SIZES = (2, 4, 8)
 

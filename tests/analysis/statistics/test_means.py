@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from analysis.statistics.looks import ONE_LOOK, Looks
-from analysis.statistics.means import About, estimate, heterogeneity, subject
+from minrl.analysis.statistics.looks import ONE_LOOK, Looks
+from minrl.analysis.statistics.means import About, estimate, heterogeneity, subject
 
 pytestmark = pytest.mark.filterwarnings("error")
 D = [0.01, 0.02, 0.015, -0.003, 0.02]

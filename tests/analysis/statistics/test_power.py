@@ -7,9 +7,9 @@ import pytest
 import scipy.integrate
 import scipy.stats
 
-from analysis.statistics.looks import Looks
-from analysis.statistics.means import estimate
-from analysis.statistics.power import power_t, power_tost, units_expected, units_needed, units_to_tell, upper_sd
+from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.means import estimate
+from minrl.analysis.statistics.power import power_t, power_tost, units_expected, units_needed, units_to_tell, upper_sd
 
 
 def test_power_agrees_with_the_noncentral_t_and_with_simulation() -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import scipy.stats
 
-from analysis.statistics.means import estimate
-from analysis.statistics.skewness import is_skewed
+from minrl.analysis.statistics.means import estimate
+from minrl.analysis.statistics.skewness import is_skewed
 
 
 def test_it_is_scipys() -> None:

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.runs import Runs
-from analysis.runs.load import load
-from analysis.stores import StoredRun
-from analysis.stores.cache import FOLDER
-from analysis.stores.sqlite import SqliteStore
-from trainer import keys
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.analysis.stores import StoredRun
+from minrl.analysis.stores.cache import FOLDER
+from minrl.analysis.stores.sqlite import SqliteStore
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

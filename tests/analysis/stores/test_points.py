@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from analysis.stores.points import points_by_run, with_former
-from trainer.keys import TRAINED_ENTROPY
+from minrl.analysis.stores.points import points_by_run, with_former
+from minrl.core.keys import TRAINED_ENTROPY
 
 
 def test_a_run_that_went_on_under_a_new_version_has_one_curve() -> None:

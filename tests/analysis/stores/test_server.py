@@ -19,14 +19,14 @@ import pytest
 import requests
 from mlflow import MlflowClient
 
-from analysis.runs.load import load
-from analysis.stores import StoredRun
-from analysis.stores import server as reader
-from analysis.stores.client import ClientStore
-from analysis.stores.server import ServerStore
+from minrl.analysis.runs.load import load
+from minrl.analysis.stores import StoredRun
+from minrl.analysis.stores import server as reader
+from minrl.analysis.stores.client import ClientStore
+from minrl.analysis.stores.server import ServerStore
+from minrl.core import keys
+from minrl.core.errors import ConfigError
 from tests.ports import free_port
-from trainer import keys
-from trainer.errors import ConfigError
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -165,9 +165,8 @@ def test_a_server_with_a_password_is_read_with_the_one_that_mlflow_is_given(
 
 
 def test_an_open_server_is_read_without_importing_mlflow(server: str) -> None:
-    code = (
-        f"import sys; from analysis.runs.load import load; load({server!r}, 'pair'); assert 'mlflow' not in sys.modules"
-    )
+    code = f"import sys; from minrl.analysis.runs.load import load; load({server!r}, 'pair'); "
+    code += "assert 'mlflow' not in sys.modules"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

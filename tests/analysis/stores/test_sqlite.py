@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from analysis.runs.load import load
-from analysis.stores import sqlite
-from analysis.stores.client import ClientStore
-from analysis.stores.open import open_store
-from analysis.stores.sqlite import SqliteStore, open_sqlite
-from trainer import keys
-from trainer.addresses import sqlite_file
-from trainer.errors import ConfigError
+from minrl.analysis.runs.load import load
+from minrl.analysis.stores import sqlite
+from minrl.analysis.stores.client import ClientStore
+from minrl.analysis.stores.open import open_store
+from minrl.analysis.stores.sqlite import SqliteStore, open_sqlite
+from minrl.core import keys
+from minrl.core.addresses import sqlite_file
+from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

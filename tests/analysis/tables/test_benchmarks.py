@@ -8,19 +8,19 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from analysis.compare import require
-from analysis.compare.beside import beside, findings
-from analysis.compare.comparisons import Comparisons
-from analysis.compare.ranking import ranking
-from analysis.measures.benchmarks import benchmarks
-from analysis.measures.ends import END
-from analysis.measures.headlines import headlines
-from analysis.runs import Runs
-from analysis.runs.archive import BUILT_IN, read_archive
-from analysis.study import Study
-from analysis.tables.final import final_markdown
+from minrl.analysis.compare import require
+from minrl.analysis.compare.beside import beside, findings
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.ranking import ranking
+from minrl.analysis.measures.benchmarks import benchmarks
+from minrl.analysis.measures.ends import END
+from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.tables.final import final_markdown
+from minrl.api.study import Study
+from minrl.core.errors import ConfigError
 from tests.analysis.single import imported
-from trainer.errors import ConfigError
 
 A, B = "val/a/average_at_1", "val/b/average_at_1"
 PERCENT = {"GSM8K": "val/GSM8K/score", "AIME": "val/AIME/score"}

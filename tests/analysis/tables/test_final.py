@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from analysis.runs.archive import BUILT_IN, read_archive
-from analysis.runs.load import load
-from analysis.runs.pool import pool
-from analysis.statistics.intervals import t_interval
-from analysis.tables.final import final_markdown, final_table
-from trainer import keys
+from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.statistics.intervals import t_interval
+from minrl.analysis.tables.final import final_markdown, final_table
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

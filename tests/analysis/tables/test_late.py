@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from analysis.runs.load import load
-from analysis.tables.late import late_means, late_report, to_markdown
-from trainer import keys
+from minrl.analysis.runs.load import load
+from minrl.analysis.tables.late import late_means, late_report, to_markdown
+from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -13,13 +13,13 @@ from typing import Any
 
 import pytest
 
-from sweeps.clusters import checks as cluster
-from sweeps.clusters.checks import Node, _check_room, _fault
-from sweeps.plan import expand
-from sweeps.spec import load_spec
+from minrl.core.errors import ConfigError
+from minrl.sweeps.clusters import checks as cluster
+from minrl.sweeps.clusters.checks import Node, _check_room, _fault
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import load_spec
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.ray_nodes import SIGNED, head, node
-from trainer.errors import ConfigError
 
 Minrl = Callable[..., tuple[int, str]]
 
@@ -109,7 +109,7 @@ def test_a_node_with_other_code_is_named(
     (other / "__init__.py").touch()
     with node(tmp_path, f"--address={address}", PYTHONPATH=str(other.parent), PYTHONDONTWRITEBYTECODE="1"):
         subprocess.run([sys.executable, "-c", WAIT, address], check=True, capture_output=True)
-        assert "cannot import minrl (it lacks trainer.record)" in refused(minrl, tmp_path, "--address", address)
+        assert "cannot import minrl (it lacks minrl.trainer.record)" in refused(minrl, tmp_path, "--address", address)
 
 
 HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu", "transformers": "5.23.0"}}

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.spec import load_spec
+from minrl.sweeps.spec import load_spec
 
 SWEEP = "{name: mine, command: 'sh bin/train.sh {seed} {dir}', variants: {a: {}}, seeds: [0]}"
 
@@ -29,7 +29,7 @@ def test_the_user_is_asked_where_he_submits(minrl: Callable[..., tuple[int, str]
 
 @pytest.mark.long
 def test_the_job_brings_the_scripts_that_the_command_names(file: Path) -> None:
-    from sweeps.clusters.jobs import _job_package  # here, as it imports Ray
+    from minrl.sweeps.clusters.jobs import _job_package  # here, as it imports Ray
 
     with _job_package(load_spec(file), file) as folder:
         assert Path(folder, "bin", "train.sh").read_text() == "exit 0"

@@ -16,15 +16,15 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.clusters.jobs import CODE, HEAVY
-from sweeps.progress.ledger import Row, Standing, read_ledger
-from sweeps.running.stopping import STOP_FILE
+from minrl.sweeps.clusters.jobs import HEAVY
+from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger
+from minrl.sweeps.stopping import STOP_FILE
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.results import code_hash
 from tests.ports import free_port, wait_for_port
 from tests.sweeps.conftest import ROOT, command_environment, start_minrl, start_python
 from tests.sweeps.ray_nodes import SIGNED, head
 from tests.sweeps.slow_task import PAUSED, SLOW_TASK, write_paused_task
-from trainer.record.directory import TrialRecord
-from trainer.record.results import code_hash
 
 STEPS = 10
 IN_TURN = """
@@ -80,16 +80,14 @@ def test_a_sweep_goes_on_without_the_machine_that_sent_it(
         assert process.returncode == 0, printed
         return printed
 
-    def row() -> Row | None:
+    def row() -> TrialRow | None:
         rows = read_ledger(runs_dir / "small") if (runs_dir / "small").exists() else []
         return rows[0] if rows else None
 
     # Sent from code that no node has: the packages lie where the command is given, and so count before the others.
     changed = tmp_path / "code"
-    for name in CODE[:-1]:
-        shutil.copytree(ROOT / name, changed / name, ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
-    shutil.copy2(ROOT / CODE[-1], changed)
-    results = changed / "trainer" / "record" / "results.py"
+    shutil.copytree(ROOT / "minrl", changed / "minrl", ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
+    results = changed / "minrl" / "trainer" / "record" / "results.py"
     results.write_text(results.read_text().replace(code_hash(), "sent"))
     submit[1] = str(tmp_path / "small.yaml")
     sender = start_python(submit, changed)
@@ -104,7 +102,7 @@ def test_a_sweep_goes_on_without_the_machine_that_sent_it(
     assert "small is stopped" in asked("stop")
     stopped = row()
     assert stopped is not None
-    assert stopped.standing is Standing.interrupted
+    assert stopped.standing is TrialState.interrupted
     assert 2 <= stopped.step < STEPS
 
     assert TrialRecord(stopped.path).environment()["code_hash"] == "sent"
@@ -150,7 +148,7 @@ def test_packages_that_the_nodes_lack_are_sent_along(
     write_spec(variants={"grpo": ["algorithm=grpo", "task.name=own_task:Slow"]}, allow_code=None)
     submit = ["submit", "small.yaml", "--address", server, "--runs-dir", str(runs_dir)]
     said, _ = start_minrl([*submit, "--requirements", str(requirements)], tmp_path).communicate()
-    assert [row.standing for row in read_ledger(runs_dir / "small")] == [Standing.done], said
+    assert [row.standing for row in read_ledger(runs_dir / "small")] == [TrialState.done], said
 
 
 @pytest.mark.machines  # as above

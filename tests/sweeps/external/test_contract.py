@@ -13,19 +13,19 @@ import pandas as pd
 import psutil
 import pytest
 
-from analysis.runs.load import load
-from sweeps.external import guard, run
-from sweeps.external.plan import command_of
-from sweeps.external.run import run_external
-from sweeps.plan import entries, expand
-from sweeps.progress.ledger import fold
-from sweeps.recorded import with_recorded
-from sweeps.spec import load_spec
-from trainer.errors import ConfigError, RankDiedError
-from trainer.record.directory import PROGRAM, State, TrialRecord
-from trainer.record.reevaluation import final_metrics
-from trainer.record.repair import faults
-from trainer.tracking.store import Tracking
+from minrl.analysis.runs.load import load
+from minrl.core.errors import ConfigError, RankDiedError
+from minrl.sweeps.external import guard, run
+from minrl.sweeps.external.run import run_external
+from minrl.sweeps.ledger import read_rows
+from minrl.sweeps.plan import entries, expand
+from minrl.sweeps.program.plan import command_of
+from minrl.sweeps.reuse.recorded import with_recorded
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.record.directory import PROGRAM, State, TrialRecord
+from minrl.trainer.record.reevaluation import final_metrics
+from minrl.trainer.record.repair import faults
+from minrl.trainer.tracking.store import Tracking
 
 SCORE = "val/all/average_at_1"
 PREFACE = """
@@ -262,7 +262,7 @@ def test_a_trial_of_an_earlier_release_stays_done(tmp_path, monkeypatch):
     (tmp_path / "a.json").write_text("1")
     sweep = Sweep(tmp_path, command=TRAIN + " {variant}.json")
     with monkeypatch.context() as earlier:
-        earlier.setattr("sweeps.external.plan.with_inputs", lambda config, *_: config)
+        earlier.setattr("minrl.sweeps.program.plan.with_inputs", lambda config, *_: config)
         sweep.run()
         record = sweep.record
     environment = record.environment()
@@ -323,7 +323,7 @@ def test_a_resume_replaces_the_steps_that_it_trains_again(tmp_path, folder, empt
 
 @pytest.mark.long
 def test_mlflow_has_no_abandoned_steps(tmp_path):
-    from trainer.tracking.store import connect, prepare_store
+    from minrl.trainer.tracking.store import connect, prepare_store
 
     uri = f"sqlite:///{tmp_path}/mlflow.db"
     prepare_store(uri)
@@ -403,7 +403,7 @@ def test_evaluate_gives_the_final_evaluation_and_never_trains_again(tmp_path):
         return Sweep(tmp_path, EVALUATING, evaluate="python train.py {seed} {results} {n}", overrides={"n": solved})
 
     def standing(each):
-        return fold(tmp_path / "runs", entries(each.trials))[0].standing
+        return read_rows(tmp_path / "runs", entries(each.trials))[0].standing
 
     Sweep(tmp_path, EVALUATING).run()
     (tmp_path / "broken").touch()

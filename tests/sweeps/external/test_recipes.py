@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.external.plan import command_of
-from sweeps.external.run import run_external
-from sweeps.plan import expand
-from sweeps.spec import SPECS_DIR, load_spec
-from trainer import keys
-from trainer.record.directory import State, TrialRecord
+from minrl.core import keys
+from minrl.sweeps.external.run import run_external
+from minrl.sweeps.plan import expand
+from minrl.sweeps.program.plan import command_of
+from minrl.sweeps.spec import SPECS_DIR, load_spec
+from minrl.trainer.record.directory import State, TrialRecord
 
 MAIN = """
 import json, os, pathlib, sys

@@ -11,13 +11,13 @@ from pathlib import Path
 import psutil
 import pytest
 
-from sweeps.external import guard
-from sweeps.external.plan import configs
-from sweeps.external.run import run_external
-from trainer.config import TrialConfig
-from trainer.config.program import ProgramConfig
-from trainer.record.directory import State, TrialIdentity, TrialRecord
-from trainer.record.stop_request import request_stop
+from minrl.sweeps.external import guard
+from minrl.sweeps.external.run import run_external
+from minrl.sweeps.program.plan import configs
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.program import ProgramConfig
+from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.record.stop_request import request_stop
 
 pytestmark = pytest.mark.long
 

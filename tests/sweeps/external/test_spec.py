@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 import yaml
 
-from sweeps.plan import differences, expand
-from sweeps.spec import load_spec
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.record.inputs import inputs, refuse_changed
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import differences, expand
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.inputs import inputs, refuse_changed
 
 COMMAND = "python train.py --loss {loss} --seed {seed} --out {dir}"
 

@@ -10,19 +10,19 @@ from pathlib import Path
 
 import pytest
 
-from analysis.runs.planned import Planned, planned_runs
-from analysis.runs.settings import switches
-from analysis.runs.slices import at, read_values
-from analysis.runs.source import open_source
-from sweeps.external.consent import check_consent
-from sweeps.plan import Trial, differences, expand
-from sweeps.spec import SPECS_DIR, SweepSpec, load_spec
+from minrl.analysis.runs.planned import Planned, planned_runs
+from minrl.analysis.runs.settings import switches
+from minrl.analysis.runs.slices import at, read_values
+from minrl.analysis.runs.source import open_source
+from minrl.core.errors import ConfigError
+from minrl.sweeps.external.consent import check_consent
+from minrl.sweeps.plan import Trial, differences, expand
+from minrl.sweeps.spec import SPECS_DIR, SweepSpec, load_spec
+from minrl.trainer.record.contents import hashes
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.identity import digest
 from tests.in_process import run_minrl
 from tests.trainer.config.test_program import odd_values
-from trainer.errors import ConfigError
-from trainer.record.contents import hashes
-from trainer.record.directory import TrialRecord
-from trainer.record.identity import digest
 
 COMMAND = "train {seed} {x}"
 WAYS = ("variants: {a: {x: VALUE}}", "variants: {a: }\noverrides: {x: VALUE}", "variants: {a: }\naxes: {x: [VALUE]}")

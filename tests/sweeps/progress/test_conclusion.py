@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from sweeps.progress.conclusion import more_seeds
+from minrl.sweeps.progress.conclusion import more_seeds
 
 
 @pytest.mark.parametrize(

@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from sweeps.plan import PLAN_COPY, PLAN_FILE, describe, expand, write_plan
-from sweeps.progress.history import NOTES, add_note, history, read_notes
-from sweeps.progress.ledger import Standing
-from sweeps.spec import load_spec
-from trainer.errors import ConfigError
-from trainer.record.directory import State, Status, TrialRecord
-from trainer.record.results import code_hash
+from minrl.core.errors import ConfigError
+from minrl.sweeps.ledger import TrialState
+from minrl.sweeps.plan import PLAN_COPY, PLAN_FILE, describe, expand, write_plan
+from minrl.sweeps.progress.history import NOTES, add_note, history, read_notes
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.record.directory import State, Status, TrialRecord
+from minrl.trainer.record.results import code_hash
 
 
 @pytest.fixture
@@ -79,5 +79,5 @@ def test_the_terminal_reads_records_whole(runs: Path, minrl: Callable[..., tuple
     record.write_status(Status(State.done, 50, 50, 1.0, 2.0, os.getpid(), "host"))
     (record.path / "config.yaml").write_text("")
     glanced = next(past for past in history(runs, glance=True) if past.name == "first")
-    assert glanced.rows[0].standing is Standing.done
+    assert glanced.rows[0].standing is TrialState.done
     assert "1 failed" in minrl("status")[1]

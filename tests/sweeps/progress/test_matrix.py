@@ -9,20 +9,22 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from sweeps.progress.ledger import Row, Standing
-from sweeps.progress.matrix import matrix, told_apart
-from sweeps.spec import find_spec, load_spec, shipped_specs
-from trainer import keys
+from minrl.core import keys
+from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.matrix import matrix, told_apart
+from minrl.sweeps.spec import find_spec, load_spec, shipped_specs
 
 HELD_OUT = keys.val(keys.VAL_ALL, keys.average_at(4))
 
 
-def _row(label: str, seed: int, standing: Standing = Standing.planned, step: int = 0, accuracy: float = 0.25) -> Row:
+def _row(
+    label: str, seed: int, standing: TrialState = TrialState.planned, step: int = 0, accuracy: float = 0.25
+) -> TrialRow:
     metrics = {HELD_OUT: accuracy} if step else {}
-    return Row(label, seed, {}, f"{label}{seed}", Path(label), standing, step, 50, metrics)
+    return TrialRow(label, seed, {}, f"{label}{seed}", Path(label), standing, step, 50, metrics)
 
 
-def _shown(rows: list[Row], width: int, lines: int | None = None) -> list[str]:
+def _shown(rows: list[TrialRow], width: int, lines: int | None = None) -> list[str]:
     console = Console(file=StringIO(), width=width, color_system=None)
     console.print(matrix(rows, width, lines))
     return [line.rstrip() for line in console.file.getvalue().splitlines()]  # type: ignore[attr-defined]
@@ -34,7 +36,7 @@ def test_every_shipped_sweep_fits_with_a_line_a_variant_and_its_names_are_told_a
     spec = load_spec(find_spec(name))
     points = [dict(zip(spec.axes, values, strict=True)) for values in product(*spec.axes.values())]
     rows = [
-        Row(variant, seed, axes, "id", Path("x"), Standing.running, 49, 50)
+        TrialRow(variant, seed, axes, "id", Path("x"), TrialState.running, 49, 50)
         for seed in spec.seeds
         for variant in spec.variants
         for axes in points
@@ -46,7 +48,7 @@ def test_every_shipped_sweep_fits_with_a_line_a_variant_and_its_names_are_told_a
 
 
 def test_few_seeds_are_told_in_words() -> None:
-    rows = [_row("grpo", 0, Standing.done, 50), _row("grpo", 1, Standing.running, 20, 0.75), _row("raft", 0)]
+    rows = [_row("grpo", 0, TrialState.done, 50), _row("grpo", 1, TrialState.running, 20, 0.75), _row("raft", 0)]
     heading, grpo, raft = _shown(rows, 80)
     assert heading.split() == [
         "variant",
@@ -66,27 +68,27 @@ def test_few_seeds_are_told_in_words() -> None:
 
 
 def test_many_seeds_are_told_in_marks_that_differ_without_colour() -> None:
-    standings = [standing for standing in Standing if standing is not Standing.running]
+    standings = [standing for standing in TrialState if standing is not TrialState.running]
     rows = [_row("grpo", seed, standing) for seed, standing in enumerate(standings)]
-    rows += [_row("grpo", seed, Standing.running, 20) for seed in range(len(standings), 10)]
+    rows += [_row("grpo", seed, TrialState.running, 20) for seed in range(len(standings), 10)]
     heading, grpo, *legend = _shown(rows, 80)
     assert heading.split() == ["variant", *map(str, range(10)), "held-out", "steps"]
     marks = grpo.split()[1:11]
-    assert len(set(marks)) == len(Standing)
+    assert len(set(marks)) == len(TrialState)
     assert marks[len(standings)] == "40"
     for mark, standing in zip(marks, standings, strict=False):
         assert f"{mark} {standing}" in " ".join(legend)
 
 
 def test_accuracy_is_of_the_seeds_that_have_ended_and_in_brackets_before() -> None:
-    begun = [_row("grpo", 0, Standing.running, 10, 0.5), _row("grpo", 1)]
+    begun = [_row("grpo", 0, TrialState.running, 10, 0.5), _row("grpo", 1)]
     assert _shown(begun, 80)[1].split()[4] == "(0.500)"
-    ended = [*begun, _row("grpo", 2, Standing.done, 50, 0.25)]
+    ended = [*begun, _row("grpo", 2, TrialState.done, 50, 0.25)]
     assert "0.250" in _shown(ended, 80)[1]
 
 
 def test_seeds_that_do_not_fit_go_on_in_a_second_line() -> None:
-    rows = [_row("reinforce_remove_all_correct", seed, Standing.done, 50) for seed in range(30)]
+    rows = [_row("reinforce_remove_all_correct", seed, TrialState.done, 50) for seed in range(30)]
     shown = _shown(rows, 80)
     assert " ".join(shown[:2]).split() == [
         *map(str, range(15)),
@@ -99,7 +101,7 @@ def test_seeds_that_do_not_fit_go_on_in_a_second_line() -> None:
 
 
 def test_a_low_terminal_shows_first_where_something_runs() -> None:
-    rows = [_row("done", 0, Standing.done, 50), _row("planned", 0), _row("running", 0, Standing.running, 9)]
+    rows = [_row("done", 0, TrialState.done, 50), _row("planned", 0), _row("running", 0, TrialState.running, 9)]
     _, *shown, legend = _shown(rows, 80, lines=1)
     assert [line.split()[0] for line in shown] == ["running"]
     assert legend.endswith("and 2 more variants")

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.progress import notice
-from sweeps.progress.ledger import Row, Standing
-from sweeps.progress.notice import news, tell
+from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.progress import notice
+from minrl.sweeps.progress.notice import news, tell
 
-FAILED = Row("grpo", 1, {}, "id", Path("x"), Standing.failed, 2, 4, reason="out of memory")
+FAILED = TrialRow("grpo", 1, {}, "id", Path("x"), TrialState.failed, 2, 4, reason="out of memory")
 
 
 class _Hook(BaseHTTPRequestHandler):
@@ -42,7 +42,7 @@ def hook() -> Iterator[str]:
 
 
 def test_news_are_counts_and_the_first_failures() -> None:
-    done = Row("grpo", 0, {}, "id", Path("x"), Standing.done, 4, 4)
+    done = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.done, 4, 4)
     assert news("s", [done, FAILED]) == "s: 1 done, 1 failed. grpo, seed 1: out of memory"
     assert news("s", [FAILED] * 5).endswith("out of memory. and 2 more")
 

@@ -9,20 +9,20 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.plan import Trial, describe, expand, write_plan
-from sweeps.progress.ledger import Row, Standing
-from sweeps.progress.needs import describe_cost, duration_here
-from sweeps.progress.pace import at_once, in_turn, measured, time_left
-from sweeps.spec import SweepSpec
-from trainer import keys
-from trainer.config import ProgramConfig
-from trainer.config.compose import compose
-from trainer.config.machine import available_cores
-from trainer.record.directory import State, Status, TrialRecord
+from minrl.core import keys
+from minrl.sweeps.estimate.needs import describe_cost, duration_here
+from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.plan import Trial, describe, expand, write_plan
+from minrl.sweeps.progress.pace import at_once, in_turn, measured, time_left
+from minrl.sweeps.spec import SweepSpec
+from minrl.trainer.config import ProgramConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.machine import available_cores
+from minrl.trainer.record.directory import State, Status, TrialRecord
 
-PLANNED = Row("grpo", 0, {}, "id", Path("x"), Standing.planned, 0, 10)
-DONE = replace(PLANNED, standing=Standing.done, step=10, started_at=100.0, updated_at=130.0)
-RUNNING = replace(PLANNED, standing=Standing.running, step=5, metrics={keys.PERF_WALL_TIME: 5.0})
+PLANNED = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.planned, 0, 10)
+DONE = replace(PLANNED, standing=TrialState.done, step=10, started_at=100.0, updated_at=130.0)
+RUNNING = replace(PLANNED, standing=TrialState.running, step=5, metrics={keys.PERF_WALL_TIME: 5.0})
 
 
 def test_trials_run_in_turn() -> None:

@@ -10,13 +10,13 @@ from pathlib import Path
 
 from rich.console import Console
 
-from sweeps.progress.ledger import Row, Standing
-from sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
-from sweeps.progress.views import Following, noted, view
-from trainer import keys
-from trainer.record.directory import TrialRecord
+from minrl.core import keys
+from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
+from minrl.sweeps.progress.views import SweepProgress, noted, view
+from minrl.trainer.record.directory import TrialRecord
 
-ROW = Row("grpo", 0, {}, "id", Path("runs/mine/grpo"), Standing.running, 3, 80)
+ROW = TrialRow("grpo", 0, {}, "id", Path("runs/mine/grpo"), TrialState.running, 3, 80)
 
 
 def _told(by_variant: dict[str, dict[str, str]], **terminal: object) -> list[str]:
@@ -61,10 +61,10 @@ def test_a_headline_counts_steps() -> None:
 
 def test_what_ended_early_is_told_with_its_reason() -> None:
     rows = [
-        replace(ROW, standing=Standing.failed, reason="RuntimeError: [red]no[/]"),
-        replace(ROW, seed=1, standing=Standing.diverged, reason="a weight is not finite"),
-        *(replace(ROW, seed=seed, standing=Standing.interrupted) for seed in range(2, 8)),
-        replace(ROW, seed=8, standing=Standing.done),
+        replace(ROW, standing=TrialState.failed, reason="RuntimeError: [red]no[/]"),
+        replace(ROW, seed=1, standing=TrialState.diverged, reason="a weight is not finite"),
+        *(replace(ROW, seed=seed, standing=TrialState.interrupted) for seed in range(2, 8)),
+        replace(ROW, seed=8, standing=TrialState.done),
     ]
     assert [line.plain for line in details(rows)] == [
         *(f"interrupted: grpo, seed {seed}: step 3/80" for seed in range(2, 6)),
@@ -75,7 +75,7 @@ def test_what_ended_early_is_told_with_its_reason() -> None:
 
 
 def test_the_end_of_a_sweep_shows_what_compare_says(tmp_path: Path) -> None:
-    rows = [replace(ROW, variant=label, path=tmp_path, standing=Standing.done) for label in ("grpo", "raft", "lost")]
+    rows = [replace(ROW, variant=label, path=tmp_path, standing=TrialState.done) for label in ("grpo", "raft", "lost")]
     levels = {"grpo": [0.25, 0.5, 0.125], "raft": [0.375, 0.25, nan]}
     outcome = Outcome("grpo", levels, {"raft": "+0.125 ± 0.050 *"}, "raft is above grpo", is_tested=True)
     console = Console(file=StringIO(), width=80)
@@ -96,12 +96,12 @@ def test_without_mlflow_the_summary_has_the_same_estimators(tmp_path: Path) -> N
         record.append_metrics(step, {keys.ROLLOUT_ENTROPY: step / 8, keys.ROLLOUT_KL_K1: float(step > 6)})
     final = {keys.val(keys.VAL_ALL, keys.average_at(4)): 0.5, keys.final(keys.VAL_ALL, keys.average_at(32)): 0.25}
     console = Console(file=StringIO(), width=80)
-    console.print(summary_table([replace(ROW, path=tmp_path, standing=Standing.done, steps=8, metrics=final)], None))
+    console.print(summary_table([replace(ROW, path=tmp_path, standing=TrialState.done, steps=8, metrics=final)], None))
     last = console.file.getvalue().splitlines()[-1]  # type: ignore[attr-defined]
     assert last.split() == ["grpo", "1", "0.250", "0.938", "1.000"]  # (7 / 8 + 8 / 8) / 2
 
 
-def trial(folder: Path, accuracy: float, last: int, **fields) -> Row:
+def trial(folder: Path, accuracy: float, last: int, **fields) -> TrialRow:
     folder.mkdir()
     for step in range(1, last + 1):
         metrics = {keys.val(keys.VAL_ALL, keys.average_at(4)): accuracy, keys.ROLLOUT_ENTROPY: float(step)}
@@ -109,30 +109,30 @@ def trial(folder: Path, accuracy: float, last: int, **fields) -> Row:
     return replace(ROW, path=folder, step=last, metrics={}, **fields)
 
 
-def closing(rows: list[Row]) -> list[list[str]]:
+def closing(rows: list[TrialRow]) -> list[list[str]]:
     console = Console(file=StringIO(), width=100)
     console.print(summary_table(rows, None))
     return [line.split() for line in console.file.getvalue().splitlines()[2:]]  # type: ignore[attr-defined]
 
 
 def test_the_summary_names_an_unfinished_trial_and_does_not_average_it(tmp_path: Path) -> None:
-    done = trial(tmp_path / "a", 0.2, 8, steps=8, standing=Standing.done)
-    interrupted = trial(tmp_path / "b", 0.8, 7, steps=8, seed=1, standing=Standing.interrupted)
+    done = trial(tmp_path / "a", 0.2, 8, steps=8, standing=TrialState.done)
+    interrupted = trial(tmp_path / "b", 0.8, 7, steps=8, seed=1, standing=TrialState.interrupted)
     assert closing([done, interrupted]) == [["grpo", "1", "0.200", "7.500", "1", "interrupted"]]
 
 
 def test_a_variant_with_fewer_steps_has_its_own_late_means_in_the_summary(tmp_path: Path) -> None:
-    long = trial(tmp_path / "a", 0.2, 40, steps=40, standing=Standing.done)
-    short = trial(tmp_path / "b", 0.3, 20, steps=20, variant="short", standing=Standing.done)
+    long = trial(tmp_path / "a", 0.2, 40, steps=40, standing=TrialState.done)
+    short = trial(tmp_path / "b", 0.3, 20, steps=20, variant="short", standing=TrialState.done)
     assert closing([long, short]) == [["grpo", "1", "0.200", "35.500"], ["short", "1", "0.300", "18.000"]]
 
 
 def test_who_watches_a_sweep_reports_the_time_left_of_the_process_that_runs_it(tmp_path: Path) -> None:
-    rows = [replace(ROW, step=20, updated_at=2.0), replace(ROW, seed=1, standing=Standing.planned, step=0)]
-    running = Following(lambda: rows, "mine", "a toy", at_a_time=2, since=1.0, expected=600.0)
+    rows = [replace(ROW, step=20, updated_at=2.0), replace(ROW, seed=1, standing=TrialState.planned, step=0)]
+    running = SweepProgress(lambda: rows, "mine", "a toy", at_a_time=2, since=1.0, expected=600.0)
     running.note(tmp_path)
     rows[0] = replace(rows[0], step=60)
-    watching = Following(lambda: rows, "mine", "a toy", **noted(tmp_path))
+    watching = SweepProgress(lambda: rows, "mine", "a toy", **noted(tmp_path))
     # 20 of 160 steps were taken before; 100 of the other 140 are left.
     assert watching.headline() == "mine: 1 planned, 1 running · 60 of 160 steps · about 7 min left"
     assert noted(tmp_path / "another") == {}
@@ -141,11 +141,11 @@ def test_who_watches_a_sweep_reports_the_time_left_of_the_process_that_runs_it(t
 def test_a_log_tells_of_an_ended_trial_what_the_summary_will() -> None:
     """A step's accuracy is that of a few problems it trains on, and is called so where nothing else is known."""
     step = {keys.REWARD_ACCURACY: 0.5, keys.ROLLOUT_ENTROPY: 0.1, keys.ROLLOUT_KL_K1: 0.02}
-    ended = replace(ROW, standing=Standing.done, step=80, metrics=step)
+    ended = replace(ROW, standing=TrialState.done, step=80, metrics=step)
     evaluated = replace(ended, trial_id="other", metrics={**step, keys.val(keys.VAL_ALL, keys.average_at(4)): 0.25})
     answers = iter([[replace(ROW), replace(ROW, trial_id="other")], [ended, evaluated]])
     console = Console(file=StringIO(), width=100)
-    with view(console, Following(lambda: next(answers), "mine", "a toy")):
+    with view(console, SweepProgress(lambda: next(answers), "mine", "a toy")):
         pass
     assert console.file.getvalue().splitlines() == [  # type: ignore[attr-defined]
         "grpo, seed 0: done at step 80/80, training accuracy 0.500, last entropy 0.100, last KL 0.020",
@@ -154,7 +154,7 @@ def test_a_log_tells_of_an_ended_trial_what_the_summary_will() -> None:
 
 
 def test_trials_that_went_on_after_a_death_are_one_line() -> None:
-    rows = [replace(ROW, seed=seed, standing=Standing.done, died=seed) for seed in range(7)]
+    rows = [replace(ROW, seed=seed, standing=TrialState.done, died=seed) for seed in range(7)]
     told = "resumed after a process had died: grpo, seed 1; grpo, seed 2, 2 times; grpo, seed 3, 3 times; "
     assert [line.plain for line in details(rows)] == [f"{told}grpo, seed 4, 4 times and 2 more"]
-    assert details([replace(ROW, standing=Standing.done)]) == []
+    assert details([replace(ROW, standing=TrialState.done)]) == []

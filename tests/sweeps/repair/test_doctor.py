@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.progress.ledger import Standing, read_ledger
-from trainer.bases.kept import ANSWERS
-from trainer.record.directory import TrialRecord
+from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.trainer.bases.kept import ANSWERS
+from minrl.trainer.record.directory import TrialRecord
 
 Minrl = Callable[..., tuple[int, str]]
 
@@ -61,7 +61,7 @@ def test_what_is_damaged_is_named_and_mended_by_the_command_that_is_told(
 
     code, printed = minrl("sweep", spec, "--offline")
     assert code == 0, printed
-    assert [row.standing for row in read_ledger(sweep)] == [Standing.done] * 4
+    assert [row.standing for row in read_ledger(sweep)] == [TrialState.done] * 4
     assert minrl("doctor") == (0, "nothing is wrong\n")
     assert weights.read_bytes() == whole
     for trial in (first, second):

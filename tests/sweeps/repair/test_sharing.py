@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from mlflow import MlflowClient
 
-from sweeps.repair.sharing import sent_in_background
-from trainer import keys
-from trainer.config.compose import compose
-from trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from trainer.record.identity import trial_id
-from trainer.tracking.store import Tracking
+from minrl.core import keys
+from minrl.sweeps.reuse.sharing import sent_in_background
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.tracking.store import Tracking
 
 
 def _done(path: Path, seed: int) -> Path:

@@ -12,17 +12,17 @@ import pytest
 from mlflow import MlflowClient
 from rich.console import Console
 
-from sweeps.plan import describe, expand, write_plan
-from sweeps.repair.doctor import repair
-from sweeps.repair.leftovers import locked
-from sweeps.repair.store_faults import examine_store
-from sweeps.repair.syncing import sync
-from sweeps.spec import SweepSpec
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.errors import ConfigError
-from trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from trainer.record.results import code_hash
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.repair.doctor import repair
+from minrl.sweeps.repair.leftovers import locked
+from minrl.sweeps.repair.store_faults import examine_store
+from minrl.sweeps.repair.syncing import sync
+from minrl.sweeps.spec import SweepSpec
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.results import code_hash
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
 STEPS = 5

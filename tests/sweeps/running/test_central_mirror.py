@@ -10,12 +10,12 @@ import pytest
 from mlflow import MlflowClient
 from mlflow.entities import Run
 
-from sweeps.running import central_mirror
-from sweeps.running.central_mirror import sent_from_here
-from trainer import keys
-from trainer.config.compose import compose
-from trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
-from trainer.tracking.store import Tracking, prepare_store
+from minrl.core import keys
+from minrl.sweeps.running import central_mirror
+from minrl.sweeps.running.central_mirror import sent_from_here
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.tracking.store import Tracking, prepare_store
 
 
 def wait_for(client: MlflowClient, points: int) -> Run:

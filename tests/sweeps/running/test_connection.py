@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import ray
 
-from sweeps.running.connection import _options, connected
-from sweeps.running.stopping import StopRequest
-from trainer.config.compose import compose
-from trainer.errors import MachineError
+from minrl.core.errors import MachineError
+from minrl.sweeps.running.connection import _options, connected
+from minrl.sweeps.stopping import StopRequest
+from minrl.trainer.config.compose import compose
 
 ROOT = Path(__file__).parents[3]
 

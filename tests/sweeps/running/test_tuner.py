@@ -13,8 +13,8 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from sweeps.running.connection import _wait_for
-from trainer.record.owner import runs
+from minrl.sweeps.running.connection import _wait_for
+from minrl.trainer.record.owner import is_alive
 
 pytestmark = pytest.mark.long
 
@@ -27,8 +27,8 @@ sys.exit(subprocess.run([sys.executable, "-c", sys.argv[1]]).returncode)
 """
 RAY = """
 import time
-from sweeps.running.stopping import StopRequest
-from sweeps.running.connection import connected
+from minrl.sweeps.stopping import StopRequest
+from minrl.sweeps.running.connection import connected
 from pathlib import Path
 with connected(None, StopRequest(Path("stop"), None), [], None):
     begun = time.monotonic()
@@ -46,11 +46,11 @@ def zombie() -> Iterator[int]:
 
 def test_who_has_ended_does_not_run(zombie: int) -> None:
     assert psutil.pid_exists(zombie)
-    assert not runs(zombie)
-    assert runs(os.getpid())
+    assert not is_alive(zombie)
+    assert is_alive(os.getpid())
     gone = subprocess.Popen([sys.executable, "-c", ""])
     gone.wait()
-    assert not runs(gone.pid)
+    assert not is_alive(gone.pid)
 
 
 def test_waiting_ends_with_the_processes_or_with_the_patience(zombie: int) -> None:
@@ -97,7 +97,7 @@ def test_a_trial_replaces_no_attribute_of_tune() -> None:
     """Its first attempt would fail, and the second one, which retries allow, would hide that."""
     from ray.tune import Trainable  # here, because the fast tests collect this file, too
 
-    from sweeps.running.trial import SweepTrial
+    from minrl.sweeps.running.trial import SweepTrial
 
     of_tune = set(re.findall(r"self\.(\w+)", inspect.getsource(Trainable)))
     assert "_storage" in of_tune

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.plan import expand
-from sweeps.spec import find_spec, load_spec
-from sweeps.spec_values import Tuned
-from sweeps.tuning.file import place, write_tuned
-from sweeps.tuning.grid import grid_of
-from sweeps.tuning.search import LEARNING_RATE, tuning_sweep
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import find_spec, load_spec
+from minrl.sweeps.spec_values import Tuned
+from minrl.sweeps.tuning.file import place, write_tuned
+from minrl.sweeps.tuning.grid import grid_of
+from minrl.sweeps.tuning.search import LEARNING_RATE, tuning_sweep
 
 SPEC = """
 # Does it help? A second sentence.

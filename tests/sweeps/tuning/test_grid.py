@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from sweeps.tuning.grid import Values, best, grid_of, read_over, widened
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.sweeps.tuning.grid import Values, best, grid_of, read_over, widened
 
 LR = "optim.lr"
 

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from analysis.compare.comparisons import PairedDifference, compare
-from analysis.runs import Runs
-from analysis.runs.pool import pool
-from sweeps.tuning.grid import best, grid_of, widened
-from sweeps.tuning.measured import mean_accuracies
+from minrl.analysis.compare.comparisons import PairedDifference, compare
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.pool import pool
+from minrl.core.errors import ConfigError
+from minrl.sweeps.tuning.grid import best, grid_of, widened
+from minrl.sweeps.tuning.search import mean_accuracies
 from tests.analysis.conftest import SCORE, Planted
-from trainer.errors import ConfigError
 
 LR = "optim.lr_scale"
 BEST_AT = {"bold": 9.0, "careful": 1.0}

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.workers.gpus import VISIBLE, reserved
-from trainer.files import read_json, write_json
+from minrl.core.files import read_json, write_json
+from minrl.sweeps.workers.gpus import VISIBLE, reserved
 
 
 @pytest.fixture

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.progress.ledger import Row, Standing
-from sweeps.workers.leases import Claim, Leases
-from sweeps.workers.presence import Presence
-from sweeps.workers.shared_folder import SharedFolder
+from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.storage.presence import Presence
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.workers.leases import Claim, Leases
 
 Join = Callable[..., Leases]
 
@@ -22,15 +22,15 @@ def join(tmp_path: Path) -> Join:
     """Adds a worker that begins while the trial is as in the given row."""
     with ExitStack() as ends:
 
-        def begin(row: Row | None = None) -> Leases:
+        def begin(row: TrialRow | None = None) -> Leases:
             shared = SharedFolder(tmp_path)
             return Leases(shared, ends.enter_context(Presence(shared)).name, [row or trial(tmp_path)])
 
         yield begin
 
 
-def trial(sweep: Path, standing: Standing = Standing.planned, step: int = 0) -> Row:
-    return Row("grpo", 0, {}, "1" * 16, sweep / "grpo-seed0-11111111", standing, step, 9)
+def trial(sweep: Path, standing: TrialState = TrialState.planned, step: int = 0) -> TrialRow:
+    return TrialRow("grpo", 0, {}, "1" * 16, sweep / "grpo-seed0-11111111", standing, step, 9)
 
 
 def test_of_many_workers_one_gets_the_trial(tmp_path: Path, join: Join) -> None:
@@ -60,7 +60,7 @@ def test_a_worker_that_has_missed_a_lease_cannot_take_the_trial(tmp_path: Path, 
 def test_deaths_without_progress_are_counted(tmp_path: Path, join: Join) -> None:
     mine, lease, died = join(), None, []
     for step in (0, 0, 0, 4, 4):  # the trial's step each time that it is taken
-        row = trial(tmp_path, Standing.interrupted, step)
+        row = trial(tmp_path, TrialState.interrupted, step)
         assert mine.claim(row, lease) is Claim.free
         lease = mine.take(row, lease)
         assert lease is not None
@@ -69,10 +69,10 @@ def test_deaths_without_progress_are_counted(tmp_path: Path, join: Join) -> None
 
 
 def test_a_failed_trial_is_free_once_for_workers_that_start_afterwards(tmp_path: Path, join: Join) -> None:
-    first, second, failed = join(), join(), trial(tmp_path, Standing.failed, 3)
+    first, second, failed = join(), join(), trial(tmp_path, TrialState.failed, 3)
     lease = first.take(trial(tmp_path), None)
     assert lease is not None
-    during = join(trial(tmp_path, Standing.running, 2))
+    during = join(trial(tmp_path, TrialState.running, 2))
     first.give_back(lease)
     newest = first.newest()[failed.path.name]
     assert {leases.claim(failed, newest) for leases in (first, second, during)} == {Claim.over}
@@ -84,10 +84,10 @@ def test_a_failed_trial_is_free_once_for_workers_that_start_afterwards(tmp_path:
     assert later.claim(failed, later.newest()[failed.path.name]) is Claim.over
 
 
-@pytest.mark.parametrize("standing", [Standing.done, Standing.diverged, Standing.stopped])
-def test_a_finished_trial_is_over(standing: Standing, tmp_path: Path, join: Join) -> None:
+@pytest.mark.parametrize("standing", [TrialState.done, TrialState.diverged, TrialState.stopped])
+def test_a_finished_trial_is_over(standing: TrialState, tmp_path: Path, join: Join) -> None:
     assert join().claim(trial(tmp_path, standing, 9), None) is Claim.over
 
 
 def test_a_trial_that_a_vanished_driver_left_running_is_not_taken_yet(tmp_path: Path, join: Join) -> None:
-    assert join().claim(trial(tmp_path, Standing.running, 9), None) is Claim.unclear
+    assert join().claim(trial(tmp_path, TrialState.running, 9), None) is Claim.unclear

@@ -11,12 +11,12 @@ from threading import Event
 
 import pytest
 
-from sweeps.running.stopping import STOP_FILE, stop_requested
-from sweeps.workers import presence
-from sweeps.workers.presence import PROCESS, Life, Others, Presence, stop_workers, workers
-from sweeps.workers.shared_folder import WORKERS, SharedFolder
-from trainer.files import write_json
-from trainer.record.owner import REMOTE_SILENCE_S
+from minrl.core.files import write_json
+from minrl.sweeps.stopping import STOP_FILE, stop_requested
+from minrl.sweeps.storage import presence
+from minrl.sweeps.storage.presence import PROCESS, Life, Others, Presence, stop_workers, workers
+from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
+from minrl.trainer.record.owner import REMOTE_SILENCE_S
 
 FAR = "far.away-1-00000000"
 
@@ -75,7 +75,7 @@ def wait_until(reached: Callable[[], bool]) -> None:
 
 def test_nobody_is_gone_because_the_storage_was_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     now = [1000.0]
-    monkeypatch.setattr("sweeps.workers.presence.time.monotonic", lambda: now[0])
+    monkeypatch.setattr("minrl.sweeps.storage.presence.time.monotonic", lambda: now[0])
     others = Others(SharedFolder(tmp_path))
     beats(tmp_path, 1.0)
     found = []
@@ -90,7 +90,7 @@ def test_a_worker_elsewhere_is_gone_after_minutes_of_silence(
     ahead: float, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = [1000.0]
-    monkeypatch.setattr("sweeps.workers.presence.time.monotonic", lambda: now[0])
+    monkeypatch.setattr("minrl.sweeps.storage.presence.time.monotonic", lambda: now[0])
     others, begun = Others(SharedFolder(tmp_path)), time.time() + ahead
     beats(tmp_path, begun)
     assert others.life(FAR) is Life.silent  # it may have died hours ago

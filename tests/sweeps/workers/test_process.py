@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.external.plan import configs
-from sweeps.running.job import Job
-from sweeps.workers.process import DIED, End, TrialProcess
-from trainer.config import ProgramConfig
-from trainer.record.directory import State, TrialIdentity, TrialRecord
-from trainer.record.inputs import inputs
+from minrl.sweeps.program.plan import configs
+from minrl.sweeps.running.job import Job
+from minrl.sweeps.workers.process import DIED, ProcessEnd, TrialProcess
+from minrl.trainer.config import ProgramConfig
+from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.record.inputs import inputs
 
 pytestmark = pytest.mark.long
 
@@ -37,7 +37,7 @@ def new_child(before: list[BaseProcess]) -> BaseProcess:
 
 def assert_trains(process: TrialProcess, given: Job) -> None:
     process.begin(given)
-    assert process.wait(120) == End()
+    assert process.wait(120) == ProcessEnd()
     status = TrialRecord(given.path).status()
     assert status is not None
     assert status.state is State.done
@@ -48,7 +48,7 @@ def test_a_process_that_dies_before_it_reads_its_job_is_tried_again(tmp_path: Pa
     with TrialProcess() as process:
         process.begin(job(tmp_path, 0))
         new_child(before).kill()
-        assert process.wait(120) == End(DIED, again=True)
+        assert process.wait(120) == ProcessEnd(DIED, again=True)
         assert_trains(process, job(tmp_path, 0))
 
 
@@ -59,7 +59,7 @@ def test_a_process_that_dies_while_its_job_is_sent_is_tried_again(tmp_path: Path
     with TrialProcess() as process:
         killer.start()
         process.begin(large)
-        assert process.wait(120) == End(DIED, again=True)
+        assert process.wait(120) == ProcessEnd(DIED, again=True)
 
 
 def test_an_idle_process_that_died_is_replaced(tmp_path: Path) -> None:

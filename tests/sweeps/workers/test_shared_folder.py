@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.running.stopping import STOP_FILE, stop_requested
-from sweeps.running.storage import Copy, Storage
-from sweeps.workers.leases import Leases
-from sweeps.workers.presence import Life, Others, Presence, stop_workers, workers
-from sweeps.workers.shared_folder import StoredFolder
+from minrl.core.errors import ConfigError
+from minrl.sweeps.stopping import STOP_FILE, stop_requested
+from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.sweeps.storage.presence import Life, Others, Presence, stop_workers, workers
+from minrl.sweeps.storage.shared_folder import StoredFolder
+from minrl.sweeps.workers.leases import Leases
 from tests.sweeps.workers.test_leases import trial
-from trainer.errors import ConfigError
 
 Minrl = Callable[..., tuple[int, str]]
 

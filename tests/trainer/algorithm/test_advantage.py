@@ -16,12 +16,12 @@ from functools import cache
 import pytest
 import torch
 
-from trainer.algorithm.advantage import Credit, assign
-from trainer.config import AlgorithmConfig
-from trainer.config.compose import compose
-from trainer.config.preset_files import foresee, presets
-from trainer.errors import ConfigError
-from trainer.rollout import Group, Verdict
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.advantage import Credit, assign
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.preset_files import precompose, presets
+from minrl.trainer.rollout import Group, Verdict
 
 MakeGroup = Callable[..., Group]
 REJECTED = None
@@ -114,7 +114,7 @@ BY_HAND: dict[str, Row] = {
 
 @cache
 def algorithm(*overrides: str) -> AlgorithmConfig:
-    foresee(presets("algorithm"))  # all at the price of one
+    precompose(presets("algorithm"))  # all at the price of one
     return compose(overrides).algorithm
 
 

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from trainer.algorithm.advantage import Credit
-from trainer.algorithm.batch import MiniBatch, Sample, cut, with_gradient
-from trainer.config import AlgorithmConfig
-from trainer.policy.packing import MicroBatch, deal, pack
-from trainer.rollout import Group
+from minrl.trainer.algorithm.advantage import Credit
+from minrl.trainer.algorithm.batch import MiniBatch, Sample, cut, with_gradient
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.policy.packing import MicroBatch, deal, pack
+from minrl.trainer.rollout import Group
 
 MakeGroup = Callable[..., Group]
 

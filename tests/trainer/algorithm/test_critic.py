@@ -13,19 +13,19 @@ import pytest
 import torch
 from torch import Tensor
 
-from trainer import keys
-from trainer.algorithm.advantage import Credit, TokenCredit, assign
-from trainer.algorithm.batch import MiniBatch, cut
-from trainer.algorithm.critic import critique, explained_variance, gae, value_terms
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from trainer.config.compose import compose
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError, DivergedError
-from trainer.measure import measure
-from trainer.policy.collate import collate
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.policy.value_model import Critic
-from trainer.rollout import Group, Scores
+from minrl.core import keys
+from minrl.core.errors import ConfigError, DivergedError
+from minrl.trainer.algorithm.advantage import Credit, TokenCredit, assign
+from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.algorithm.critic import critique, explained_variance, gae, value_terms
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.collate import collate
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.policy.value_model import Critic
+from minrl.trainer.rollout import Group, Scores
+from minrl.trainer.step.measure import measure
 
 MakeGroup = Callable[..., Group]
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)

@@ -8,19 +8,19 @@ from pathlib import Path
 
 import pytest
 
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.custom_check import check_functions, learns_without_advantage
-from trainer.config import AlgorithmConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.rollout import Group
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.custom_check import check_functions, learns_without_advantage
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.rollout import Group
 
 MakeGroup = Callable[..., Group]
 
 MODULE = """
 import torch
 from statistics import stdev
-from trainer.algorithm import compares_responses
+from minrl.trainer.algorithm import compares_responses
 
 def reinforce(batch, scale: float = 1.0):
     return -scale * batch.advantages * (batch.logprobs - batch.old_logprobs).exp()

@@ -12,10 +12,10 @@ import pytest
 import torch
 from torch import Tensor
 
-from trainer.algorithm.loss import kl_terms, token_terms, token_weights
-from trainer.config import AlgorithmConfig
-from trainer.config.choices import Denominator, KlLossType, LossAggMode, Ratio
-from trainer.config.compose import compose
+from minrl.trainer.algorithm.loss import kl_terms, token_terms, token_weights
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.choices import Denominator, KlLossType, LossAggMode, Ratio
+from minrl.trainer.config.compose import compose
 
 MAX_LENGTH = 8
 PLAIN = AlgorithmConfig(clip_ratio_low=None, clip_ratio_high=None)

@@ -16,13 +16,13 @@ import numpy as np
 import pytest
 import torch
 
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import cut
-from trainer.algorithm.custom_check import check_functions
-from trainer.algorithm.loss import sampler_correction, token_terms, token_weights
-from trainer.config import AlgorithmConfig
-from trainer.config.compose import compose
-from trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import cut
+from minrl.trainer.algorithm.custom_check import check_functions
+from minrl.trainer.algorithm.loss import sampler_correction, token_terms, token_weights
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 HERE = Path(__file__).parent
 ROWS: dict[str, dict[str, Any]] = json.loads((HERE / "other_trainers.json").read_text())

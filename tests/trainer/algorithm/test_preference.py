@@ -12,18 +12,18 @@ import pytest
 import torch
 from torch import Tensor
 
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import MiniBatch, cut
-from trainer.algorithm.loss import preference_terms
-from trainer.algorithm.preference import pairs
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from trainer.config.compose import compose
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.policy.packing import pack_pairs
-from trainer.rollout import Group, Scores, Verdict
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.algorithm.loss import preference_terms
+from minrl.trainer.algorithm.preference import pairs
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.policy.packing import pack_pairs
+from minrl.trainer.rollout import Group, Scores, Verdict
 
 MakeGroup = Callable[..., Group]
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)

@@ -10,10 +10,10 @@ import pytest
 import torch
 from torch import Tensor
 
-from trainer.algorithm.advantage import Credit, assign
-from trainer.algorithm.zero_variance import weigh_zero_variance
-from trainer.config.compose import compose
-from trainer.rollout import Group
+from minrl.trainer.algorithm.advantage import Credit, assign
+from minrl.trainer.algorithm.zero_variance import weigh_zero_variance
+from minrl.trainer.config.compose import compose
+from minrl.trainer.rollout import Group
 
 MakeGroup = Callable[..., Group]
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-import trainer.answers.worker as worker
+import minrl.trainer.answers.worker as worker
 
 KEPT: list[bytearray] = []
 

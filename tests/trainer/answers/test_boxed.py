@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from trainer.answers.boxed import MAX_ANSWER_CHARACTERS, last_boxed
+from minrl.trainer.answers.boxed import MAX_ANSWER_CHARACTERS, last_boxed
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.answers.canonical import canonical
+from minrl.trainer.answers.canonical import canonical
 
 
 @pytest.mark.parametrize(

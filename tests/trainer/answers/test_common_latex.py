@@ -15,8 +15,8 @@ pytest.importorskip("math_verify", reason="needs Math-Verify")
 from latex2sympy2_extended import latex2sympy
 from latex2sympy2_extended.latex2sympy2 import ConversionConfig
 
-from trainer.answers.common_latex import read
-from trainer.answers.notation import clean
+from minrl.trainer.answers.common_latex import read
+from minrl.trainer.answers.notation import clean
 
 CONFIG = ConversionConfig(lowercase_symbols=False)
 ATOMS = ["2", "17", "0", "1.5", "x", "y", "n", r"\pi ", r"\theta ", "e", "i", "x_{1}", "T", "d"]

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from trainer.answers import Expects, Reference
-from trainer.answers.forms import near_misses, other_forms
-from trainer.answers.pool import CheckerPool
-from trainer.rollout import Verdict
+from minrl.trainer.answers import Expects, Reference
+from minrl.trainer.answers.forms import near_misses, other_forms
+from minrl.trainer.answers.pool import CheckerPool
+from minrl.trainer.rollout import Verdict
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 

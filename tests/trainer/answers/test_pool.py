@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from trainer.answers import Expects, Reference, processes
-from trainer.answers.pool import WORKER, CheckerPool, Pair
-from trainer.answers.processes import WorkerError, _Process
-from trainer.rollout import Verdict
+from minrl.trainer.answers import Expects, Reference, processes
+from minrl.trainer.answers.pool import WORKER, CheckerPool, Pair
+from minrl.trainer.answers.processes import WorkerError, _Process
+from minrl.trainer.rollout import Verdict
 
 pytestmark = pytest.mark.long
 pytest.importorskip("math_verify", reason="needs Math-Verify")

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from trainer.answers import Expects, Reference, Take
-from trainer.answers.pool import CheckerPool
-from trainer.answers.take import taken
-from trainer.rollout import Verdict
+from minrl.trainer.answers import Expects, Reference, Take
+from minrl.trainer.answers.pool import CheckerPool
+from minrl.trainer.answers.take import taken
+from minrl.trainer.rollout import Verdict
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from trainer.answers import Take
-from trainer.answers.take import given, taken
+from minrl.trainer.answers import Take
+from minrl.trainer.answers.take import given, taken
 
 
 @pytest.mark.parametrize(

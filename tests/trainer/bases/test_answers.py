@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from trainer.bases.answers import BaseAnswers
-from trainer.bases.kept import ANSWERS
-from trainer.config import TrialConfig
-from trainer.record.directory import BASE_WEIGHTS, TrialIdentity, TrialRecord
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.bases.answers import BaseAnswers
+from minrl.trainer.bases.kept import ANSWERS
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import BASE_WEIGHTS, TrialIdentity, TrialRecord
+from minrl.trainer.rollout import Problem, Rollout
 
 Compose = Callable[..., TrialConfig]
 PROBLEMS = [Problem(name, f"{name}?", "2", "sums", "easy") for name in ("a", "b")]

@@ -11,11 +11,11 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
-from trainer.bases.ensure import ensure_base
-from trainer.config import TrialConfig
-from trainer.errors import ConfigError
-from trainer.policy.model import character_tokenizer
-from trainer.record.identity import base_hash
+from minrl.core.errors import ConfigError
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.policy.model import character_tokenizer
+from minrl.trainer.record.identity import base_hash
 
 Compose = Callable[..., TrialConfig]
 QUICK = ("model.base.skill_steps=4", "model.base.habit_steps=2")

@@ -15,15 +15,15 @@ from threading import Thread
 
 import pytest
 
-from trainer import former
-from trainer.bases.ensure import ensure_base
-from trainer.config import ModelConfig, SftRecipe, TrialConfig
-from trainer.config.compose import compose, from_dict, to_dict
-from trainer.config.machine import check_hub, check_model
-from trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, place_of
-from trainer.errors import ConfigError, MissingError
-from trainer.record.contents import hashes
-from trainer.record.identity import base_hash, trial_id
+from minrl.core import former
+from minrl.core.errors import ConfigError, MissingError
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config import ModelConfig, SftRecipe, TrialConfig
+from minrl.trainer.config.compose import compose, from_dict, to_dict
+from minrl.trainer.config.machine import check_hub, check_model
+from minrl.trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, place_of
+from minrl.trainer.record.contents import hashes
+from minrl.trainer.record.identity import base_hash, trial_id
 
 NAME = "smollm2_135m"
 ORIGINAL = ON_THE_HUB[NAME]
@@ -81,8 +81,8 @@ def test_trials_that_began_with_a_copy_resume_with_it(copy: Path, tmp_path: Path
 def test_a_copy_needs_no_network(copy: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The sweep file says the original, and its trials resume with the copy."""
     check_hub.cache_clear()  # another test may have asked
-    monkeypatch.setattr("trainer.config.machine.is_cached", lambda name, file: False)
-    monkeypatch.setattr("trainer.config.machine.why_not_on_hub", lambda kind, name: "the Hub does not answer")
+    monkeypatch.setattr("minrl.trainer.config.machine.is_cached", lambda name, file: False)
+    monkeypatch.setattr("minrl.trainer.config.machine.why_not_on_hub", lambda kind, name: "the Hub does not answer")
     config = replace(compose([]), model=ModelConfig(path=ORIGINAL))
     check_model(config, copy.parents[1])
     with pytest.raises(MissingError, match=rf"^model\.path='{ORIGINAL}' is not a folder here, and the Hub does not"):

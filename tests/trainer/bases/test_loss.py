@@ -6,11 +6,11 @@ import pytest
 import torch
 from transformers import PreTrainedModel
 
-from trainer.bases.loss import differentiate, encode, lengths
-from trainer.config import ModelConfig
-from trainer.config.choices import Architecture
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.bases.loss import differentiate, encode, lengths
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 TOKENIZER = character_tokenizer()
 SAID = (("1+2=", "1+2=3#3"), ("12+7=", "#19"), ("4+5+6=", "4+5=9,9+6=15#15"), ("9=", "#9"), ("30+1=", "#31"))

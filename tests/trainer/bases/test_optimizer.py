@@ -6,10 +6,10 @@ import pytest
 import torch
 from torch.nn import Parameter
 
-from trainer.bases.optimizer import Muon, ToyOptimizer, orthogonal_parts
-from trainer.config import ModelConfig
-from trainer.config.choices import Architecture
-from trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.bases.supervise import Muon, ToyOptimizer, orthogonal_parts
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.policy.model import build_model, character_tokenizer
 
 SHAPES = ((8, 8), (24, 8), (8, 8), (8, 24))
 

@@ -13,22 +13,21 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer.bases.ensure import ensure_base
-from trainer.bases.loss import encode
-from trainer.bases.sft import examples, fine_tune
-from trainer.config import AlgorithmConfig, BaseRecipe, ModelConfig, SftRecipe, TrialConfig
-from trainer.config.choices import Architecture, Dtype
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.policy.collate import collate
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
-from trainer.policy.prompts import encode_prompt
-from trainer.record.identity import base_hash
-from trainer.rollout import Problem, Verdict
-from trainer.tasks import Task, load_task
-from trainer.tasks.prepared import PreparedProblem, write_prepared
-from trainer.tasks.verify import close
+from minrl.core.errors import ConfigError
+from minrl.trainer.bases.ensure import ensure_base, examples, fine_tune
+from minrl.trainer.bases.loss import encode
+from minrl.trainer.config import AlgorithmConfig, BaseRecipe, ModelConfig, SftRecipe, TrialConfig
+from minrl.trainer.config.choices import Architecture, Dtype
+from minrl.trainer.config.compose import compose
+from minrl.trainer.policy.collate import collate
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.policy.prompts import encode_prompt
+from minrl.trainer.record.identity import base_hash
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks import Task, load_task
+from minrl.trainer.tasks.prepared import PreparedProblem, write_prepared
+from minrl.trainer.tasks.verify import close
 
 TEMPLATE = "{% for m in messages %}<{{ m.role }}>{{ m.content }}{% endfor %}<assistant>"
 Configure = Callable[..., TrialConfig]

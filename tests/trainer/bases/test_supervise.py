@@ -8,18 +8,17 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer.bases import supervise
-from trainer.bases.ensure import ensure_base
-from trainer.bases.loss import lengths
-from trainer.bases.optimizer import ToyOptimizer
-from trainer.bases.supervise import _batches, _halves, _learned
-from trainer.config import TrialConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.files import read_json
-from trainer.generators.native_generator import NativeGenerator
-from trainer.policy.model import character_tokenizer, load_policy, load_tokenizer
-from trainer.tasks import DemonstratedTask, load_task
+from minrl.core.errors import ConfigError
+from minrl.core.files import read_json
+from minrl.trainer.bases import supervise
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.bases.loss import lengths
+from minrl.trainer.bases.supervise import ToyOptimizer, _batches, _halves, _learned
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.policy.model import character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.tasks import DemonstratedTask, load_task
 
 Compose = Callable[..., TrialConfig]
 

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from minrl.cli import consent
+from minrl.cli.consent import with_consent
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import AlgorithmConfig, TaskConfig
+from minrl.trainer.record.own_code import CODE, code_of
+from minrl.trainer.tasks.permission import check_algorithm_code, check_code
 from tests.conftest import Minrl
-from trainer.cli import consent
-from trainer.cli.consent import with_consent
-from trainer.config import AlgorithmConfig, TaskConfig
-from trainer.errors import ConfigError
-from trainer.record.own_code import CODE, code_of
-from trainer.tasks.permission import check_algorithm_code, check_code
 
-TASK = "from trainer.tasks.arithmetic import ArithmeticTask\n\nclass Own(ArithmeticTask): ...\n"
+TASK = "from minrl.trainer.tasks.arithmetic import ArithmeticTask\n\nclass Own(ArithmeticTask): ...\n"
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def test_code_that_a_trial_here_has_run_may_run_again_until_it_changes(here: Pat
     ran(runs, code_of(TaskConfig("ran_before:Own")))
     assert with_consent(["other"], ["ran_before:Own", "arithmetic"], runs) == ["other", "ran_before"]
     file.write_text(TASK + "print('changed')\n")
-    from trainer.record import task_sources
+    from minrl.trainer.record import task_sources
 
     task_sources.foreign_source_hash.cache_clear()
     assert with_consent([], ["ran_before:Own"], runs) == []
@@ -96,5 +96,5 @@ def test_a_custom_loss_needs_the_same_permission_as_a_task(here: Path, minrl: Mi
 def test_of_minrl_itself_a_file_may_name_the_methods_alone(here: Path, monkeypatch) -> None:
     monkeypatch.setenv("PYTHONPATH", "")
     check_algorithm_code(AlgorithmConfig(loss="trainer.algorithm.methods.sapo:loss"), (), here)
-    with pytest.raises(ConfigError, match=r"--allow-code trainer\.files"):
-        check_algorithm_code(AlgorithmConfig(loss="trainer.files:write_json"), (), here)
+    with pytest.raises(ConfigError, match=r"--allow-code minrl\.core\.files"):
+        check_algorithm_code(AlgorithmConfig(loss="minrl.core.files:write_json"), (), here)

@@ -15,15 +15,15 @@ import pyarrow.parquet as pq
 import pytest
 from rich.console import Console
 
-from trainer.appraisal.appraise import By
-from trainer.appraisal.measures import Lengths, Measures
-from trainer.appraisal.sampling import Standing
-from trainer.cli.evaluation import measure_tables, standing_line
-from trainer.cli.responses import chosen, shortened
-from trainer.config import ModelConfig
-from trainer.config.choices import Architecture
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Group
+from minrl.cli.evaluation import measure_tables, standing_line
+from minrl.cli.responses import chosen, shortened
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.evaluation.measures import Lengths, Measures
+from minrl.trainer.evaluation.run import By
+from minrl.trainer.evaluation.sampling import SamplingProgress
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Group
 
 ROOT = Path(__file__).parents[3]
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
@@ -93,7 +93,7 @@ def test_as_json_stdout_holds_the_summary_and_nothing_else(minrl: Minrl, models:
 def test_ctrl_c_ends_at_once_in_one_line(
     models: list[str], tmp_path: Path, environment: dict[str, str], when: str
 ) -> None:
-    command = [sys.executable, str(ROOT / "minrl.py"), "evaluate", models[0], "--out", "out", "--k", "64"]
+    command = [sys.executable, "-P", "-m", "minrl", "evaluate", models[0], "--out", "out", "--k", "64"]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=pipe, stderr=pipe, text=True) as run:
         assert run.stdout is not None
@@ -163,9 +163,9 @@ def test_what_is_undefined_is_a_dash() -> None:
 
 
 def test_progress_is_extrapolated_from_what_is_done() -> None:
-    assert standing_line(Standing(0, 500, "sampling", None), 3.0) == "0/500 problems  sampling"
+    assert standing_line(SamplingProgress(0, 500, "sampling", None), 3.0) == "0/500 problems  sampling"
     assert (
-        standing_line(Standing(100, 500, "checking", 0.25), 30.0)
+        standing_line(SamplingProgress(100, 500, "checking", 0.25), 30.0)
         == "100/500 problems  average 0.250  checking  2:00 left"
     )
 

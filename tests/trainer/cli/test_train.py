@@ -15,15 +15,15 @@ from pathlib import Path
 import pytest
 from mlflow import MlflowClient
 
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.installation import program
+from minrl.trainer.display.progress import held_out_accuracy
+from minrl.trainer.forecast.estimate import estimate
+from minrl.trainer.forecast.memory import GIB
+from minrl.trainer.record.directory import MetricLine, State, TrialRecord
+from minrl.trainer.trial.preflight import longest_prompt
 from tests.command import Command
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.cli.progress import held_out_accuracy
-from trainer.forecast.estimate import estimate
-from trainer.forecast.memory import GIB
-from trainer.installation import program
-from trainer.preflight import longest_prompt
-from trainer.record.directory import MetricLine, State, TrialRecord
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 

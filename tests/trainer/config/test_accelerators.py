@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from trainer.config.accelerators import ACCELERATORS, Machine, machine_of
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.accelerators import ACCELERATORS, Machine, machine_of
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.config.cautions import cautions
-from trainer.config.compose import compose
+from minrl.trainer.config.cautions import cautions
+from minrl.trainer.config.compose import compose
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from trainer.config.compose import compose, compose_on
-from trainer.config.preset_files import presets
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.compose import compose, compose_on
+from minrl.trainer.config.preset_files import presets
 
 OWN = ["task=own", "task.name=module:Class"]
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer.config import TrialConfig, device
-from trainer.config.compose import compose
-from trainer.config.device import ask_for_same_bits, pick_device, same_bits_backward
-from trainer.errors import MissingError
+from minrl.core.errors import MissingError
+from minrl.trainer.config import TrialConfig, device
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.device import ask_for_same_bits, pick_device, same_bits_backward
 
 ON_GPU = ["resources.gpus=1"]
 Gpus = Callable[[int, bool], None]

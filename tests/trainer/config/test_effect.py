@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from sweeps.plan import expand
-from sweeps.spec import load_spec
-from trainer.appraisal.settings import configure
-from trainer.config import TrialConfig
-from trainer.config.compose import compose
-from trainer.config.effect import (
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.effect import (
     UNREAD_BY_BASE,
     UNREAD_BY_EVALUATE,
     UNREAD_BY_TRAIN,
@@ -24,7 +24,7 @@ from trainer.config.effect import (
     refuse_unread,
     unread_in,
 )
-from trainer.errors import ConfigError
+from minrl.trainer.evaluation.settings import configure
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 

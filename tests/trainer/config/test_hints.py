@@ -6,12 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.spec import find_spec
-from trainer.config.compose import compose
-from trainer.config.machine import model_folder
-from trainer.config.other_names import NAMES
-from trainer.config.schema import defaults
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.sweeps.spec import find_spec
+from minrl.trainer.config.compose import NAMES, compose
+from minrl.trainer.config.machine import model_folder
+from minrl.trainer.config.schema import defaults
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from huggingface_hub import constants
 
-from trainer.config.hub import why_not_on_hub
+from minrl.trainer.config.hub import why_not_on_hub
 
 ANSWERS = {  # owner: status and error code, as the Hub sends them
     "public": (200, ""),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.config import machine
-from trainer.config.cautions import cautions
-from trainer.config.compose import compose
-from trainer.config.effect import note_unread, unread_in
-from trainer.errors import ConfigError, MissingError
-from trainer.record.identity import ids_of
+from minrl.core.errors import ConfigError, MissingError
+from minrl.trainer.config import machine
+from minrl.trainer.config.cautions import cautions
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.effect import note_unread, unread_in
+from minrl.trainer.record.identity import ids_of
 
 LORA = "model.lora_rank=32"
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from trainer.config import machine
-from trainer.config.compose import compose
-from trainer.config.machine import available_cores
-from trainer.errors import MissingError
+from minrl.core.errors import MissingError
+from minrl.trainer.config import machine
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.machine import available_cores
 
 V1 = "5:memory:/pod\n4:cpuacct,cpu:/docker/77\n1:name=systemd:/\n0::/\n"
 

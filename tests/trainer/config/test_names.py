@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.config.compose import compose, flatten
-from trainer.config.names import Names, model_name, names_of, told
-from trainer.forecast.shapes import shape_of
-from trainer.tracking.contents import param_text
+from minrl.trainer.config.compose import compose, flatten
+from minrl.trainer.config.names import Names, model_name, names_of, told
+from minrl.trainer.forecast.shapes import shape_of
+from minrl.trainer.tracking.contents import param_text
 
 OWN = ["model.path=Qwen/Qwen2.5-Math-1.5B", "task=own", "task.name=parity:Parity"]
 LISTED = ["task=own", "task.name=math", "task.params.train=x", "task.params.eval=[data/gsm8k, svamp]"]

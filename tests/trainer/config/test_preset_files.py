@@ -14,11 +14,11 @@ from hydra import initialize_config_dir
 from hydra.core.config_store import ConfigStore
 from omegaconf import OmegaConf
 
-from sweeps.spec import SPECS_DIR, load_spec, shipped_specs
-from trainer.config import TrialConfig, preset_files
-from trainer.config.compose import compose, to_dict
-from trainer.config.preset_files import PRESETS_DIR, _composed, foresee, presets
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.trainer.config import TrialConfig, preset_files
+from minrl.trainer.config.compose import compose, to_dict
+from minrl.trainer.config.preset_files import PRESETS_DIR, _composed, precompose, presets
 
 ConfigStore.instance().store(name="trial_config", node=TrialConfig)
 
@@ -96,8 +96,8 @@ def test_what_a_configuration_holds_is_not_shared_with_the_next_one() -> None:
 
 @pytest.mark.long
 def test_algorithms_that_were_composed_together_are_what_each_is_alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("trainer.config.preset_files._foreseen", {})
-    foresee([*presets("algorithm"), "no such one"])
+    monkeypatch.setattr("minrl.trainer.config.preset_files._foreseen", {})
+    precompose([*presets("algorithm"), "no such one"])
     for name, scale in zip(presets("algorithm"), itertools.cycle(("tiny", "small")), strict=False):
         overrides = [f"scale={scale}", f"algorithm={name}", "rollout.n=6"]
         assert by_us(*overrides) == by_hydra(*overrides)
@@ -114,7 +114,7 @@ def test_trials_with_the_same_presets_are_composed_by_hydra_once(monkeypatch: py
         return hydra_compose(name, overrides)
 
     monkeypatch.setattr("hydra.compose", counted)
-    monkeypatch.setattr("trainer.config.preset_files._foreseen", {})
+    monkeypatch.setattr("minrl.trainer.config.preset_files._foreseen", {})
     _composed.cache_clear()
     for algorithm in ("rloo", "grpo"):
         for seed in range(5):
@@ -132,5 +132,5 @@ def test_a_preset_in_the_folder_of_the_first_releases_still_works(
     algorithm = compose(["algorithm=former_rloo"]).algorithm
     assert (algorithm.baseline, algorithm.clip_ratio_high) == ("leave_one_out", 0.28)
     assert f"move {folder / 'former_rloo.yaml'} there" in capsys.readouterr().err
-    foresee(["former_rloo", "grpo"])
+    precompose(["former_rloo", "grpo"])
     assert compose(["algorithm=former_rloo"]).algorithm == algorithm

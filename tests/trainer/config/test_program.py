@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from trainer.config.program import fields_of, filled, placeholders
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.program import fields_of, filled, placeholders
 
 SHOW = "env printf '%s\\0'"  # a real program, which prints its arguments
 PIECES = (

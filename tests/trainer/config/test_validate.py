@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from trainer.config.compose import compose, compose_on, compose_seeds, from_dict, to_dict
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.compose import compose, compose_on, compose_seeds, from_dict, to_dict
 
 SENSELESS = [
     ("model.intermediate_size=-1", "must be above 0"),

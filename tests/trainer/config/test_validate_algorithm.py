@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.compose import compose
 
 RESAMPLE = ("algorithm.rejected=resample", "algorithm.resample_rounds=3")
 REFUSED = [

@@ -7,12 +7,12 @@ import sys
 import pytest
 import torch
 
-from trainer.appraisal import sampling
-from trainer.config.choices import GeneratorBackend
-from trainer.config.compose import compose
-from trainer.config.machine import check_installed
-from trainer.errors import ConfigError
-from trainer.generators.vllm_limits import check_same_bits
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.machine import check_installed
+from minrl.trainer.evaluation import sampling
+from minrl.trainer.generators.vllm_limits import check_same_bits
 
 
 def test_one_word_chooses_vllm() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from trainer.engines.compiled_ops import TORCHS_LOCK, remove_leftover
+from minrl.trainer.engines.compiled_ops import TORCHS_LOCK, remove_leftover
 
 ROOT = Path(__file__).parents[3]
 SMALL = """
@@ -22,7 +22,7 @@ PyMODINIT_FUNC PyInit_small(void) { return PyModule_Create(&module); }
 BUILDS = """
 import sys
 from torch.utils import cpp_extension
-from trainer.engines.compiled_ops import load_alone
+from minrl.trainer.engines.compiled_ops import load_alone
 load_alone("small", lambda: cpp_extension.load("small", [sys.argv[1]]))
 """
 

@@ -10,16 +10,16 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer import keys
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from trainer.engines.torch_engine import TorchEngine
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout
+from minrl.core import keys
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 MODULE = '''
 import torch
-from trainer.algorithm import compares_responses
+from minrl.trainer.algorithm import compares_responses
 
 def ppo(batch, clip_ratio_low, clip_ratio_high):
     ratio = (batch.logprobs - batch.old_logprobs).exp()

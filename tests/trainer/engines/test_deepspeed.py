@@ -19,24 +19,24 @@ import torch
 import torch.distributed as dist
 from torch import Tensor
 
+from minrl.core import keys
+from minrl.core.errors import DivergedError, RankDiedError
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import MiniBatch, Sample, cut
+from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
+from minrl.trainer.engines.deepspeed_settings import PERSISTENT_VALUES
+from minrl.trainer.engines.deepspeed_state import padded_shard, without_padding
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.parts.member import build_member
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
+from minrl.trainer.ranks.controller import Controller
+from minrl.trainer.ranks.launch import Launcher, LocalLauncher, Seat
+from minrl.trainer.record.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
+from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
+from minrl.trainer.trial.averaging import WeightAverage
 from tests.trainer.forked_ranks import ForkedLauncher
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import MiniBatch, Sample, cut
-from trainer.averaging import WeightAverage
-from trainer.config import AlgorithmConfig, ModelConfig, TrialConfig
-from trainer.config.compose import compose
-from trainer.engines.deepspeed_engine import DeepSpeedEngine
-from trainer.engines.deepspeed_settings import PERSISTENT_VALUES
-from trainer.engines.deepspeed_state import padded_shard, without_padding
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import DivergedError, RankDiedError
-from trainer.parts.member import build_member
-from trainer.policy.model import build_model, character_tokenizer, load_policy
-from trainer.ranks.controller import Controller
-from trainer.ranks.launch import Launcher, LocalLauncher, Seat
-from trainer.record.checkpoint import Progress, load_checkpoint, save_checkpoint
-from trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 
 pytestmark = [
     pytest.mark.deepspeed,  # not importorskip: it takes seconds, and the fast tests collect this file, too
@@ -206,7 +206,7 @@ def checkpoint(engine: Engine, trial: Path, more: dict[str, Any] | None = None) 
     """The engine's state, with `more` entries, after it was written and read."""
     trial.mkdir(exist_ok=True)
     state, write_parts = engine.snapshot(trial)
-    save_checkpoint(trial / "checkpoints", Progress(1), state | (more or {}), write_parts)
+    save_checkpoint(trial / "checkpoints", TrialProgress(1), state | (more or {}), write_parts)
     loaded = load_checkpoint(trial / "checkpoints")
     assert loaded is not None
     return loaded[1]

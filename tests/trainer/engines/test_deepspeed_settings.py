@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-from trainer.config.compose import compose
-from trainer.config.preset_files import presets
-from trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings
 
 
 @pytest.mark.parametrize(
@@ -53,5 +53,5 @@ def test_deepspeed_clips_by_the_configured_norm_unless_the_engine_does() -> None
 
 @pytest.mark.long
 def test_a_run_with_the_torch_engine_imports_no_deepspeed() -> None:
-    code = "import sys, trainer.run, trainer.parts.assemble; sys.exit('deepspeed' in sys.modules)"
+    code = "import sys, minrl.trainer.run, minrl.trainer.parts.assemble; sys.exit('deepspeed' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -12,6 +12,10 @@ import pytest
 import torch
 from torch import Tensor
 
+from minrl.core import keys
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.lora import has_adapters, load_models
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
 from tests.trainer.engines.test_deepspeed import (
     MAX_LENGTH,
     ROLLOUTS,
@@ -22,10 +26,6 @@ from tests.trainer.engines.test_deepspeed import (
     train,
     weights,
 )
-from trainer import keys
-from trainer.engines.torch_engine import TorchEngine
-from trainer.policy.lora import has_adapters, load_models
-from trainer.policy.model import build_model, character_tokenizer, load_policy
 
 pytest.importorskip("peft")  # in an environment that was made before LoRA
 

@@ -12,15 +12,15 @@ import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import MiniBatch, cut
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from trainer.config.choices import Dtype
-from trainer.config.compose import compose
-from trainer.engines.torch_engine import TorchEngine
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.core import keys
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.trainer.config.choices import Dtype
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 MAX_LENGTH = 12
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)

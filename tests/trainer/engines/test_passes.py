@@ -12,16 +12,16 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from trainer import keys
-from trainer.algorithm.advantage import TokenCredit
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig
-from trainer.config.choices import Dtype, Objective, Ratio
-from trainer.engines.passes import Passes, autocast
-from trainer.engines.totals import actor_metrics, joined
-from trainer.policy.attention import attend_by
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout, Scores
+from minrl.core import keys
+from minrl.trainer.algorithm.advantage import TokenCredit
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig
+from minrl.trainer.config.choices import Dtype, Objective, Ratio
+from minrl.trainer.engines.passes import Passes, autocast
+from minrl.trainer.engines.totals import actor_metrics, joined
+from minrl.trainer.policy.attention import attend_by
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout, Scores
 
 CPU = torch.device("cpu")
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2)

@@ -9,13 +9,13 @@ from dataclasses import replace
 import pytest
 import torch
 
-from trainer import keys
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.algorithm.loss import sampler_correction
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from trainer.engines.torch_engine import TorchEngine
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout
+from minrl.core import keys
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.algorithm.loss import sampler_correction
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 PROBLEM = Problem("p", "", "", "set", "level")
 PLAIN = AlgorithmConfig(kl_loss_coef=0.0)

@@ -14,17 +14,17 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from trainer import keys
-from trainer.algorithm.advantage import assign
-from trainer.algorithm.batch import MiniBatch, cut
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from trainer.config.choices import LossAggMode
-from trainer.config.compose import compose
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import DivergedError
-from trainer.policy.collate import TokenBatch
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Group, Problem, Rollout, Scores, Verdict
+from minrl.core import keys
+from minrl.core.errors import DivergedError
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.trainer.config.choices import LossAggMode
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.collate import TokenBatch
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 
 MAX_LENGTH = 12
 LR = 1e-4  # Adam divides by the gradient's size: rounding of a tiny gradient comes back as a part of the rate

@@ -7,16 +7,15 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer.averaging import WeightAverage
-from trainer.config import OptimConfig
-from trainer.config.compose import compose
-from trainer.engines.torch_engine import TorchEngine
-from trainer.forecast.disk import Disk, disk_of, seconds_waited
-from trainer.forecast.estimate import estimate
-from trainer.forecast.shapes import shape_of
-from trainer.forecast.work import Lengths
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.record.checkpoint import Progress, save_checkpoint
+from minrl.trainer.config import OptimConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.forecast.estimate import Disk, disk_of, estimate, seconds_waited
+from minrl.trainer.forecast.shapes import shape_of
+from minrl.trainer.forecast.work import Lengths
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.record.checkpoint import TrialProgress, save_checkpoint
+from minrl.trainer.trial.averaging import WeightAverage
 
 MILLION = 1_000_000
 LENGTHS = Lengths(prompt=10, response=20)
@@ -69,7 +68,7 @@ def test_real_files_are_as_large(tmp_path: Path) -> None:
     engine._optimizer.step()
     average = WeightAverage(8)
     average.add(1, engine)
-    save_checkpoint(tmp_path, Progress(1), engine.state() | average.state())
+    save_checkpoint(tmp_path, TrialProgress(1), engine.state() | average.state())
     engine.save_policy(tmp_path / "policy")
     found = estimate(config).disk
     assert (tmp_path / "step_1" / "state.pt").stat().st_size == pytest.approx(found.state, rel=0.02)

@@ -12,21 +12,21 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from trainer.config import EngineConfig, ModelConfig, OptimConfig, TrialConfig
-from trainer.config.accelerators import ACCELERATORS
-from trainer.config.choices import Architecture, Objective
-from trainer.config.compose import compose
-from trainer.config.preset_files import presets
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError
-from trainer.forecast.estimate import RESERVED_GIB, estimate
-from trainer.forecast.memory import BUCKET_VALUES, GIB, LOGITS_BYTES, PROCESS_GIB, Pass, largest_pass
-from trainer.forecast.shapes import TOY_VOCABULARY, fetch_config, parameters_on_meta, shape_of
-from trainer.policy.attention import attend_by
-from trainer.policy.collate import TokenBatch, collate, collate_shared
-from trainer.policy.logprob import response_states
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, TrialConfig
+from minrl.trainer.config.accelerators import ACCELERATORS
+from minrl.trainer.config.choices import Architecture, Objective
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.forecast.estimate import RESERVED_GIB, estimate
+from minrl.trainer.forecast.memory import BUCKET_VALUES, GIB, LOGITS_BYTES, PROCESS_GIB, Pass, largest_pass
+from minrl.trainer.forecast.shapes import TOY_VOCABULARY, fetch_config, parameters_on_meta, shape_of
+from minrl.trainer.policy.attention import attend_by
+from minrl.trainer.policy.collate import TokenBatch, collate, collate_shared
+from minrl.trainer.policy.logprob import response_states
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 BFLOAT16 = [False, pytest.param(True, marks=pytest.mark.long)]  # slow on a CPU
@@ -75,7 +75,7 @@ def test_the_shape_of_a_model_that_is_not_here_comes_from_the_hub(
 ) -> None:
     shape = ModelConfig(architecture=Architecture.llama, hidden_size=48, num_heads=4, num_layers=2)
     build_model(shape, character_tokenizer(), 0).save_pretrained(tmp_path)
-    monkeypatch.setattr("trainer.forecast.shapes.download_config", lambda name, folder: tmp_path / "config.json")
+    monkeypatch.setattr("minrl.trainer.forecast.shapes.download_config", lambda name, folder: tmp_path / "config.json")
     far = ModelConfig(path="nobody/far-away")
     assert shape_of(far) != shape_of(shape)
     fetch_config("nobody/far-away")
@@ -149,7 +149,7 @@ def test_activations_of_shared_prompts_take_the_bytes_that_are_estimated(bfloat1
 @pytest.mark.parametrize("bfloat16", BFLOAT16)
 def test_activations_take_the_bytes_that_are_estimated(bfloat16: bool, recompute: bool, kv_heads: int) -> None:
     """The difference between two batches leaves out what does not grow with them, such as casts of the weights."""
-    from trainer.policy.recompute import enable_recompute
+    from minrl.trainer.policy.recompute import enable_recompute
 
     shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=kv_heads)
     model = build_model(shape, character_tokenizer(), 0).eval()
@@ -173,7 +173,7 @@ def test_activations_take_the_bytes_that_are_estimated(bfloat16: bool, recompute
 @pytest.mark.parametrize("bfloat16", BFLOAT16)
 def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
     pytest.importorskip("peft")
-    from trainer.policy.lora import add_adapters, trained
+    from minrl.trainer.policy.lora import add_adapters, trained
 
     shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=2, lora_rank=8)
     dtype = torch.bfloat16 if bfloat16 else torch.float32

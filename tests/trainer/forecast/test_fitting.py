@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from trainer.config.compose import compose
-from trainer.forecast.estimate import estimate
+from minrl.trainer.config.compose import compose
+from minrl.trainer.forecast.estimate import estimate
 
 LARGE_PASSES = ["engine.gradient_checkpointing=false", "engine.micro_batch_tokens=32768"]
 MODEL = "model.path=nobody/has-this-model"  # so that the preset's own shape counts

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.config.accelerators import Machine
-from trainer.config.compose import compose
-from trainer.forecast.placement import at_a_time, places, to_reserve
+from minrl.trainer.config.accelerators import Machine
+from minrl.trainer.config.compose import compose
+from minrl.trainer.forecast.placement import at_a_time, places, to_reserve
 
 EIGHT, TWO_NODES = Machine("h100-80gb", 8), Machine("h100-80gb", 8, nodes=2)
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from trainer.config.compose import compose
-from trainer.forecast.estimate import estimate
-from trainer.forecast.memory import GIB
-from trainer.forecast.work import Lengths
+from minrl.trainer.config.compose import compose
+from minrl.trainer.forecast.estimate import estimate
+from minrl.trainer.forecast.memory import GIB
+from minrl.trainer.forecast.work import Lengths
 
 PAGE = Path(__file__).parents[3] / "docs" / "gpu_planning.md"
 NOT_ON_DISK = "model.path=nobody/has-this-model"  # so that the shape below counts

@@ -9,15 +9,15 @@ import pytest
 import torch
 from transformers import GPT2Config, GPT2LMHeadModel, PreTrainedModel
 
-from trainer.config import ModelConfig, TrialConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.generators import Generator
-from trainer.generators.build import build_generator
-from trainer.generators.native_generator import NativeGenerator
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import ModelConfig, TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.generators import Generator
+from minrl.trainer.generators.build import build_generator
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem
 
 PROBLEM = Problem("p", "12+7=", "19", "set", "level")
 

@@ -13,19 +13,19 @@ import torch
 from scipy import stats
 from transformers import PreTrainedModel
 
-from trainer.config import ModelConfig, RolloutConfig
-from trainer.config.sampling import GREEDY
-from trainer.errors import ConfigError
-from trainer.generators import native_generator
-from trainer.generators.decoding import rows
-from trainer.generators.decoding.network import Network
-from trainer.generators.decoding.rows import Decoding
-from trainer.generators.native_generator import NativeGenerator
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.collate import collate
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import ModelConfig, RolloutConfig
+from minrl.trainer.config.sampling import GREEDY
+from minrl.trainer.generators import native_generator
+from minrl.trainer.generators.decoding import rows
+from minrl.trainer.generators.decoding.network import Network
+from minrl.trainer.generators.decoding.rows import Decoding
+from minrl.trainer.generators.native_generator import NativeGenerator
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.collate import collate
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 ENDS = (1, *range(9, 17))  # of 98 tokens
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=4, num_kv_heads=2, max_positions=64)

@@ -15,18 +15,18 @@ import pytest
 import torch
 import torch.distributed as dist
 
-from trainer import keys
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.canary import check_sync
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from trainer.config.choices import Architecture
-from trainer.config.sampling import GREEDY, Sampling
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError
-from trainer.generators.vllm_generator import VllmGenerator
-from trainer.policy.model import build_model, character_tokenizer, load_policy
-from trainer.record.checkpoint import Progress
-from trainer.rollout import Problem
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.config.sampling import GREEDY, Sampling
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.generators.vllm_generator import VllmGenerator
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.rollout import Problem
+from minrl.trainer.step.sync_check import check_sync
 
 pytestmark = [
     pytest.mark.vllm,
@@ -122,7 +122,7 @@ def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> No
     engine = TorchEngine(policy, reference, EngineConfig(), OptimConfig(), 12, CPU, temperature=0.6)
     try:
         rollouts = [rollout for group in generator.sample(PROBLEMS, 4, seed=0) for rollout in group]
-        differences = check_sync(rollouts, engine.score(rollouts), Progress())
+        differences = check_sync(rollouts, engine.score(rollouts), TrialProgress())
         assert differences[keys.SYNC_LOGPROB_DIFF_MAX] < 1e-4
         narrow = [generator.sample(PROBLEMS, 2, seed, Sampling(0.6, top_p=1e-6)) for seed in (1, 2)]
         likely = generator.sample(PROBLEMS, 2, 0, GREEDY)
@@ -134,7 +134,7 @@ def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> No
 
 def test_a_llama_is_handed_over_as_well(tmp_path: Path) -> None:
     base = written_base(tmp_path, replace(SHAPE, architecture=Architecture.llama))
-    generator, engine, progress = started(base), engine_of(base), Progress()
+    generator, engine, progress = started(base), engine_of(base), TrialProgress()
     try:
         for _ in range(3):
             rollouts = [rollout for group in generator.sample(PROBLEMS, 4, seed=0) for rollout in group]

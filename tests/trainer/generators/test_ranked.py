@@ -10,18 +10,18 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.canary import SyncError, check_sync
-from trainer.config import ModelConfig
-from trainer.config.compose import compose
-from trainer.engines import Engine
-from trainer.errors import ConfigError
-from trainer.generators import Generator
-from trainer.parts.assemble import build_parts
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.ranks.launch import LocalLauncher
-from trainer.record.checkpoint import Progress
-from trainer.rollout import Problem, Rollout
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines import Engine
+from minrl.trainer.generators import Generator
+from minrl.trainer.parts.assemble import build_parts
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.step.sync_check import SyncError, check_sync
 
 pytestmark = [
     pytest.mark.vllm,
@@ -105,7 +105,7 @@ def test_a_prompt_that_is_too_long_for_another_rank_is_named_and_the_run_goes_on
 
 def test_after_every_update_each_rank_samples_from_the_new_weights(run: Run) -> None:
     """The canary compares all samples; those of rank 1 are the odd problems'."""
-    progress = Progress()
+    progress = TrialProgress()
     for number in range(3):
         rollouts = run.sampled(number)
         scores = run.engine.score(rollouts)

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer.config import ModelConfig, RolloutConfig
-from trainer.errors import ConfigError
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
-from trainer.rollout import Problem, Rollout
-from trainer.seeds import derive
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import derive
+from minrl.trainer.config import ModelConfig, RolloutConfig
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 EOS = 1
 (SECOND,) = character_tokenizer()(";")[

@@ -14,19 +14,19 @@ import pytest
 import torch
 from transformers import PreTrainedModel
 
-from trainer import keys
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.canary import SyncError, check_sync
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.generators.vllm_generator import BATCHED_TOKENS, VllmGenerator, blocks_for
-from trainer.generators.vllm_limits import CPU_HEAD_SIZES, check_architecture
-from trainer.policy.lora import add_adapters
-from trainer.policy.model import build_model, character_tokenizer, load_policy
-from trainer.record.checkpoint import Progress
-from trainer.rollout import Problem, Rollout
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.generators.vllm_generator import BATCHED_TOKENS, VllmGenerator, blocks_for
+from minrl.trainer.generators.vllm_limits import CPU_HEAD_SIZES, check_architecture
+from minrl.trainer.policy.lora import add_adapters
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.step.sync_check import SyncError, check_sync
 
 pytestmark = [
     pytest.mark.vllm,
@@ -58,7 +58,7 @@ class Pair:
         mini = MiniBatch(samples, tuple(len(rollout.response_ids) for rollout in rollouts))
         self.engine.update(mini, self.engine.score(rollouts), AlgorithmConfig(), lr=2e-3)
 
-    def compared(self, progress: Progress, seed: int = 0) -> dict[str, float]:
+    def compared(self, progress: TrialProgress, seed: int = 0) -> dict[str, float]:
         rollouts = self.sampled(seed)
         return check_sync(rollouts, self.engine.score(rollouts), progress)
 
@@ -239,7 +239,7 @@ def test_the_cache_is_as_large_as_what_is_drawn_at_once(tokens: int, usual: int,
 
 
 def test_after_each_of_twenty_hand_overs_both_say_the_same(pair: Pair) -> None:
-    progress = Progress()
+    progress = TrialProgress()
     for number in range(20):
         rollouts = pair.sampled(number)
         differences = check_sync(rollouts, pair.engine.score(rollouts), progress)
@@ -255,7 +255,7 @@ def test_after_each_of_twenty_hand_overs_both_say_the_same(pair: Pair) -> None:
 
 def test_adapters_are_handed_over_merged(shared: VllmGenerator, base: Path) -> None:
     pytest.importorskip("peft")
-    policy, progress = load_policy(base, torch.float32), Progress()
+    policy, progress = load_policy(base, torch.float32), TrialProgress()
     add_adapters(policy, ModelConfig(lora_rank=4), seed=0)
     engine = TorchEngine(policy, None, EngineConfig(), OptimConfig(), ROLLOUT.max_response_length, CPU)
     shared.load_weights(engine.weights())
@@ -270,7 +270,7 @@ def test_adapters_are_handed_over_merged(shared: VllmGenerator, base: Path) -> N
 
 
 def test_the_canary_fires_where_weights_are_not_handed_over(pair: Pair) -> None:
-    progress = Progress()
+    progress = TrialProgress()
     pair.compared(progress)
     pair.update(pair.sampled())
     with pytest.raises(SyncError, match="does not sample from the trained weights"):
@@ -280,7 +280,7 @@ def test_the_canary_fires_where_weights_are_not_handed_over(pair: Pair) -> None:
 
 
 def test_the_canary_fires_where_a_tied_head_is_left_out(pair: Pair) -> None:
-    progress = Progress()
+    progress = TrialProgress()
     pair.compared(progress)
     pair.update(pair.sampled())
     weights = dict(pair.engine.weights())
@@ -292,7 +292,7 @@ def test_the_canary_fires_where_a_tied_head_is_left_out(pair: Pair) -> None:
 
 def test_no_prefix_of_earlier_weights_is_used_again(pair: Pair) -> None:
     """A prompt longer than a block of the cache, the same before and after the weights change."""
-    problem, progress = Problem("long", "1+" * 99, "", "set", "level"), Progress()
+    problem, progress = Problem("long", "1+" * 99, "", "set", "level"), TrialProgress()
     for number in range(3):
         [group] = pair.generator.sample([problem], 16, seed=number)
         assert check_sync(group, pair.engine.score(group), progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 import torch
 
-from trainer.config import ModelConfig
-from trainer.errors import ConfigError
-from trainer.forecast.shapes import shape_of
-from trainer.generators.vllm_limits import WORK_BYTES, left_for_cache
-from trainer.policy.model import architecture
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.forecast.shapes import shape_of
+from minrl.trainer.generators.vllm_limits import WORK_BYTES, left_for_cache
+from minrl.trainer.policy.model import architecture
 
 
 def test_on_a_shared_gpu_the_cache_has_what_weights_and_work_leave() -> None:

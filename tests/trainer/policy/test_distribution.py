@@ -8,13 +8,13 @@ import pytest
 import torch
 from torch import Tensor
 
-from trainer.policy import distribution
-from trainer.policy.distribution import score_targets, target_logprobs
+from minrl.trainer.policy import logprob
+from minrl.trainer.policy.logprob import score_targets, target_logprobs
 
 
 @pytest.fixture(params=[1, 40, 2**19], ids=["row by row", "some rows", "at once"])
 def _at_once(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(distribution, "AT_ONCE", request.param)
+    monkeypatch.setattr(logprob, "AT_ONCE", request.param)
 
 
 def given() -> tuple[Tensor, Tensor]:
@@ -71,7 +71,7 @@ def test_so_many_logits_at_once_and_a_row_at_least(monkeypatch: pytest.MonkeyPat
     seen, softmax = list[int](), torch.log_softmax
     monkeypatch.setattr(torch, "log_softmax", lambda some, axis: seen.append(len(some)) or softmax(some, axis))
     for at_once, cut in ((40, [2] * 6 + [1]), (3, [1] * 13)):
-        monkeypatch.setattr(distribution, "AT_ONCE", at_once)
+        monkeypatch.setattr(logprob, "AT_ONCE", at_once)
         for say in (score_targets, target_logprobs):
             seen.clear()
             say(*given())

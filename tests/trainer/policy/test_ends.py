@@ -5,9 +5,9 @@ from collections.abc import Sequence
 import pytest
 from transformers import GenerationConfig, LlamaConfig, PreTrainedTokenizerBase
 
-from trainer.errors import ConfigError
-from trainer.policy.ends import decode_response, ends_of
-from trainer.policy.model import character_tokenizer
+from minrl.core.errors import ConfigError
+from minrl.trainer.policy.ends import decode_response, ends_of
+from minrl.trainer.policy.model import character_tokenizer
 
 EOS = 1  # of the character tokenizer
 

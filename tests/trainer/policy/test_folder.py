@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 from transformers import AutoConfig, LlamaConfig
 
-from trainer.config import ModelConfig
-from trainer.errors import ConfigError
-from trainer.policy.folder import RefusedError, check_ends, positions, rendered, template
-from trainer.policy.lengths import positions_of
-from trainer.policy.model import build_model, character_tokenizer, load_tokenizer
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.policy.folder import RefusedError, check_ends, positions, rendered, template
+from minrl.trainer.policy.lengths import positions_of
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_tokenizer
 
 MESSAGES = [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "1+1?"}]
 SHAPE = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_heads=1, max_positions=77)
@@ -168,7 +168,7 @@ def test_a_dry_run_needs_neither_torch_nor_transformers(model: Path) -> None:
     (model / "chat_template.jinja").write_text("yes")
     code = (
         "import sys; from pathlib import Path\n"
-        "from trainer.policy.folder import check_ends, positions, rendered\n"
+        "from minrl.trainer.policy.folder import check_ends, positions, rendered\n"
         "folder = Path(sys.argv[1]); check_ends(folder)\n"
         "assert positions(folder) and rendered(folder, [{'role': 'user', 'content': '1'}]) == 'yes'\n"
         "print(*{'torch', 'transformers'} & set(sys.modules))"

@@ -2,12 +2,12 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.config import RolloutConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.policy.lengths import encode_within, fit_prompts, prompt_room, tokens_at_once
-from trainer.policy.model import character_tokenizer
-from trainer.rollout import Problem
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.policy.lengths import encode_within, fit_prompts, prompt_room, tokens_at_once
+from minrl.trainer.policy.model import character_tokenizer
+from minrl.trainer.rollout import Problem
 
 
 def rollout(prompt: int, response: int) -> RolloutConfig:

@@ -10,12 +10,12 @@ import pytest
 import torch
 from transformers import PreTrainedModel
 
-from trainer.config import ModelConfig
-from trainer.config.choices import Architecture
-from trainer.policy.collate import TokenBatch, collate
-from trainer.policy.logprob import logprobs_alone, logprobs_and_entropies, to_rows
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.policy.collate import TokenBatch, collate
+from minrl.trainer.policy.logprob import logprobs_alone, logprobs_and_entropies, to_rows
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 CHUNKS = [1, 7, 100_000]

@@ -9,9 +9,9 @@ import torch
 from torch import Tensor
 from transformers import AutoModelForCausalLM, PreTrainedModel
 
-from trainer.config import ModelConfig
-from trainer.policy.lora import adapters_off, add_adapters, merged_weights, own_state, save_adapted, trained
-from trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.policy.lora import adapters_off, add_adapters, merged_weights, own_state, save_adapted, trained
+from minrl.trainer.policy.model import build_model, character_tokenizer
 
 pytest.importorskip("peft")  # in an environment that was made before LoRA
 

@@ -11,19 +11,19 @@ from torch import Tensor
 from torch.nn.functional import scaled_dot_product_attention
 from transformers import AttentionInterface, PreTrainedModel
 
-from trainer.algorithm.batch import MiniBatch, Sample
-from trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from trainer.config.choices import Architecture, Attention, Dtype
-from trainer.engines.passes import Passes
-from trainer.engines.torch_engine import TorchEngine
-from trainer.errors import ConfigError
-from trainer.policy.attention import SDPA, attending_to_padding, implementation, takes_packed
-from trainer.policy.collate import collate
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.policy.packing import pack
-from trainer.policy.recompute import enable_recompute
-from trainer.rollout import Problem, Rollout
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.trainer.config.choices import Architecture, Attention, Dtype
+from minrl.trainer.engines.passes import Passes
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.attention import SDPA, attending_to_padding, implementation, takes_packed
+from minrl.trainer.policy.collate import collate
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.policy.packing import pack
+from minrl.trainer.policy.recompute import enable_recompute
+from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 BY_BOUNDARIES = "by_boundaries"

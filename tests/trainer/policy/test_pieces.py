@@ -6,8 +6,8 @@ import pytest
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 
-from trainer.policy.model import character_tokenizer
-from trainer.policy.pieces import pieces
+from minrl.trainer.policy.model import character_tokenizer
+from minrl.trainer.policy.pieces import pieces
 
 BYTES = sorted(pre_tokenizers.ByteLevel.alphabet())
 

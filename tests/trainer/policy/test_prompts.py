@@ -6,10 +6,10 @@ import pytest
 from tokenizers.processors import TemplateProcessing
 from transformers import PreTrainedTokenizerBase
 
-from trainer.errors import ConfigError
-from trainer.policy.model import character_tokenizer, load_tokenizer
-from trainer.policy.prompts import added_text, check_framing, encode_prompt, encode_prompts, frame_of
-from trainer.rollout import Problem
+from minrl.core.errors import ConfigError
+from minrl.trainer.policy.model import character_tokenizer, load_tokenizer
+from minrl.trainer.policy.prompts import added_text, check_framing, encode_prompt, encode_prompts, frame_of
+from minrl.trainer.rollout import Problem
 
 TEMPLATE = (
     "{% for message in messages %}[{{ message.role }}]{{ message.content }}{% endfor %}"

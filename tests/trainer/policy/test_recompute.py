@@ -10,14 +10,14 @@ import torch
 from torch import Tensor
 from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedModel
 
-from trainer.config import ModelConfig
-from trainer.config.choices import Architecture
-from trainer.errors import ConfigError
-from trainer.policy.collate import TokenBatch, collate
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.policy.recompute import enable_recompute, recomputed
-from trainer.rollout import Problem, Rollout
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.policy.collate import TokenBatch, collate
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.policy.recompute import enable_recompute, recomputed
+from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 LAYERS = 6

@@ -16,12 +16,12 @@ import pytest
 import torch
 from transformers import AutoTokenizer
 
-from trainer.config import ModelConfig, RolloutConfig
-from trainer.files import as_made_here, disk_errors
-from trainer.generators.transformers_generator import TransformersGenerator
-from trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
-from trainer.policy.saving import copy_settings, save_model
-from trainer.rollout import Problem
+from minrl.core.files import as_made_here, disk_errors
+from minrl.trainer.config import ModelConfig, RolloutConfig
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.policy.saving import copy_settings, save_model
+from minrl.trainer.rollout import Problem
 
 # As an instruction model has it: two ends, and settings for users that no sample of a training may take.
 GENERATION = {"eos_token_id": [1, 40], "pad_token_id": 1, "do_sample": True, "temperature": 0.6, "top_k": 1}
@@ -106,9 +106,9 @@ SAVES = """
 import sys
 from importlib.util import find_spec
 from pathlib import Path
-from trainer.config import ModelConfig
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.policy.saving import save_model
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.policy.saving import save_model
 shape = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_heads=1)
 save_model(build_model(shape, character_tokenizer(), seed=0), Path(sys.argv[1]))
 assert "deepspeed" not in sys.modules

@@ -9,17 +9,17 @@ import pytest
 import torch
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
-from trainer.config import EngineConfig, ModelConfig
-from trainer.config.choices import Architecture
-from trainer.policy.attention import attend_by, takes_shared
-from trainer.policy.collate import TokenBatch, collate, collate_shared
-from trainer.policy.logprob import logprobs_and_entropies
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.policy.recompute import enable_recompute
-from trainer.policy.rows import rows_of
-from trainer.policy.sharing import deal_shared, share_prompts, shared_tokens
-from trainer.policy.tree import tree_of
-from trainer.rollout import Problem, Rollout
+from minrl.trainer.config import EngineConfig, ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.policy.attention import attend_by, takes_shared
+from minrl.trainer.policy.collate import TokenBatch, collate, collate_shared
+from minrl.trainer.policy.logprob import logprobs_and_entropies
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.policy.recompute import enable_recompute
+from minrl.trainer.policy.rows import rows_of
+from minrl.trainer.policy.sharing import deal_shared, share_prompts, shared_tokens
+from minrl.trainer.policy.tree import tree_of
+from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 PROBLEM = Problem("p", "p", "1", "set", "easy")
@@ -78,7 +78,7 @@ def values_and_gradient(
 def test_values_and_gradients_are_those_of_rows_by_themselves(
     architecture: Architecture, recompute: bool, masked: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("trainer.policy.rows._mask_pays", lambda tree: masked)
+    monkeypatch.setattr("minrl.trainer.policy.rows._mask_pays", lambda tree: masked)
     found, gradient = values_and_gradient(collate_shared(ROLLOUTS + ALIKE, CPU), architecture, recompute)
     wanted, expected = values_and_gradient(collate(ROLLOUTS + ALIKE, CPU), architecture)
     torch.testing.assert_close(found, wanted, rtol=0, atol=1e-5)

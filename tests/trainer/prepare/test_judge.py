@@ -6,10 +6,10 @@ from importlib.metadata import version
 
 import pytest
 
-from trainer.answers.pool import CheckerPool
-from trainer.prepare import judge as judging
-from trainer.prepare.judge import Judge, versions
-from trainer.tasks.prepared import EXPRESSION, PreparedProblem
+from minrl.trainer.answers.pool import CheckerPool
+from minrl.trainer.prepare import judge as judging
+from minrl.trainer.prepare.judge import Judge, versions
+from minrl.trainer.tasks.prepared import EXPRESSION, PreparedProblem
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.prepare.prepare import Request, prepare
-from trainer.prepare.sets import NOT_OWN, OwnColumns
-from trainer.tasks.layouts import reference_text
-from trainer.tasks.prepared import read_prepared
+from minrl.core.errors import ConfigError
+from minrl.trainer.prepare.prepare import Request, prepare
+from minrl.trainer.prepare.sets import NOT_OWN, OwnColumns
+from minrl.trainer.tasks.layouts import reference_text
+from minrl.trainer.tasks.prepared import read_prepared
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")

@@ -19,12 +19,11 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.policy.model import character_tokenizer
-from trainer.prepare.clean import normalized
-from trainer.prepare.prepare import Request, prepare
-from trainer.prepare.sets import OwnColumns
-from trainer.tasks.prepared import MANIFEST, PROBLEMS, SCHEMA, judged_by, read_expects, read_prepared
+from minrl.core.errors import ConfigError
+from minrl.trainer.policy.model import character_tokenizer
+from minrl.trainer.prepare.prepare import Request, normalized, prepare
+from minrl.trainer.prepare.sets import OwnColumns
+from minrl.trainer.tasks.prepared import MANIFEST, PROBLEMS, SCHEMA, judged_by, read_expects, read_prepared
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")
@@ -315,7 +314,7 @@ def test_a_part_of_a_published_set_is_told_to_be_one(minrl: Minrl, tmp_path: Pat
 def test_an_interrupted_preparation_leaves_nothing(environment: dict[str, str], tmp_path: Path) -> None:
     """Interrupted while it checks answers: these take half a minute and more."""
     source(tmp_path / "numina", [numina(f"What is {n}?", f"9^{{9^{{9^{{9^{n}}}}}}}") for n in range(20_000)])
-    command = [sys.executable, str(ROOT / "minrl.py"), "data", "prepare", "numina_math", "--source", "numina"]
+    command = [sys.executable, "-P", "-m", "minrl", "data", "prepare", "numina_math", "--source", "numina"]
     with subprocess.Popen([*command, "--out", "out"], cwd=tmp_path, env=environment, stderr=subprocess.PIPE) as run:
         children = Path(f"/proc/{run.pid}/task/{run.pid}/children")
         deadline = time.monotonic() + 60

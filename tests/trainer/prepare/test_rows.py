@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.prepare.rows import Unusable, choose_columns, problem_of
-from trainer.prepare.sets import DATA_SETS, OwnColumns, data_set
-from trainer.tasks.prepared import PreparedProblem
+from minrl.core.errors import ConfigError
+from minrl.trainer.prepare.rows import Unusable, choose_columns, problem_of
+from minrl.trainer.prepare.sets import DATA_SETS, OwnColumns, data_set
+from minrl.trainer.tasks.prepared import PreparedProblem
 
 ROWS: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {
     "numina_math": (

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.prepare.prepare import Request, prepare
-from trainer.tasks.prepared import read_prepared
+from minrl.core.errors import ConfigError
+from minrl.trainer.prepare.prepare import Request, prepare
+from minrl.trainer.tasks.prepared import read_prepared
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")

@@ -10,9 +10,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.prepare.sets import DATA_SETS
-from trainer.prepare.sources import open_source
+from minrl.core.errors import ConfigError
+from minrl.trainer.prepare.sets import DATA_SETS
+from minrl.trainer.prepare.sources import open_source
 
 MATH = DATA_SETS["math"]
 ROWS = [{"problem": f"p{i}", "solution": f"s{i}"} for i in range(3)]

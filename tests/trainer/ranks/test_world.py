@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from trainer.generators.own_process import OwnProcess
-from trainer.ranks.launch import Seat
-from trainer.ranks.world import World
+from minrl.trainer.generators.own_process import OwnProcess
+from minrl.trainer.ranks.launch import Seat
+from minrl.trainer.ranks.world import World
 
 
 def test_a_checkpoint_thread_can_send_messages_while_vllm_runs(tiny_config, tmp_path):

@@ -6,16 +6,16 @@ from pathlib import Path
 import pytest
 import torch
 
-from trainer.record.checkpoint import Progress, load_checkpoint, save_checkpoint
+from minrl.trainer.record.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
 
 
 def test_a_checkpoint_comes_back_and_all_but_the_one_before_it_go(tmp_path: Path) -> None:
-    save_checkpoint(tmp_path, Progress(8), {})
-    save_checkpoint(tmp_path, Progress(9, 100, 50, 1.5), {"weight": torch.zeros(2)})
-    save_checkpoint(tmp_path, Progress(10, 110, 55, 1.75), {"weight": torch.tensor([1.0, 2.0])})
+    save_checkpoint(tmp_path, TrialProgress(8), {})
+    save_checkpoint(tmp_path, TrialProgress(9, 100, 50, 1.5), {"weight": torch.zeros(2)})
+    save_checkpoint(tmp_path, TrialProgress(10, 110, 55, 1.75), {"weight": torch.tensor([1.0, 2.0])})
     loaded = load_checkpoint(tmp_path)
     assert loaded is not None
-    assert loaded[0] == Progress(10, 110, 55, 1.75)
+    assert loaded[0] == TrialProgress(10, 110, 55, 1.75)
     assert loaded[1]["weight"].tolist() == [1.0, 2.0]
     assert {path.name for path in tmp_path.iterdir()} == {"step_9", "step_10"}
 
@@ -34,7 +34,7 @@ def test_a_damaged_checkpoint_is_named_and_the_one_before_it_taken(
     harm: Callable[[bytes], bytes], tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     for step in (3, 4):
-        save_checkpoint(tmp_path, Progress(step), {"weight": torch.full((64,), 0.1)})
+        save_checkpoint(tmp_path, TrialProgress(step), {"weight": torch.full((64,), 0.1)})
     (tmp_path / "step_x").mkdir()
     file = tmp_path / "step_4" / "state.pt"
     file.write_bytes(harm(file.read_bytes()))
@@ -62,7 +62,7 @@ def test_parts_of_two_ranks_are_joined_and_checked(tmp_path: Path, caplog: pytes
             torch.save({"embed": part}, folder / file)
 
     for step in (3, 4):
-        save_checkpoint(tmp_path, Progress(step), layout, write_parts)
+        save_checkpoint(tmp_path, TrialProgress(step), layout, write_parts)
     loaded = load_checkpoint(tmp_path)
     assert loaded is not None
     policy, optimizer = loaded[1]["policy"], loaded[1]["optimizer"]
@@ -81,8 +81,8 @@ def test_parts_of_two_ranks_are_joined_and_checked(tmp_path: Path, caplog: pytes
 
 def test_steps_are_compared_as_numbers(tmp_path: Path) -> None:
     """Two folders are there only if a process died between writing the new one and removing the old one."""
-    save_checkpoint(tmp_path / "a", Progress(9), {})
-    save_checkpoint(tmp_path / "b", Progress(10), {})
+    save_checkpoint(tmp_path / "a", TrialProgress(9), {})
+    save_checkpoint(tmp_path / "b", TrialProgress(10), {})
     (tmp_path / "a" / "step_9").rename(tmp_path / "b" / "step_9")
     loaded = load_checkpoint(tmp_path / "b")
     assert loaded is not None
@@ -94,5 +94,5 @@ def test_what_a_crash_left_unfinished_is_no_checkpoint(tmp_path: Path) -> None:
     (tmp_path / ".step_7.123.tmp").mkdir()
     (tmp_path / ".step_7.123.tmp" / "state.pt").write_bytes(b"half")
     assert load_checkpoint(tmp_path) is None
-    save_checkpoint(tmp_path, Progress(8), {})
+    save_checkpoint(tmp_path, TrialProgress(8), {})
     assert [path.name for path in tmp_path.iterdir()] == ["step_8"]

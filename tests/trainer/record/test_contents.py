@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.record import contents
-from trainer.record.contents import file_hash, files_in, hashes
+from minrl.core.errors import ConfigError
+from minrl.trainer.record import contents
+from minrl.trainer.record.contents import file_hash, files_in, hashes
 
 BIG = b"x" * contents.LARGE
 OTHER = b"y" * contents.LARGE
@@ -123,7 +123,7 @@ def test_processes_that_keep_hashes_at_once_leave_a_whole_file(tmp_path: Path, k
     for name in "abcdefgh":
         written(tmp_path / name, BIG)
     code = (
-        "import sys; from pathlib import Path; from trainer.record import contents; contents.YOUNG_NS = 0\n"
+        "import sys; from pathlib import Path; from minrl.trainer.record import contents; contents.YOUNG_NS = 0\n"
         "for _ in range(3):\n    print(*contents.hashes({n: Path(n) for n in 'abcdefgh'}).values())\n"
         "    contents._kept_in().unlink(missing_ok=True)"
     )

@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.config.compose import compose
-from trainer.config.schema import OptimConfig, defaults
-from trainer.errors import ConfigError
-from trainer.files import FORMAT, write_sealed
-from trainer.record import identity as ids
-from trainer.record.continuing import CHANGES, GIVEN, begun_before, begun_with, same_experiment, with_changes
-from trainer.record.directory import State, TrialIdentity, TrialRecord
-from trainer.record.results import VERSIONS
-from trainer.run import run_owned
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.files import FORMAT, write_sealed
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.schema import OptimConfig, defaults
+from minrl.trainer.record import identity as ids
+from minrl.trainer.record.continuing import CHANGES, GIVEN, begun_before, begun_with, same_experiment, with_changes
+from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.record.results import VERSIONS
+from minrl.trainer.run import run_owned
 
 FIRST = VERSIONS[0]
 

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from trainer.config.compose import compose
-from trainer.errors import DamagedError
-from trainer.files import atomic_path, read_json, write_atomically
-from trainer.record.directory import CONFIG_SEAL, State, Status, TrialIdentity, TrialRecord
+from minrl.core.errors import DamagedError
+from minrl.core.files import atomic_path, read_json, write_atomically
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import CONFIG_SEAL, State, Status, TrialIdentity, TrialRecord
 
 IDENTITY = TrialIdentity("demo", "grpo", 3, "0123456789abcdef", {"rollout.n": 8})
 
@@ -144,7 +144,7 @@ def test_a_record_is_read_while_another_host_replaces_its_files(
 @pytest.mark.long
 def test_readers_never_see_part_of_a_file_while_its_writer_is_killed(tmp_path: Path) -> None:
     script = (
-        "import sys; from pathlib import Path; from trainer.files import write_json\n"
+        "import sys; from pathlib import Path; from minrl.core.files import write_json\n"
         "n = 0\nwhile True:\n    n += 1\n    write_json(Path(sys.argv[1]), {'n': n, 'text': 'x' * 20000})\n"
     )
     file = tmp_path / "status.json"

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from trainer.config import SftRecipe, TrialConfig
-from trainer.config.choices import (
+from minrl.trainer.config import SftRecipe, TrialConfig
+from minrl.trainer.config.choices import (
     Architecture,
     Attention,
     Baseline,
@@ -29,10 +29,10 @@ from trainer.config.choices import (
     Schedule,
     Sign,
 )
-from trainer.config.compose import compose, from_dict, to_dict
-from trainer.record.environment import environment
-from trainer.record.identity import base_hash, trial_id
-from trainer.record.results import code_hash
+from minrl.trainer.config.compose import compose, from_dict, to_dict
+from minrl.trainer.record.environment import environment
+from minrl.trainer.record.identity import base_hash, trial_id
+from minrl.trainer.record.results import code_hash
 
 CONFIG = compose(["algorithm=grpo", "seed=3"])
 ENUMS = (
@@ -142,8 +142,9 @@ def test_the_order_of_overrides_does_not_matter_and_reading_back_keeps_the_id() 
 @pytest.mark.long
 def test_two_processes_agree_whatever_their_hash_seed() -> None:
     script = (
-        "from trainer.config.compose import compose\n"
-        "from trainer.record.identity import base_hash, trial_id; from trainer.record.results import code_hash\n"
+        "from minrl.trainer.config.compose import compose\n"
+        "from minrl.trainer.record.identity import base_hash, trial_id\n"
+        "from minrl.trainer.record.results import code_hash\n"
         "c = compose(['algorithm=grpo', 'seed=3']); print(trial_id(c), base_hash(c), code_hash())\n"
         "import sys; assert not {'torch', 'ray', 'mlflow', 'transformers'} & set(sys.modules)"
     )

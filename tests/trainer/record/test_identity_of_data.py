@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 import yaml
 
-from trainer.config import TaskConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.record import identity
-from trainer.record.identity import base_hash, trial_id
-from trainer.tasks import data_parameters
-from trainer.tasks.prepared import PreparedProblem, write_prepared
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record import identity
+from minrl.trainer.record.identity import base_hash, trial_id
+from minrl.trainer.tasks import data_parameters
+from minrl.trainer.tasks.prepared import PreparedProblem, write_prepared
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 

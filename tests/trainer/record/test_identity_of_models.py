@@ -15,15 +15,15 @@ from transformers import tokenization_utils_base
 from transformers import utils as transformers_utils
 from transformers.utils import hub as transformers_hub
 
-from trainer.config.choices import Architecture
-from trainer.config.compose import compose
-from trainer.config.schema import ModelConfig
-from trainer.errors import ConfigError
-from trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
-from trainer.policy.prompts import encode_prompt
-from trainer.record import identity
-from trainer.record.identity import base_hash, trial_id
-from trainer.rollout import Problem
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.schema import ModelConfig
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.policy.prompts import encode_prompt
+from minrl.trainer.record import identity
+from minrl.trainer.record.identity import base_hash, trial_id
+from minrl.trainer.rollout import Problem
 
 READ = (
     *("config.json", "generation_config.json", "model.safetensors", "pytorch_model.bin"),
@@ -208,7 +208,7 @@ def in_hub_cache(tmp_path: Path) -> Callable[[str], str]:
     }
 
     def said(script: str) -> str:
-        command = [sys.executable, "-c", f"from trainer.config.compose import compose\n{script}"]
+        command = [sys.executable, "-c", f"from minrl.trainer.config.compose import compose\n{script}"]
         return subprocess.run(command, env=environment, check=True, capture_output=True, text=True).stdout.strip()
 
     return said
@@ -217,10 +217,10 @@ def in_hub_cache(tmp_path: Path) -> Callable[[str], str]:
 @pytest.mark.long
 def test_a_hub_model_in_the_cache_counts_by_its_name(in_hub_cache: Callable[[str], str]) -> None:
     answer = in_hub_cache(
-        "from trainer.record.identity import base_hash\n"
+        "from minrl.trainer.record.identity import base_hash\n"
         "one, two = (base_hash(compose([f'model.path=org/{n}'])) for n in ('one', 'two')); assert one != two\n"
-        "from trainer.config import ConfigError\n"
-        "from trainer.config.machine import check_model; check_model(compose(['model.path=org/one']))\n"
+        "from minrl.trainer.config import ConfigError\n"
+        "from minrl.trainer.config.machine import check_model; check_model(compose(['model.path=org/one']))\n"
         "try:\n    check_model(compose(['model.path=org/three']))\nexcept ConfigError as error:\n    print(error)"
     )
     assert answer.startswith("model.path='org/three' is not a folder here, and the model is not in")
@@ -232,7 +232,7 @@ def test_the_environment_names_the_commits_of_a_hub_model_that_a_trial_has_had(
     in_hub_cache: Callable[[str], str], tmp_path: Path
 ) -> None:
     script = (
-        "from trainer.record.environment import with_commit\n"
+        "from minrl.trainer.record.environment import with_commit\n"
         "for name in ('org/one', 'org/three', 'null'):\n    print(with_commit({}, compose([f'model.path={name}'])))\n"
         "one = compose(['model.path=org/one'])\n"
         "print(with_commit({'model_commits': ['abc']}, one), with_commit({'model_commits': ['old']}, one))"

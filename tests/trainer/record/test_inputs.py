@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from trainer.config import TaskConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.record import inputs as noted_inputs
-from trainer.record.inputs import inputs, refuse_changed
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record import inputs as noted_inputs
+from minrl.trainer.record.inputs import inputs, refuse_changed
 
 
 def test_a_file_that_changed_after_the_sweep_started_is_named(tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from trainer.record.directory import State, Status, TrialRecord
-from trainer.record.owner import wait_until_left
+from minrl.trainer.record.directory import State, Status, TrialRecord
+from minrl.trainer.record.owner import wait_until_left
 
 
 def elsewhere(silent_s: float = 0.0, **changed: object) -> Status:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 import pyarrow.parquet as pq
 import pytest
 
-from trainer.config import TrialConfig
-from trainer.errors import DamagedError
-from trainer.record.directory import MIRROR, MetricLine, TrialIdentity, TrialRecord
-from trainer.record.reevaluation import FILE, all_lines, asked, drop, write
-from trainer.record.repair import faults
+from minrl.core.errors import DamagedError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import MIRROR, MetricLine, TrialIdentity, TrialRecord
+from minrl.trainer.record.reevaluation import FILE, all_lines, asked, drop, write
+from minrl.trainer.record.repair import faults
 
 if TYPE_CHECKING:
     from tests.trainer.conftest import MakeGroup

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.errors import DamagedError
-from trainer.record.directory import State, TrialIdentity, TrialRecord
-from trainer.record.identity import trial_id
-from trainer.record.owner import ALIVE
-from trainer.record.repair import faults, reopen
-from trainer.record.sums import changed
-from trainer.run import run_trial
+from minrl.core import keys
+from minrl.core.errors import DamagedError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.record.owner import ALIVE
+from minrl.trainer.record.repair import faults, reopen
+from minrl.trainer.record.sums import changed
+from minrl.trainer.run import run_trial
 
 Compose = Callable[..., TrialConfig]
 STEPS = ("trainer.steps=3", "algorithm=grpo", "evaluation.every=3", "trainer.checkpoint_every=1")

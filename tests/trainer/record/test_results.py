@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from trainer import keys
-from trainer.config import TrialConfig
-from trainer.record.directory import TrialIdentity, TrialRecord
-from trainer.record.results import VERSIONS, code_hash, computed_otherwise, toy_base_hash
-from trainer.run import run_trial
+from minrl.core import keys
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import TrialIdentity, TrialRecord
+from minrl.trainer.record.results import VERSIONS, code_hash, computed_otherwise, toy_base_hash
+from minrl.trainer.run import run_trial
 
 RECORDED = Path(__file__).with_name("recorded_steps.json")  # by this very test, which writes it where it is missing
 PRESETS = ("grpo", "raftpp", "reinforce_rej", "dapo")

@@ -7,8 +7,8 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from trainer.errors import DamagedError
-from trainer.record.samples import SCHEMA, SampleRow, read_samples, write_samples
+from minrl.core.errors import DamagedError
+from minrl.trainer.record.samples import SCHEMA, SampleRow, read_samples, write_samples
 
 ROW = SampleRow(
     step=10,

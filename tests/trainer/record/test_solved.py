@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pyarrow.parquet as pq
 
-from trainer.record.solved import write_solved
-from trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.trainer.record.solved import write_solved
+from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 
 def test_a_row_a_problem(tmp_path: Path) -> None:

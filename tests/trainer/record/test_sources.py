@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from trainer.record.sources import PACKAGE, modules_hash, parsed
+from minrl.core.moved import OWN
+from minrl.trainer.record.sources import modules_hash, parsed
 
 FIRST = {
     "pack/words.py": "LIMIT = 3\n\ndef half(x: int) -> float:\n    return x / 2\n",
@@ -115,7 +116,7 @@ def test_sources_are_read_by_several_threads_at_once() -> None:
 
     try:
         with ThreadPoolExecutor(4) as pool:
-            assert len(list(pool.map(read, PACKAGE.rglob("*.py")))) > 100
+            assert len(list(pool.map(read, (OWN / "trainer").rglob("*.py")))) > 100
     finally:
         gc.set_threshold(*threshold)
         sys.setswitchinterval(interval)

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core.errors import ConfigError, MissingError
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.identity import base_hash, trial_id
+from minrl.trainer.record.task_sources import task_packages, task_source_hash
 from tests.in_process import own_modules
-from trainer.config.compose import compose
-from trainer.errors import ConfigError, MissingError
-from trainer.record.identity import base_hash, trial_id
-from trainer.record.task_sources import task_packages, task_source_hash
 
 TASK = (
-    "from trainer.rollout import Problem\n\n\nclass Parity:\n    def __init__(self, bits: int = 8) -> None:\n"
+    "from minrl.trainer.rollout import Problem\n\n\nclass Parity:\n    def __init__(self, bits: int = 8) -> None:\n"
     "        self.bits = bits\n\n    def train(self) -> list[Problem]:\n        from helper import problems\n\n"
     "        return problems(self.bits)\n"
 )
@@ -130,7 +130,7 @@ def test_a_task_of_the_trainers_own_has_the_trainers_hash() -> None:
 
 def test_a_task_counts_by_the_versions_of_the_packages_that_it_names(monkeypatch: pytest.MonkeyPatch) -> None:
     versions = {"reasoning-gym": "0.1.25"}
-    monkeypatch.setattr("trainer.record.task_sources.version", lambda package: versions[package])
+    monkeypatch.setattr("minrl.trainer.record.task_sources.version", lambda package: versions[package])
     found = []
     for versions["reasoning-gym"] in ("0.1.25", "0.1.26"):
         task_packages.cache_clear()
@@ -141,7 +141,9 @@ def test_a_task_counts_by_the_versions_of_the_packages_that_it_names(monkeypatch
 
 
 def test_a_package_that_is_not_installed_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("trainer.tasks.environments.reasoning_gym.ReasoningGymTask.PACKAGES", ("no-such-package",))
+    monkeypatch.setattr(
+        "minrl.trainer.tasks.environments.reasoning_gym.ReasoningGymTask.PACKAGES", ("no-such-package",)
+    )
     task_packages.cache_clear()
     with pytest.raises(MissingError, match=r"task reasoning_gym needs no-such-package, .*: .*install no-such-package"):
         task_packages("reasoning_gym")
@@ -150,7 +152,7 @@ def test_a_package_that_is_not_installed_is_missing(monkeypatch: pytest.MonkeyPa
 
 def test_of_an_installed_module_the_packages_beside_it_do_not_count() -> None:
     """`typing` imports a dozen modules of the standard library that lie beside it."""
-    from trainer.record import task_sources
+    from minrl.trainer.record import task_sources
 
     reached = task_sources._reached("typing", Path(sys.modules["typing"].__file__ or ""))
     assert list(reached) == ["typing"]

@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
-from trainer.config.compose import compose
-from trainer.rollout import Problem, Verdict
-from trainer.tasks.arithmetic import ArithmeticTask, response_of
+from minrl.trainer.config.compose import compose
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks.arithmetic import ArithmeticTask, response_of
 
 LEVELS = {
     "near": {"operands": 2, "low": 1, "high": 29, "share": 3},

@@ -14,14 +14,14 @@ from typing import ClassVar
 
 import pytest
 
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.samples import read_samples
+from minrl.trainer.rollout import Rollout, Verdict
+from minrl.trainer.tasks import load_task, waiting
+from minrl.trainer.tasks.verify import close, verify
 from tests.trainer.tasks.test_load_task import guides_example
-from trainer.config import TaskConfig
-from trainer.errors import ConfigError
-from trainer.record.directory import TrialRecord
-from trainer.record.samples import read_samples
-from trainer.rollout import Rollout, Verdict
-from trainer.tasks import load_task, waiting
-from trainer.tasks.verify import close, verify
 
 PAGE = Path(__file__).parents[3] / "docs" / "rewards.md"
 TASK = ["task.params.file=mine.csv", "task.params.model=judge"]

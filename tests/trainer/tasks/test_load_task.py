@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from trainer.config import TaskConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.rollout import Graded, Verdict
-from trainer.tasks import BatchVerifier, DemonstratedTask, GradingTask, load_task
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.rollout import Graded, Verdict
+from minrl.trainer.tasks import BatchVerifier, DemonstratedTask, GradingTask, load_task
 
 GUIDE = Path(__file__).parents[3] / "docs" / "tasks.md"
 GRADED = ["task.name=graded:GradedParity", "algorithm=grpo", "algorithm.reward=score"]

@@ -12,19 +12,19 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from trainer import keys
-from trainer.answers.math_verify_worker import check as math_verify_alone
-from trainer.config import ModelConfig, TaskConfig
-from trainer.config.choices import Architecture
-from trainer.config.compose import compose
-from trainer.errors import ConfigError
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.record.directory import TrialRecord
-from trainer.record.identity import trial_id
-from trainer.rollout import Problem, Verdict
-from trainer.tasks import BatchVerifier, load_task
-from trainer.tasks.math import INSTRUCTION, MathTask
-from trainer.tasks.prepared import PreparedProblem, write_prepared
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.answers.math_verify_worker import check as math_verify_alone
+from minrl.trainer.config import ModelConfig, TaskConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.config.compose import compose
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks import BatchVerifier, load_task
+from minrl.trainer.tasks.math import INSTRUCTION, MathTask
+from minrl.trainer.tasks.prepared import PreparedProblem, write_prepared
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")
@@ -256,7 +256,7 @@ def test_processes_are_started_by_the_first_answer_only(task: MathTask) -> None:
 def test_math_verify_alone_can_be_chosen(paths: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     """It works out what was left to do, and 7 m is 7 s to it: scores as other tools give them."""
     started = []
-    monkeypatch.setattr("trainer.tasks.math.CheckerPool", lambda *_, worker: started.append(worker.name))
+    monkeypatch.setattr("minrl.trainer.tasks.math.CheckerPool", lambda *_, worker: started.append(worker.name))
     MathTask(paths["train"], {"m": paths["math500"]}, checker="math_verify")
     assert started == ["math_verify_worker.py"]
     verdicts = [math_verify_alone(("8", "number", ""), text) for text in ("8", r"\frac{16}{2}", "5+3", "9", "")]

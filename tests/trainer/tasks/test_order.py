@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from trainer.rollout import Problem
-from trainer.tasks.order import ProblemOrder
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks.order import ProblemOrder
 
 PROBLEMS = [Problem(str(i), f"{i}=", str(i), "set", "level") for i in range(10)]
 

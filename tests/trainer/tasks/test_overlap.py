@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.rollout import Problem
-from trainer.tasks.overlap import refuse_overlap
+from minrl.core.errors import ConfigError
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks.overlap import refuse_overlap
 
 
 def problems(numbers: range, name: str = "p") -> list[Problem]:
@@ -29,7 +29,7 @@ def test_problems_that_are_apart_pass_in_no_time() -> None:
 
 
 LEAKY = """
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 
 class Leaky(ArithmeticTask):

@@ -9,20 +9,20 @@ from pathlib import Path
 
 import pytest
 
-from sweeps.plan import expand
-from sweeps.spec import SweepSpec
-from trainer.appraisal.settings import configure
-from trainer.config import TaskConfig
-from trainer.config.compose import compose
-from trainer.custom_code import BESIDE
-from trainer.errors import ConfigError
-from trainer.record.directory import TrialIdentity, TrialRecord
-from trainer.tasks import load_task
-from trainer.tasks.permission import check_code
+from minrl.core.errors import ConfigError
+from minrl.sweeps.plan import expand
+from minrl.sweeps.spec import SweepSpec
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.custom_code import BESIDE
+from minrl.trainer.evaluation.settings import configure
+from minrl.trainer.record.directory import TrialIdentity, TrialRecord
+from minrl.trainer.tasks import load_task
+from minrl.trainer.tasks.permission import check_code
 
 LOUD = """
 from pathlib import Path
-from trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 Path(__file__).with_suffix(".ran").touch()
 

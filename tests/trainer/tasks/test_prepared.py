@@ -8,8 +8,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.tasks.prepared import (
+from minrl.core.errors import ConfigError
+from minrl.trainer.tasks.prepared import (
     COLUMNS,
     MANIFEST,
     PROBLEMS,

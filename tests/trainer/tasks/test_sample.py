@@ -2,10 +2,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from trainer.config.compose import compose
-from trainer.rollout import Problem, Verdict
-from trainer.tasks import load_task
-from trainer.tasks.sample import evaluated_in_training, fixed_sample, split
+from minrl.trainer.config.compose import compose
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks import load_task
+from minrl.trainer.tasks.sample import evaluated_in_training, fixed_sample, split
 
 
 def problems(count: int) -> list[Problem]:

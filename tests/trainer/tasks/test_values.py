@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from trainer.tasks.values import answer_text, text_of, tolerance_text
+from minrl.trainer.tasks.values import answer_text, text_of, tolerance_text
 
 
 @pytest.mark.parametrize(

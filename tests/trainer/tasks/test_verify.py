@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.rollout import Graded, Problem, Rollout, Verdict
-from trainer.tasks.accuracy import mean_score, mean_scores
-from trainer.tasks.verify import close, verify
+from minrl.core.errors import ConfigError
+from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
+from minrl.trainer.tasks.accuracy import mean_score, mean_scores
+from minrl.trainer.tasks.verify import close, verify
 
 
 class Echo:
@@ -85,7 +85,7 @@ def test_a_verifier_that_raises_is_named_with_the_problem_and_the_error() -> Non
 
 @pytest.mark.parametrize("answer", [True, 1, "correct", None])
 def test_an_answer_that_is_no_verdict_does_not_pass_for_a_wrong_one(answer: object) -> None:
-    with pytest.raises(ConfigError, match=r"task Echo graded problem 'p0' as .*: return a trainer\.rollout\.Verdict"):
+    with pytest.raises(ConfigError, match=r"task Echo graded problem 'p0' as .*: return a minrl\.Verdict"):
         verify(Echo(lambda response: answer), sampled(("x",)))
 
 
@@ -112,9 +112,9 @@ def test_a_task_with_a_threshold_grades() -> None:
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (Verdict.correct, "a task with a threshold must return a trainer.rollout.Graded"),
+        (Verdict.correct, "a task with a threshold must return a minrl.Graded"),
         (Graded(Verdict.wrong, math.nan), "the score nan: return a finite number for every response"),
-        (Graded(True, 1.0), "a task with a threshold must return a trainer.rollout.Graded"),
+        (Graded(True, 1.0), "a task with a threshold must return a minrl.Graded"),
         (Graded(Verdict.wrong, 0.95), "but its threshold is 0.9"),
         (Graded(Verdict.correct, 0.5), "but its threshold is 0.9"),
     ],
@@ -160,7 +160,7 @@ def test_a_part_that_is_no_number_is_rejected(part: Any) -> None:
 
 
 def test_a_grade_of_a_task_without_a_threshold_is_refused() -> None:
-    with pytest.raises(ConfigError, match=r"return a trainer\.rollout\.Verdict, give the task a threshold"):
+    with pytest.raises(ConfigError, match=r"return a minrl\.Verdict, give the task a threshold"):
         verify(Echo(lambda response: Graded(Verdict.wrong, 0.5)), sampled(("x",)))
 
 

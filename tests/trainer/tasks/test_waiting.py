@@ -14,11 +14,11 @@ import httpx
 import pytest
 import requests
 
-from trainer.config import TaskConfig
-from trainer.errors import ConfigError, ServiceError
-from trainer.rollout import Graded, Problem, Rollout, Verdict
-from trainer.tasks import waiting
-from trainer.tasks.verify import close, verify
+from minrl.core.errors import ConfigError, ServiceError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
+from minrl.trainer.tasks import waiting
+from minrl.trainer.tasks.verify import close, verify
 
 REQUEST = httpx.Request("POST", "http://judge/v1/chat/completions")
 

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from trainer.rollout import Problem, Verdict
-from trainer.tasks.word_problems import TEMPLATES, WordProblemsTask, solution
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks.word_problems import TEMPLATES, WordProblemsTask, solution
 
 EXAMPLE = Problem("id", "Sara has 12 shells. Ben gives Sara 7 more.", "19", "generated", "one_step")
 

@@ -19,11 +19,11 @@ import pytest
 from mlflow import MlflowClient
 from mlflow.entities import Run
 
+from minrl.core import keys
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
 from tests.ports import free_port
-from trainer import keys
-from trainer.config.compose import compose
-from trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from trainer.record.identity import trial_id
 
 ENVIRONMENT = {"git_commit": "f" * 40, "git_dirty": True, "code_hash": "c0de", "hardware": "2 cores", "python": "3.11"}
 SWEEP = "demo"

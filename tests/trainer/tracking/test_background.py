@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from trainer.record.directory import State
-from trainer.tracking import mirror as module
-from trainer.tracking.background import BackgroundMirror
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.store import Tracking
+from minrl.trainer.record.directory import State
+from minrl.trainer.tracking import mirror as module
+from minrl.trainer.tracking.background import BackgroundMirror
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.store import Tracking
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial, Seen

@@ -16,17 +16,17 @@ from urllib.parse import unquote, urlparse
 import pytest
 from mlflow import MlflowClient
 
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.errors import ConfigError
-from trainer.tracking.missing import missing
-from trainer.tracking.parent import ensure_parent, mirror_sweep
-from trainer.tracking.store import Tracking, prepare_store
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError
+from minrl.trainer.tracking.missing import missing
+from minrl.trainer.tracking.parent import ensure_parent, mirror_sweep
+from minrl.trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial, Seen
 
-PREPARE = "import sys; from trainer.tracking.store import prepare_store; prepare_store(sys.argv[1])"
+PREPARE = "import sys; from minrl.trainer.tracking.store import prepare_store; prepare_store(sys.argv[1])"
 
 
 # --- whole or not there -----------------------------------------------------------------------------------------------

@@ -13,13 +13,13 @@ import pytest
 import requests
 from mlflow import MlflowClient
 
-from analysis.runs.load import load
-from trainer import keys
-from trainer.record.directory import State
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.missing import missing
-from trainer.tracking.parent import ensure_parent, finish_parent, mirror_sweep
-from trainer.tracking.store import Tracking, prepare_store
+from minrl.analysis.runs.load import load
+from minrl.core import keys
+from minrl.trainer.record.directory import State
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.missing import missing
+from minrl.trainer.tracking.parent import ensure_parent, finish_parent, mirror_sweep
+from minrl.trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial, Seen, Server

@@ -24,19 +24,19 @@ import pytest
 from mlflow import MlflowClient
 from mlflow.entities import Run
 
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_json
+from minrl.trainer.config.compose import compose, flatten
+from minrl.trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.record.samples import SampleRow, write_samples
+from minrl.trainer.tracking import mirror
+from minrl.trainer.tracking.contents import read_mark
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.parent import Results, ensure_parent, finish_parent, mark_superseded, mirror_sweep
+from minrl.trainer.tracking.store import Tracking, prepare_store
 from tests.ports import free_port
-from trainer import keys
-from trainer.config.compose import compose, flatten
-from trainer.errors import ConfigError
-from trainer.files import write_json
-from trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
-from trainer.record.identity import trial_id
-from trainer.record.samples import SampleRow, write_samples
-from trainer.tracking import mirror
-from trainer.tracking.contents import read_mark
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.parent import Results, ensure_parent, finish_parent, mark_superseded, mirror_sweep
-from trainer.tracking.store import Tracking, prepare_store
 
 CONFIG = compose(["algorithm=grpo", "seed=3"])
 IDENTITY = TrialIdentity("demo", "grpo", 3, trial_id(CONFIG), {"rollout.n": 8})

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 import pytest
 from mlflow import MlflowClient
 
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.errors import ConfigError
-from trainer.record.directory import State, TrialRecord
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.missing import Missing, missing
-from trainer.tracking.parent import ensure_parent, mirror_sweep
-from trainer.tracking.store import Tracking
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.missing import Missing, missing
+from minrl.trainer.tracking.parent import ensure_parent, mirror_sweep
+from minrl.trainer.tracking.store import Tracking
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial, Seen

@@ -11,16 +11,16 @@ from mlflow import MlflowClient
 from mlflow.entities import LoggedModel
 from transformers import AutoModelForCausalLM
 
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import DamagedError
+from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.record.sums import write_sums
+from minrl.trainer.tracking.parent import mirror_sweep
+from minrl.trainer.tracking.policies import log_policies
+from minrl.trainer.tracking.store import Tracking, prepare_store
 from tests.trainer.tracking.conftest import EndedTrial
-from trainer import keys
-from trainer.addresses import default_uri
-from trainer.errors import DamagedError
-from trainer.policy.model import build_model, character_tokenizer
-from trainer.record.directory import State, TrialRecord
-from trainer.record.sums import write_sums
-from trainer.tracking.parent import mirror_sweep
-from trainer.tracking.policies import log_policies
-from trainer.tracking.store import Tracking, prepare_store
 
 
 @pytest.fixture

@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from sweeps.running.storage import Copy, Storage
+from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.tracking import mirror as module
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.missing import missing
+from minrl.trainer.tracking.parent import ensure_parent, finish_parent
+from minrl.trainer.tracking.store import Tracking, prepare_store
 from tests.conftest import ROOT
 from tests.ports import free_port
 from tests.sweeps.object_store import BUCKET, object_store
-from trainer.record.directory import State, TrialRecord
-from trainer.tracking import mirror as module
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.missing import missing
-from trainer.tracking.parent import ensure_parent, finish_parent
-from trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial, Seen, Server

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from trainer.errors import ConfigError
-from trainer.record.directory import State
-from trainer.tracking.mirror import Mirror
-from trainer.tracking.parent import ensure_parent, finish_parent, mark_superseded, mirror_sweep
-from trainer.tracking.store import Tracking, prepare_store
+from minrl.core.errors import ConfigError
+from minrl.trainer.record.directory import State
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.parent import ensure_parent, finish_parent, mark_superseded, mirror_sweep
+from minrl.trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial

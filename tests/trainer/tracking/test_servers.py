@@ -18,10 +18,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from analysis.stores.server import ServerStore
-from trainer import keys
-from trainer.errors import ConfigError
-from trainer.tracking.store import answering, connect, probe
+from minrl.analysis.stores.server import ServerStore
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.tracking.store import answering, connect, probe
 
 EXPERIMENT = {"experiment": {"experiment_id": "7", "name": keys.EXPERIMENT, "lifecycle_stage": "active"}}
 Serving = Callable[..., AbstractContextManager[str]]

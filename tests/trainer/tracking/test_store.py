@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from trainer import keys
-from trainer.tracking import store
+from minrl.core import keys
+from minrl.trainer.tracking import store
 
 
 def test_runs_are_read_in_pages(store_uri: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.imports.tensorboard import read_events
-from trainer.record.directory import State
-from trainer.tracking.tensorboard_log import FOLDER, TensorboardLog
+from minrl.analysis.imports.tensorboard import read_events
+from minrl.trainer.record.directory import State
+from minrl.trainer.tracking.background import FOLDER, TensorboardLog
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial

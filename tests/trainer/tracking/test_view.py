@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from mlflow import MlflowClient
 
-from trainer import keys
-from trainer.tracking.parent import ensure_parent, mirror_sweep
-from trainer.tracking.store import Tracking
-from trainer.tracking.view import sweep_page
+from minrl.core import keys
+from minrl.trainer.tracking.parent import ensure_parent, mirror_sweep
+from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.tracking.view import sweep_page
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial

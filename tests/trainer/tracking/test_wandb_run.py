@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from analysis.imports import LoggedRun
-from analysis.imports.wandb_files import joined, read_wandb
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.wandb_files import joined, read_wandb
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.record.samples import SampleRow, write_samples
+from minrl.trainer.tracking.background import BackgroundMirror, background_mirror
 from tests.ports import free_port
 from tests.trainer.tracking.wandb_server import wandb_server
-from trainer.config.compose import compose
-from trainer.record.directory import State, TrialRecord
-from trainer.record.samples import SampleRow, write_samples
-from trainer.tracking.background import BackgroundMirror, background_mirror
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial

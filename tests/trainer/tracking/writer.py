@@ -13,10 +13,10 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import fmean
 
-from sweeps.running.storage import Copy, Keeper, Storage
-from trainer.record.directory import MetricLine, State, TrialRecord
-from trainer.tracking.background import BackgroundMirror
-from trainer.tracking.store import Tracking
+from minrl.sweeps.storage.objects import Copy, Storage, Uploader
+from minrl.trainer.record.directory import MetricLine, State, TrialRecord
+from minrl.trainer.tracking.background import BackgroundMirror
+from minrl.trainer.tracking.store import Tracking
 
 
 def steps(record: TrialRecord, seconds: float, keep: Callable[[MetricLine], None]) -> list[float]:
@@ -39,7 +39,7 @@ def main(path: str, seconds: str, *kept: str) -> None:
         return
     uri, parent, storage = kept
     mirror = BackgroundMirror(Tracking(uri, parent), record)
-    keeper = Keeper(Copy(Storage(storage), f"demo/{record.path.name}", record.path), every_s=30)
+    keeper = Uploader(Copy(Storage(storage), f"demo/{record.path.name}", record.path), every_s=30)
 
     def keep(line: MetricLine) -> None:
         mirror.log(line)

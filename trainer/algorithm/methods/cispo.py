@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from torch import Tensor
 
-from trainer.algorithm import LossInputs
+from minrl.trainer.algorithm import LossInputs
 
 
 def loss(

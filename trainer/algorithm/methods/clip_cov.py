@@ -8,8 +8,8 @@ from __future__ import annotations
 import torch
 from torch import Tensor
 
-from trainer.algorithm import LossInputs, compares_responses
-from trainer.algorithm.methods.kl_cov import covariances
+from minrl.trainer.algorithm import LossInputs, compares_responses
+from minrl.trainer.algorithm.methods.kl_cov import covariances
 
 
 @compares_responses

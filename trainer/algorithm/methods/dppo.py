@@ -10,7 +10,7 @@ from __future__ import annotations
 import torch
 from torch import Tensor
 
-from trainer.algorithm import LossInputs
+from minrl.trainer.algorithm import LossInputs
 
 EPSILON = 1e-8  # keeps 1 - probability above 0
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import torch
 from torch import Tensor
 
-from trainer.algorithm import LossInputs
+from minrl.trainer.algorithm import LossInputs
 
 
 def loss(batch: LossInputs, clip_ratio_low: float, clip_ratio_high: float) -> tuple[Tensor, dict[str, Tensor]]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import torch
 from torch import Tensor
 
-from trainer.algorithm import LossInputs, compares_responses
+from minrl.trainer.algorithm import LossInputs, compares_responses
 
 
 @compares_responses

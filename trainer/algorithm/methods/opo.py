@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from trainer.algorithm import AdvantageInputs
+from minrl.trainer.algorithm import AdvantageInputs
 
 
 def advantages(group: AdvantageInputs) -> list[float]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from trainer.algorithm import AdvantageInputs, needs_greedy
+from minrl.trainer.algorithm import AdvantageInputs, needs_greedy
 
 
 @needs_greedy

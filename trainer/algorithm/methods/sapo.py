@@ -9,7 +9,7 @@ from __future__ import annotations
 import torch
 from torch import Tensor
 
-from trainer.algorithm import LossInputs
+from minrl.trainer.algorithm import LossInputs
 
 
 def loss(batch: LossInputs, tau_pos: float = 1.0, tau_neg: float = 1.05) -> Tensor:

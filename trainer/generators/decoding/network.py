@@ -17,11 +17,11 @@ from torch import Tensor, nn
 from torch.nn import functional
 from transformers import PreTrainedModel
 
-from trainer.generators.decoding.cache import Cache
-from trainer.policy.attention import slides
-from trainer.policy.lora import is_adapted, merged
-from trainer.policy.rows import attend_to_ancestors, rows_of
-from trainer.policy.tree import tree_of
+from minrl.trainer.generators.decoding.cache import Cache
+from minrl.trainer.policy.attention import slides
+from minrl.trainer.policy.lora import is_adapted, merged
+from minrl.trainer.policy.rows import attend_to_ancestors, rows_of
+from minrl.trainer.policy.tree import tree_of
 
 FAMILIES = ("llama", "qwen2")
 ROPES = ("default", "linear", "llama3", "yarn")  # types whose frequencies do not depend on the length of the text

@@ -15,8 +15,8 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from trainer.errors import ConfigError, MissingError, nearest
-from trainer.installation import install_command
+from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.installation import install_command
 
 AUDIT = Path(__file__).with_name("gym_audit.json")
 OWN = ("seed", "size")  # settings of a data set that the task sets itself

@@ -20,9 +20,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from trainer.errors import ConfigError
-from trainer.files import cache_folder, write_atomically
-from trainer.tasks.environments import SAME_EVERYWHERE
+from minrl.core.errors import ConfigError
+from minrl.core.files import cache_folder, write_atomically
+from minrl.trainer.tasks.environments import SAME_EVERYWHERE
 
 MAKER = Path(__file__).with_name("gym_maker.py")
 WORTH_KEEPING_S = 5.0

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-ROOT = str(Path(__file__).resolve().parents[3])
+ROOT = str(Path(__file__).absolute().parents[4])
 BLOCK = 500  # items per seed; also the library's default size of a data set
 FEWEST_NEW = 0.01  # smallest share of new items in a block; with fewer, the data set counts as exhausted
 MOST_LEVELS = 10
@@ -29,7 +29,7 @@ def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
     import reasoning_gym.factory  # noqa: F401  before `seal`, because importing NumPy opens libraries
 
-    from trainer.answers.guard import seal  # here, because it can be found only now
+    from minrl.trainer.answers.guard import seal  # here, because it can be found only now
 
     request = json.load(sys.stdin)
     replies = os.fdopen(os.dup(1), "w")
@@ -78,7 +78,7 @@ def _different(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | None]:
     import numpy as np  # here, like the library that needs it
     from reasoning_gym.factory import create_dataset  # here, because errors in it are reported
 
-    from trainer.seeds import derive  # here, because `main` must set the path first
+    from minrl.core.seeds import derive  # here, because `main` must set the path first
 
     asked, block, new = set(part["refused"]), 0, BLOCK
     while new >= BLOCK * FEWEST_NEW:

@@ -20,7 +20,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-ROOT = str(Path(__file__).resolve().parents[3])
+ROOT = str(Path(__file__).absolute().parents[4])
 KNOWN = ("chain_sum", {"min_terms": 2, "max_terms": 2, "seed": 0, "size": 1})
 _NAME = re.compile(r"[^\W\d]\w*")
 _ATTRIBUTE = re.compile(r"\.\s*[^\W\d]")
@@ -54,7 +54,7 @@ def fault() -> str | None:
     item = data_set[0]
     if [data_set.score_answer(text, item) for text in (item["answer"], "no number")] != [1.0, 0.0]:
         return "it does not score a sum as right, and a word as wrong"
-    from trainer.answers.guard import seal  # here, because `main` must set the path first
+    from minrl.trainer.answers.guard import seal  # here, because `main` must set the path first
 
     _tame()
     seal()
@@ -84,7 +84,7 @@ def _tame() -> None:
 
 def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from trainer.answers.guard import serve  # here, because it can be found only now
+    from minrl.trainer.answers.guard import serve  # here, because it can be found only now
 
     serve(answer, fault, beyond="0.0")
 

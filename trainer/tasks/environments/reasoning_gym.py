@@ -19,15 +19,15 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from trainer.answers import Take
-from trainer.answers.processes import ProcessPool, Worker
-from trainer.answers.take import given, taken
-from trainer.errors import ConfigError
-from trainer.rollout import Graded, Problem, Verdict
-from trainer.seeds import derive
-from trainer.tasks.environments import SAME_EVERYWHERE
-from trainer.tasks.environments.gym_audit import check_config, check_name, installed_version
-from trainer.tasks.environments.gym_items import Item, Part, make
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import derive
+from minrl.trainer.answers import Take
+from minrl.trainer.answers.processes import ProcessPool, Worker
+from minrl.trainer.answers.take import given, taken
+from minrl.trainer.rollout import Graded, Problem, Verdict
+from minrl.trainer.tasks.environments import SAME_EVERYWHERE
+from minrl.trainer.tasks.environments.gym_audit import check_config, check_name, installed_version
+from minrl.trainer.tasks.environments.gym_items import Item, Part, make
 
 SCORER = Worker(Path(__file__).with_name("gym_scorer.py"), needs="reasoning-gym", environment=SAME_EVERYWHERE)
 INSTRUCTIONS = {

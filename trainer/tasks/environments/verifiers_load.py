@@ -23,16 +23,16 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 if TYPE_CHECKING:
-    from trainer.tasks.environments.verifiers_plugin import Environment
+    from minrl.trainer.tasks.environments.verifiers_plugin import Environment
 
-ROOT = str(Path(__file__).resolve().parents[3])
+ROOT = str(Path(__file__).absolute().parents[4])
 
 Row = dict[str, Any]
 
 
 def load(asked: Mapping[str, Any]) -> dict[str, Any]:
     """The rows of every requested set, or why the environment is rejected."""
-    from trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment, one_line
+    from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment, one_line
 
     try:
         found = [find_environment(asked["environment"], each["arguments"]) for each in asked["sets"]]
@@ -61,7 +61,7 @@ def _sets(found: Sequence[Environment], most: Sequence[int | None]) -> list[list
 
 
 def _rows(environment: Environment, most: int | None) -> list[Row]:
-    from trainer.tasks.environments.verifiers_plugin import RefusedError, messages, refuse_misfit
+    from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, messages, refuse_misfit
 
     taskset = environment.taskset(environment.config)
     if most is not None:
@@ -109,7 +109,7 @@ def _probe(environment: Environment, rows: Sequence[Row]) -> None:
 
     Other errors are ignored, because the test reply is empty.
     """
-    from trainer.tasks.environments.verifiers_plugin import RefusedError, offline, score
+    from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, offline, score
 
     if not rows:
         raise RefusedError("has no problems")
@@ -136,7 +136,7 @@ def main() -> None:
     os.dup2(2, 1)  # so that what a library prints is not taken for a row
     logging.disable(logging.CRITICAL)
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from trainer.custom_code import make_importable  # here, because it can be found only now
+    from minrl.trainer.custom_code import make_importable  # here, because it can be found only now
 
     make_importable()
     json.dump(load(json.load(sys.stdin)), replies)

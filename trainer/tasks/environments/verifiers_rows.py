@@ -14,9 +14,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from trainer.errors import ConfigError
-from trainer.seeds import derive
-from trainer.tasks.environments import SAME_EVERYWHERE
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import derive
+from minrl.trainer.tasks.environments import SAME_EVERYWHERE
 
 LOAD = Path(__file__).with_name("verifiers_load.py")
 
@@ -35,7 +35,7 @@ class Row:
 
 
 @dataclass(frozen=True)
-class Asked:
+class RowRequest:
     """The requested rows; None for all. Without `eval_arguments`, some rows of `arguments` are held out."""
 
     environment: str
@@ -65,7 +65,7 @@ class Asked:
         )
 
 
-def load_rows(asked: Asked) -> tuple[list[Row], list[Row]]:
+def load_rows(asked: RowRequest) -> tuple[list[Row], list[Row]]:
     """Training and held-out rows. Raises `ConfigError` if the environment is rejected or has too few rows."""
     sets = _loaded(asked.as_json(), asked.told)
     if not asked.splits:
@@ -79,7 +79,7 @@ def load_rows(asked: Asked) -> tuple[list[Row], list[Row]]:
     return _parted(asked, rows, wanted)
 
 
-def _parted(asked: Asked, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
+def _parted(asked: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
     """Splits the rows. Prompts that occur in several rows are never held out, because they would also be trained on."""
     times = Counter(row.prompt for row in rows)
     candidates = [row for row in rows if times[row.prompt] == 1]
@@ -89,7 +89,7 @@ def _parted(asked: Asked, rows: Sequence[Row], wanted: int) -> tuple[list[Row], 
     return [row for row in rows if row.id not in chosen], [row for row in rows if row.id in chosen]
 
 
-def _enough(asked: Asked, what: str, there: int, wanted: int | None) -> None:
+def _enough(asked: RowRequest, what: str, there: int, wanted: int | None) -> None:
     if wanted is not None and there < wanted:
         raise ConfigError(
             f"{asked.told} has {there} different problems there, too few for task.params.{what}: {wanted} are asked for"

@@ -16,23 +16,23 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from trainer.tasks.environments.verifiers_plugin import Environment
+    from minrl.trainer.tasks.environments.verifiers_plugin import Environment
 
-ROOT = str(Path(__file__).resolve().parents[3])
+ROOT = str(Path(__file__).absolute().parents[4])
 ASKED = "MINRL_VERIFIERS"
 
 
 def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from trainer.answers.guard import serve  # here, because they can be found only now
-    from trainer.custom_code import make_importable
+    from minrl.trainer.answers.guard import serve  # here, because they can be found only now
+    from minrl.trainer.custom_code import make_importable
 
     make_importable()
 
     found: list[Environment] = []
 
     def fault() -> str | None:
-        from trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment
+        from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment
 
         asked = json.loads(os.environ[ASKED])
         try:
@@ -42,7 +42,7 @@ def main() -> None:
         return None
 
     def answer(line: str) -> str:
-        from trainer.tasks.environments.verifiers_plugin import offline, one_line, score
+        from minrl.trainer.tasks.environments.verifiers_plugin import offline, one_line, score
 
         number, data, reply = json.loads(line)
         with offline() as reached:

@@ -9,8 +9,8 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from analysis.imports.formats import FORMATS
-from analysis.imports.sheet import Sheet
+from minrl.analysis.imports.formats import FORMATS
+from minrl.analysis.imports.sheet import Sheet
 
 
 class Folder:

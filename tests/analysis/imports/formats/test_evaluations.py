@@ -12,8 +12,8 @@ import pyarrow as pa
 import pytest
 from pyarrow import parquet
 
-from trainer import limits
-from trainer.errors import ConfigError
+from minrl.core import limits
+from minrl.core.errors import ConfigError
 
 EARLY, LATE = "2025-03-01T10-00-00.123456", "2025-03-02T10-00-00.123456"
 

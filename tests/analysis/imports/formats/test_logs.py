@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from trainer.errors import ConfigError
+from minrl.core.errors import ConfigError
 
 ERASE = "\r" + " " * 40 + "\r"
 

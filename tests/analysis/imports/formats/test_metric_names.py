@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from analysis.imports import LoggedRun
-from analysis.imports.metric_names import name_notes, our_names, with_token_entropy
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.metric_names import name_notes, our_names, with_token_entropy
 
 VERL = {"critic/score/mean": 0.5}
 LENGTH, HELD_OUT = "response_length/mean", "val/all/average_at_1"

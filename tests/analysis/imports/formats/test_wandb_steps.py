@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from analysis.imports import wandb_server
-from analysis.imports.messages import wandb_record
-from analysis.imports.wandb_files import log_of, read_wandb
-from trainer.errors import ConfigError
+from minrl.analysis.imports import wandb_server
+from minrl.analysis.imports.messages import wandb_record
+from minrl.analysis.imports.wandb_files import log_of, read_wandb
+from minrl.core.errors import ConfigError
 
 
 def read(rows, step=None, first=0):

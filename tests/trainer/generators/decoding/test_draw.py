@@ -8,7 +8,7 @@ import pytest
 import torch
 from numpy.random import Generator, Philox
 
-from trainer.generators.decoding.draw import draw, uniforms
+from minrl.trainer.generators.decoding.rows import draw, uniforms
 
 HALF = [math.log(0.5), math.log(0.25), math.log(0.25)]
 

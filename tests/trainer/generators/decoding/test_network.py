@@ -9,8 +9,8 @@ import torch
 from transformers import GPT2Config, GPT2LMHeadModel, LlamaConfig, PreTrainedModel, Qwen2Config
 from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
-from trainer.generators.decoding.cache import Cache
-from trainer.generators.decoding.network import Network, refusal
+from minrl.trainer.generators.decoding.cache import Cache
+from minrl.trainer.generators.decoding.network import Network, refusal
 
 CPU = torch.device("cpu")
 SHAPE = {

@@ -11,10 +11,10 @@ from torch import Tensor
 from transformers import LlamaConfig, PreTrainedModel
 from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
-from trainer.generators.decoding import rows
-from trainer.generators.decoding.cache import Cache
-from trainer.generators.decoding.network import Network
-from trainer.generators.decoding.rows import Decoding, Response
+from minrl.trainer.generators.decoding import rows
+from minrl.trainer.generators.decoding.cache import Cache
+from minrl.trainer.generators.decoding.network import Network
+from minrl.trainer.generators.decoding.rows import Decoding, Response
 
 CPU = torch.device("cpu")
 VOCABULARY, POSITIONS = 20, 32

@@ -15,13 +15,13 @@ from typing import Any
 import numpy as np
 import pytest
 
-from trainer.answers.processes import ProcessPool
-from trainer.errors import ConfigError
-from trainer.tasks.environments import gym_items
-from trainer.tasks.environments.gym_audit import AUDIT, audit
-from trainer.tasks.environments.gym_items import Item, Part, _too_few, make
-from trainer.tasks.environments.gym_maker import _told_until, difficulty, plain
-from trainer.tasks.environments.reasoning_gym import SCORER
+from minrl.core.errors import ConfigError
+from minrl.trainer.answers.processes import ProcessPool
+from minrl.trainer.tasks.environments import gym_items
+from minrl.trainer.tasks.environments.gym_audit import AUDIT, audit
+from minrl.trainer.tasks.environments.gym_items import Item, Part, _too_few, make
+from minrl.trainer.tasks.environments.gym_maker import _told_until, difficulty, plain
+from minrl.trainer.tasks.environments.reasoning_gym import SCORER
 
 pytest.importorskip("reasoning_gym", reason="needs reasoning-gym, from the environments extra")
 pytestmark = pytest.mark.long

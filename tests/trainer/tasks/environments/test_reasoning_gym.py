@@ -13,16 +13,16 @@ from typing import Any
 
 import pytest
 
-from trainer.answers import Take
-from trainer.answers.take import given
-from trainer.config.compose import compose
-from trainer.errors import ConfigError, MissingError
-from trainer.record.directory import TrialRecord
-from trainer.rollout import Problem, Verdict
-from trainer.tasks import DemonstratedTask, GradingTask, load_task
-from trainer.tasks.environments import gym_audit
-from trainer.tasks.environments.reasoning_gym import INSTRUCTIONS, ReasoningGymTask, apportioned
-from trainer.tasks.overlap import overlap
+from minrl.core.errors import ConfigError, MissingError
+from minrl.trainer.answers import Take
+from minrl.trainer.answers.take import given
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks import DemonstratedTask, GradingTask, load_task
+from minrl.trainer.tasks.environments import gym_audit
+from minrl.trainer.tasks.environments.reasoning_gym import INSTRUCTIONS, ReasoningGymTask, apportioned
+from minrl.trainer.tasks.overlap import overlap
 
 pytest.importorskip("reasoning_gym", reason="needs reasoning-gym, from the environments extra")
 pytestmark = pytest.mark.long
@@ -34,7 +34,7 @@ MIX = {
     "gcd": {"weight": 1},
 }
 PROBLEMS = (
-    "from trainer.tasks.environments.reasoning_gym import ReasoningGymTask\n"
+    "from minrl.trainer.tasks.environments.reasoning_gym import ReasoningGymTask\n"
     "task = ReasoningGymTask(4, 8, mix={'ransom_note': {'weight': 1}, 'isomorphic_strings': {'weight': 1}})\n"
     "print([(problem.id, problem.prompt, problem.answer) for problem in task.heldout()])"
 )

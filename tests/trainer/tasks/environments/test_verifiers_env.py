@@ -13,15 +13,15 @@ from typing import Any
 
 import pytest
 
-from trainer.config import TaskConfig
-from trainer.config.compose import compose
-from trainer.errors import ConfigError, MissingError
-from trainer.record.identity import trial_id
-from trainer.record.task_sources import foreign_source_hash, task_packages
-from trainer.rollout import Graded, Verdict
-from trainer.tasks import DemonstratedTask, GradingTask, load_task
-from trainer.tasks.environments import verifiers_rows
-from trainer.tasks.environments.verifiers_env import VerifiersTask
+from minrl.core.errors import ConfigError, MissingError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.record.task_sources import foreign_source_hash, task_packages
+from minrl.trainer.rollout import Graded, Verdict
+from minrl.trainer.tasks import DemonstratedTask, GradingTask, load_task
+from minrl.trainer.tasks.environments import verifiers_rows
+from minrl.trainer.tasks.environments.verifiers_env import VerifiersTask
 
 needs_verifiers = pytest.mark.skipif(
     importlib.util.find_spec("verifiers") is None, reason="needs verifiers, from the extra of that name"
@@ -130,8 +130,8 @@ def test_demonstrations_have_the_form_that_is_asked_for(addition: VerifiersTask)
     assert shown == list(islice(task.demonstrations(1, 0.0), 50))
 
 
-def asked(train: int | None, heldout: int) -> verifiers_rows.Asked:
-    return verifiers_rows.Asked("some", {}, None, train, heldout)
+def asked(train: int | None, heldout: int) -> verifiers_rows.RowRequest:
+    return verifiers_rows.RowRequest("some", {}, None, train, heldout)
 
 
 def test_without_a_set_of_its_own_the_environment_is_parted(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,7 +196,7 @@ def test_a_trial_is_known_by_the_environments_source_and_the_packages_version(
     assert known("ONE = 1  # as it was\n") == first
     assert known("ONE = 2\n") != first
     assert known("ONE = 1\n", ("+task.params.threshold=0.5",)) != first
-    monkeypatch.setattr("trainer.record.identity.task_packages", lambda name: {"verifiers": "0.0.1"})
+    monkeypatch.setattr("minrl.trainer.record.identity.task_packages", lambda name: {"verifiers": "0.0.1"})
     assert known("ONE = 1\n") != first
 
 

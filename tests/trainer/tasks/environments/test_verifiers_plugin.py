@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from trainer.tasks.environments.verifiers_load import load
+from minrl.trainer.tasks.environments.verifiers_load import load
 
 pytestmark = [
     pytest.mark.long,  # verifiers takes seconds to import, so tests do it, and not this file
@@ -99,7 +99,7 @@ def test_a_package_by_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, 
 
 
 def test_a_score_is_the_weighted_sum_of_the_rewards() -> None:
-    from trainer.tasks.environments.verifiers_plugin import find_environment, score
+    from minrl.trainer.tasks.environments.verifiers_plugin import find_environment, score
 
     environment = find_environment("verifiers_lab:Addition", {})
     (row, *_) = load({"environment": "verifiers_lab:Addition", "sets": [{"arguments": {}, "most": 1}]})["sets"][0]
@@ -108,7 +108,7 @@ def test_a_score_is_the_weighted_sum_of_the_rewards() -> None:
 
 
 def test_a_task_may_prepare_its_state_and_a_reward_give_scores_by_name() -> None:
-    from trainer.tasks.environments.verifiers_plugin import find_environment, score
+    from minrl.trainer.tasks.environments.verifiers_plugin import find_environment, score
 
     environment = find_environment("verifiers_lab:Stateful", {"task": {"bonus": 3.0}})
     assert asyncio.run(score(environment, {"prompt": "?"}, "")) == 2.0 * (0.25 + 3.0)

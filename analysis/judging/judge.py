@@ -1,0 +1,196 @@
+"""Tests the claims of a file on runs.
+
+`judge` pools the sweeps, pairs their runs, tests each claim, and corrects for the number of claims in each question.
+Each verdict also lists what was left out, what is missing, and whether it depends on failed runs.
+`analysis.claims.decision` explains the decision.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+import numpy as np
+
+from minrl.analysis.claims.budgets import with_budget
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison
+from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
+from minrl.analysis.claims.declared import confirmed
+from minrl.analysis.claims.measured import Measured, looks_of, measure
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.compare.estimator import Doubt, Method
+from minrl.analysis.compare.pairs import Differences, Pairing
+from minrl.analysis.judging.sensitivity import at_value, with_values
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.planning.advice import Advice
+from minrl.analysis.planning.needed import units_to_decide
+from minrl.analysis.planning.next_step import with_next_steps
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.comparability import check_comparable, studied
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.tuning import refuse_tuning, tuned_settings
+from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
+from minrl.core import keys
+
+Measuring = Callable[[Comparison, Differences], Measured]
+
+
+def verdicts_on(sources: Sequence[Runs], catalogue: Catalogue, accept: bool = False) -> list[ClaimVerdict]:
+    """`judge`, with the next step for each undecided claim."""
+    return with_next_steps(judge(sources, catalogue, accept), sources, catalogue)
+
+
+def judge(
+    sources: Sequence[Runs],
+    catalogue: Catalogue | None = None,
+    accept: bool = False,
+    about: About | None = None,
+    budgets: Sequence[XAxis] = (),
+    by_value: bool = False,
+    only: Collection[int] | None = None,
+    confirm: Collection[int] | None = None,
+    unpaired: bool = False,
+) -> list[ClaimVerdict]:
+    """A verdict on every claim, in the order of the claims file.
+
+    catalogue: by default the claims of arXiv 2504.11343.
+    about: what the verdicts apply to; by default what the design of the runs allows (`subject`).
+    budgets: also finds the verdicts that change at these budgets, if the runs have logged them.
+    by_value: also finds the verdicts at each value of the axes.
+    only: the ids of the claims to test. They are still corrected for all claims of their question.
+    confirm: the ids of the claims that were chosen before these runs were trained; by default those in their plan. Only
+    these are tested, and they are corrected only for each other.
+    unpaired: uses Welch's test with all runs, also if they form pairs.
+
+    Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
+    a warning.
+    """
+    pooled = pool(sources, accept)
+    tuned = tuned_settings(sources)
+    catalogue = (catalogue or load_claims()).allowing(studied(sources), tuned)
+    if confirms := confirmed(sources, catalogue, confirm):
+        catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
+    families = {question: len(claims) for question, claims in catalogue.by_question.items()}
+    if only is not None:
+        catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
+    refuse_tuning(pooled)
+    # All settings may differ here. This only warns about runs of different code.
+    check_comparable(pooled, allowed=["*"])
+    measured = partial(measure, looks=looks_of(sources), about=about)
+    verdicts_of = partial(_judge, advice=Advice(sources, catalogue), measured=measured, families=families)
+    pairing = Pairing(pooled, catalogue, accept=accept, unpaired=unpaired)
+    verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(pairing, catalogue)]
+    for budget in budgets:
+        if catalogue.budget is XAxis.step and pairing.subtraction.has_logged(budget):
+            others = verdicts_of(pairing, catalogue.at_budget(budget))
+            verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
+    for axis, values in averaged_axes(pooled).items() if by_value else ():
+        found = [(value, verdicts_of(pairing, at_value(catalogue, axis, value))) for value in values]
+        verdicts = [
+            with_values(each, axis, [(value, others[row]) for value, others in found])
+            for row, each in enumerate(verdicts)
+        ]
+    if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
+        return verdicts
+    harsh = verdicts_of(Pairing(pooled, catalogue, after_stop="zero", accept=accept, unpaired=unpaired), catalogue)
+    return [
+        replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
+        for verdict, other in zip(verdicts, harsh, strict=True)
+    ]
+
+
+def _judge(
+    pairing: Pairing, catalogue: Catalogue, advice: Advice, measured: Measuring, families: Mapping[str, int]
+) -> list[ClaimVerdict]:
+    """families: the number of claims in each question."""
+    found: dict[int, ClaimVerdict] = {}
+    for question, claims in catalogue.by_question.items():
+        findings = {claim.id: [_finding(test, claim, pairing, measured) for test in claim.tests] for claim in claims}
+        tested = [claim for claim in claims if all(each.measured for each in findings[claim.id])]
+        estimates = [
+            [(each.comparison, each.measured.found) for each in findings[claim.id] if each.measured] for claim in tested
+        ]
+        decision = decide(estimates, family=families[question]) if tested else None
+        for claim in claims:
+            judged = (decision, tested.index(claim)) if decision and claim in tested else None
+            beside = tuple(_finding(test, claim, pairing, measured) for test in claim.beside)
+            found[claim.id] = _verdict(claim, findings[claim.id], beside, pairing, judged, advice, families[question])
+    return [found[claim.id] for claim in catalogue.claims]
+
+
+def _verdict(
+    claim: Claim,
+    findings: Sequence[Finding],
+    beside: tuple[Finding, ...],
+    pairing: Pairing,
+    judged: tuple[Decision, int] | None,
+    advice: Advice,
+    family: int,
+) -> ClaimVerdict:
+    """judged: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
+    pairs = [finding.pairs for finding in findings]
+    status, p, p_opposite, level, needed, doubt = ClaimStatus.not_tested, math.nan, math.nan, math.nan, None, None
+    if judged is not None:
+        decision, row = judged
+        status, p = decision.status(row), as_float(decision.p[row])
+        level = as_float(decision.level[row])
+        doubt = _doubt(findings, status, family)
+        needed = units_to_decide(findings, level) if status is ClaimStatus.undecided and doubt is None else None
+        p_opposite = _opposite(findings, level)
+    verdict = ClaimVerdict(
+        claim=claim,
+        status=status,
+        findings=tuple(findings),
+        beside=beside,
+        p=p,
+        needed=needed,
+        diverged=pairing.ended(claim.roles, "diverged"),
+        stopped=pairing.ended(claim.roles, "stopped"),
+        sweeps=tuple(dict.fromkeys(pairing.table["sweep"].astype(str))),
+        kinds=pairing.kinds(claim.roles),
+        to_run=advice.runs_for(claim, pairs),
+        more_seeds=None,
+        p_opposite=p_opposite,
+        family=family,
+        level=level,
+        doubt=doubt,
+    )
+    if not verdict.is_open:
+        return verdict
+    return replace(verdict, more_seeds=advice.more_seeds(verdict), unfinished=advice.is_unfinished(verdict))
+
+
+def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Doubt | None:
+    """What takes away the verdict that the intervals alone would give; None if they give the same."""
+    doubts = [check.doubt for each in findings for check in each.pairs.checks]
+    if not doubts:
+        return None
+    tests = [(each.comparison, each.measured.found.unchecked) for each in findings if each.measured]
+    if decide([tests], family).status(0) is status:
+        return None
+    return Doubt.failed_runs if Doubt.failed_runs in doubts else doubts[0]
+
+
+def _finding(test: Comparison, claim: Claim, pairing: Pairing, measured: Measuring) -> Finding:
+    test = pairing.settled(test, claim.may_differ or ())
+    pairs = pairing.differences(test, claim.may_differ or ())
+    lacks_bases = pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST
+    if missing := pairs.sparse or ("the runs form no pairs, and have too few base models" if lacks_bases else None):
+        pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
+    if not pairs.n:
+        return Finding(test, pairs, ClaimStatus.not_tested)
+    found = measured(test, pairs)
+    return Finding(test, pairs, decide([[(test, found.found)]]).status(0), found)
+
+
+def _opposite(findings: Sequence[Finding], level: float) -> float:
+    """The p-value of the claim's opposite, scaled so that 5% corresponds to the corrected `level`.
+
+    One failed test is enough, so it is Bonferroni-corrected for the number of tests.
+    """
+    fails = [as_float(each.measured.evidence.fails) for each in findings if each.measured]
+    return min(1.0, len(fails) * min(fails) * ALPHA / level)

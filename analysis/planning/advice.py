@@ -1,0 +1,229 @@
+"""Suggests the commands that would test or decide a claim.
+
+Built-in sweeps train the toy model, whose runs say nothing about other models. For those, the command runs the user's
+sweep, with the variants or axis values that it lacks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from shlex import quote
+
+from minrl.analysis.claims.catalogue import Catalogue, Claim
+from minrl.analysis.claims.declared import confirmation_name, declared_in
+from minrl.analysis.claims.reading import claims_option
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.analysis.compare.pairs import Differences, has_value
+from minrl.analysis.compare.width import RESPONSES
+from minrl.analysis.measures.cost import Cost, about, cost_of, later_evaluation
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, is_custom, is_imported
+from minrl.analysis.runs.archive import BUILT_IN, ENDING
+from minrl.analysis.runs.completeness import RunState, completeness
+from minrl.analysis.runs.names import Names, kinds, told
+from minrl.analysis.runs.replicates import seed_range
+
+FIRST_SEEDS = 4  # added to runs that are too few for a test
+_UNFINISHED = (RunState.missing, RunState.running, RunState.interrupted)
+_SHIPPED_SCALE = "tiny"
+_REPLICATE = "model.base_seed="  # the same toy model with other initial weights
+
+
+class Advice:
+    """Suggests commands for `sources`, the sweeps that are tested, with their plans if the store has them."""
+
+    def __init__(self, sources: Sequence[Runs], catalogue: Catalogue, options: str = "") -> None:
+        """options: other options of `minrl claims` that a test of new seeds needs, each after a space."""
+        self._sources, self._given = sources, options
+        self._roles, self._file, self._budget = catalogue.roles, catalogue.file, catalogue.budget
+        self._costs: dict[tuple[object, ...], Cost] = {}  # by the id of the source, and the variants
+        self._unfinished: dict[int, set[str]] = {}  # variants with trials left, by the id of the source
+
+    def runs_for(self, claim: Claim, pairs: Sequence[Differences]) -> str:
+        """What to run for tests without runs: ``minrl sweep table1``, or the user's sweep with the missing variants.
+
+        `pairs` belong to the claim's tests.
+        """
+        if not any(each.absent for each in pairs) and not all(map(has_value, claim.tests)):
+            return "a comparison at equal steps"
+        if not any(each.absent for each in pairs) and any(each.sparse for each in pairs):
+            return "a sweep with more evaluations"
+        if any(map(is_imported, self._sources)):
+            if any(each.absent for each in pairs):
+                return "the missing variants in your trainer"
+            return "the evaluation that it needs, or make one of your metrics its endpoint"
+        if not all(map(_is_own, self._sources)):
+            return claim.sweep_commands
+        labels = self._labels(claim)
+        source = max(self._sources, key=lambda each: len(labels & _variants(each)))
+        absent = dict.fromkeys(label for each in pairs for label in each.absent)
+        lacking = [label for label in absent if label not in _variants(source)]
+        places = [
+            f"{key} = {value}"
+            for test, each in zip(claim.tests, pairs, strict=True)
+            for key, value in (test.at.items() if set(each.absent) - set(lacking) else ())
+        ]
+        text = f"{_command(source)}{_of(source)}"
+        if lacking:
+            text += f" with {', '.join(lacking)} among its variants"
+        if places:
+            text += f" {'and' if lacking else 'with'} {', '.join(dict.fromkeys(places))} among its axes"
+        plural = "s" if len(claim.sweeps) > 1 else ""
+        return text + (
+            f" (as in the built-in sweep{plural} {' and '.join(claim.sweeps)})"
+            if (lacking or places) and claim.sweeps
+            else ""
+        )
+
+    def more_seeds(self, verdict: ClaimVerdict) -> str | None:
+        """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.
+
+        They may if the sweep has planned looks or trials left, or too few runs for a test. None otherwise, and without
+        a `source`.
+        """
+        source = self.source(verdict)
+        if source is None:
+            return None
+        if min(each.n for each in verdict.findings) < max(source.looks, default=0):
+            if self._budget is not XAxis.step:
+                return None  # `minrl sweep --until-decided` compares at equal steps
+            asked = f"--until-decided {verdict.claim.id} --max-seeds {source.looks[-1]}"
+            return f"`minrl sweep {_file(source)} {asked}{claims_option(self._file, [source.sweep])}`"
+        if self.is_unfinished(verdict):
+            if declared := declared_in(source.plan):
+                return self._confirm(source, [*map(int, declared)], (source.plan or {})["seeds"])
+            return _command(source)
+        if not verdict.has_few_units or declared_in(source.plan):
+            return None
+        seeds = seed_range(_new_seeds(source, FIRST_SEEDS))
+        return f"`minrl sweep {_file(source)} --add-seeds {seeds}`{about(self.cost(source).training * FIRST_SEEDS)}"
+
+    def confirmation(self, verdicts: Sequence[ClaimVerdict], more: int) -> str:
+        """The commands that train `more` new seeds, evaluate them like the old ones, and test these claims on them.
+
+        Without a `source`, only the command that tests them.
+        """
+        source, ids = self.source(verdicts[0]), [each.claim.id for each in verdicts]
+        if source is None:
+            options = self._options([])
+            return f"train them, then `minrl claims NEW_RUNS --confirm {_joined(ids)}{options}`"
+        seeds = _new_seeds(source, more)
+        name, cost = confirmation_name(source.sweep, seeds), self.cost(source, self.variants(verdicts))
+        steps = [f"{self._confirm(source, ids, seeds)}{about(cost.training * more)}"]
+        if (later := _reevaluated(source, verdicts)) is not None:
+            responses, problems = later
+            size = ("" if responses == RESPONSES else f" --k {responses}") + (
+                f" --problems {problems}" if problems else ""
+            )
+            steps.append(f"`minrl reevaluate {name}{size}`{about(cost.response * responses * more)}")
+        return f"{', '.join(steps)}, then `minrl claims {name}{self._options([name])}`"
+
+    def variants(self, verdicts: Sequence[ClaimVerdict]) -> tuple[str, ...]:
+        """The trained variants that these claims compare."""
+        trained = {str(label) for source in self._sources for label in source.runs["variant"].unique()}
+        return tuple(sorted(trained & {label for each in verdicts for label in self._labels(each.claim)}))
+
+    def seconds(self, verdicts: Sequence[ClaimVerdict], whole: bool = False) -> float:
+        """The time for one more seed of these claims' variants, or with `whole` of all variants; 0 if unknown."""
+        source = self.source(verdicts[0])
+        if source is None:
+            return 0.0
+        cost = self.cost(source, None if whole else self.variants(verdicts))
+        responses, _ = _reevaluated(source, verdicts) or (0, None)
+        return cost.training + cost.response * responses
+
+    def is_unfinished(self, verdict: ClaimVerdict) -> bool:
+        """Whether the claim's sweep has planned trials of its variants that are still to be trained."""
+        source = self.source(verdict)
+        if source is None or source.looks or "trials" not in (source.plan or {}):
+            return False
+        if id(source) not in self._unfinished:  # `completeness` reads all metrics
+            trials = completeness(source)
+            self._unfinished[id(source)] = set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"])
+        return bool(self._unfinished[id(source)] & self._labels(verdict.claim))
+
+    def source(self, verdict: ClaimVerdict) -> Runs | None:
+        """The sweep that can add units to a claim.
+
+        None if no single command adds them: they come from several sweeps, or new base models are needed.
+        """
+        labels = self._labels(verdict.claim)
+        sources = [each for each in self._sources if labels & set(each.runs["variant"].astype(str))]
+        if len(sources) != 1 or verdict.needs_new_bases or is_imported(sources[0]) or sources[0].plan is None:
+            return None
+        return sources[0]
+
+    def cost(self, source: Runs, variants: tuple[str, ...] | None = None) -> Cost:
+        """`cost_of` one of the sources. It reads all metrics, so it is calculated only once."""
+        if (id(source), variants) not in self._costs:
+            self._costs[id(source), variants] = cost_of(source, variants)
+        return self._costs[id(source), variants]
+
+    def _confirm(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
+        asked = f"--add-seeds {seed_range(seeds).replace(' ', '')} --confirm {_joined(ids)}"
+        return f"`minrl sweep {_file_or_archive(source)} {asked}{claims_option(self._file, [source.sweep])}`"
+
+    def _options(self, sweeps: Sequence[str]) -> str:
+        """The options that repeat a test of these claims on these sweeps."""
+        budget = "" if self._budget is XAxis.step else f" --budget {self._budget}"
+        return claims_option(self._file, sweeps) + budget + self._given
+
+    def _labels(self, claim: Claim) -> set[str]:
+        return {self._roles[role] for role in claim.roles}
+
+
+def _is_own(source: Runs) -> bool:
+    """Whether these runs differ from what a built-in sweep would train."""
+    plan = source.plan
+    if plan is None:
+        given = [source.runs[key] for key in ("model.path", "model.fetched") if key in source.runs]
+        return any(bool(column.notna().any()) for column in given)
+    if "file" in plan:
+        return Path(plan["file"]).suffix != ""
+    own = [override for override in plan.get("overrides", ()) if not override.startswith(_REPLICATE)]
+    return bool(own) or plan.get("scale", _SHIPPED_SCALE) != _SHIPPED_SCALE
+
+
+def _variants(source: Runs) -> set[str]:
+    return set((source.plan or {}).get("variants", ())) | set(source.runs["variant"].astype(str))
+
+
+def _file(source: Runs) -> str:
+    """The file as `minrl sweep` takes it. Older plans do not name it: built-in sweeps are then found by name."""
+    written = f"{source.sweep}.yaml" if _is_own(source) else source.sweep
+    return str((source.plan or {}).get("file", written))
+
+
+def _file_or_archive(source: Runs) -> str:
+    """For `minrl sweep --confirm`, which also takes an archive. Its reader may not have the sweep file."""
+    archive = Path(source.source)
+    if archive.suffix != ENDING or is_custom(source):
+        return quote(_file(source))
+    return quote(f"{archive.name if archive.parent == BUILT_IN else archive}:{source.sweep}")
+
+
+def _new_seeds(source: Runs, more: int) -> range:
+    """The next seeds. The plan also lists those that `--only-seeds` has left out."""
+    first = max([int(source.runs["seed"].max()), *(source.plan or {}).get("seeds", ())]) + 1
+    return range(first, first + more)
+
+
+def _reevaluated(source: Runs, verdicts: Sequence[ClaimVerdict]) -> tuple[int, int | None] | None:
+    """The `later_evaluation` of the sweep, if these claims use it."""
+    endpoints = {finding.comparison.endpoint for each in verdicts for finding in each.findings}
+    return later_evaluation(source) if any(name.startswith(("final", "averaged")) for name in endpoints) else None
+
+
+def _joined(ids: Sequence[int]) -> str:
+    return ",".join(map(str, sorted(ids)))
+
+
+def _command(source: Runs) -> str:
+    """The command for this sweep. Runs of `minrl train` have no sweep file, and a store may have lost the plan."""
+    return "a sweep file of these runs' settings" if source.plan is None else f"`minrl sweep {_file(source)}`"
+
+
+def _of(source: Runs) -> str:
+    model = told(Names(model=each.model) for each in kinds(source.runs))
+    return f" (of {model})" if model else ""

@@ -1,0 +1,1 @@
+"""Writes verdicts for the terminal, as a page, and as files."""

@@ -1,0 +1,188 @@
+"""Renders the verdicts as one HTML page, which needs no network and can be printed."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Sequence
+from html import escape
+
+from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.chances import HEADING, cell
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.sentences import confirming, interval, number, p_value, sentence, units
+from minrl.analysis.claims.shown import progress, shown
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
+
+PAGE_STYLE = """
+body { font: 15px/1.45 Helvetica, Arial, "Liberation Sans", sans-serif; color: #222; max-width: 66em;
+  margin: 2em auto; padding: 0 1em; }
+@media print { body { margin: 0; max-width: none; font-size: 11px; } table { font-size: 9.5px; } }
+"""
+STYLE = """
+table { border-collapse: collapse; width: 100%; margin: .5em 0 1em; font-size: 13px;
+  font-variant-numeric: tabular-nums; }
+th, td { text-align: left; vertical-align: top; padding: .25em .6em .25em 0; border-bottom: 1px solid #e6e6e6; }
+td.n, th.n { text-align: right; white-space: nowrap; }
+th.c { text-align: right; width: 9em; }
+section { break-inside: avoid; margin: 1.6em 0; }
+h2 { font-size: 17px; margin: 0 0 .2em; }
+h3 { font-size: 13px; margin: .8em 0 0; color: #666; }
+.badge { font-size: 13px; font-weight: bold; padding: .1em .5em; border: 1.5px solid; border-radius: .3em;
+  white-space: nowrap; }
+.supported { color: #00664b; }
+.contradicted { color: #a33b00; }
+.no-relevant-difference, .does-not-fully-hold { color: #00567f; }
+.undecided { color: #8a6100; }
+.partly { background: #fdf0cf; }
+.not-tested, .faint { color: #666; }
+a { color: inherit; }
+"""
+PLOT = (150, 16)  # width and height of an interval's plot, in pixels
+
+
+def page(verdicts: Sequence[ClaimVerdict], title: str) -> str:
+    """A summary table, then a section for each claim with all tests and what is missing."""
+    sweeps = ", ".join(dict.fromkeys(sweep for verdict in verdicts for sweep in verdict.sweeps))
+    of = all_of(verdicts)
+    body = [
+        f"<h1>{escape(title)}</h1>",
+        f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(of)}.' if of else ''} {count_verdicts(verdicts)}.</p>",
+        f"<p class=faint>{escape(PROTOCOL)}</p>",
+        summary(verdicts),
+        *map(section, verdicts),
+    ]
+    head = f"<meta charset=utf-8><meta name=viewport content='width=device-width'><title>{escape(title)}</title>"
+    head += f"<style>{PAGE_STYLE}{STYLE}</style>"
+    return f"<!doctype html><html lang=en><head>{head}</head><body>{''.join(body)}</body></html>\n"
+
+
+def fragment(verdicts: Sequence[ClaimVerdict]) -> str:
+    """The summary and a section for each tested claim, with their CSS, for use in another page."""
+    of = all_of(verdicts)
+    told = f"<p>Runs of {escape(of)}.</p>" if of else ""
+    return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{told}{summary_and_tested(verdicts)}</div>"
+
+
+def summary_and_tested(verdicts: Sequence[ClaimVerdict]) -> str:
+    """The table of all claims, then a section for each tested claim."""
+    tested = [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested]
+    return summary(verdicts) + "".join(map(section, tested))
+
+
+def count_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
+    """``4 supported, 2 contradicted``, or for claims of papers ``4 same direction, 2 opposite direction``."""
+    return ", ".join(text for _, text in counted(verdicts))
+
+
+PROTOCOL = (
+    "Effects are mean differences between runs of the same seed and base model, unless a claim names Welch's test. "
+    "They apply to any base model trained the same way if there are at least five, or one for each seed; otherwise to "
+    "these base models only. The claims file defines which differences are relevant. All tests of a claim must hold. "
+    "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). The row of a "
+    "test is not corrected for the number of claims. Intervals in the summary are joint: those of one question hold "
+    "together with 95%. The last column is the chance that new seeds, tested on their own, give a verdict."
+)
+
+
+def summary(verdicts: Sequence[ClaimVerdict]) -> str:
+    rows = [
+        f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a>"
+        f"{_shown(v)}</td><td>{badge(v.status, v.label, progress(v))}{_marks(v)}</td>"
+        f"<td class=n>{'-' if v.status is ClaimStatus.not_tested else v.deciding.n}</td>"
+        f"<td class=n>{p_value(v.p)}</td><td class=n>{escape(cell(v))}</td></tr>"
+        for v in verdicts
+    ]
+    head = f"<tr><th class=n>#<th>claim<th>{heading(verdicts)}<th class=n>n<th class=n>corrected p"
+    head += f"<th class=c>{HEADING}</tr>"
+    note = f"<p>{escape(confirming(verdicts))}</p>" if confirming(verdicts) else ""
+    return f"{note}<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
+
+
+def _shown(verdict: ClaimVerdict) -> str:
+    """A line for each test that `shown` lists. Those without a result are faint."""
+    return "".join(
+        f"<br><span{'' if each.joint.has_result else ' class=faint'}>\N{BULLET} {escape(each.text)}</span>"
+        for each in shown(verdict)
+    )
+
+
+def _marks(verdict: ClaimVerdict) -> str:
+    is_marked = verdict.marks and verdict.status is not ClaimStatus.not_tested
+    return f"<br><span class=faint>{escape(verdict.marks)}</span>" if is_marked else ""
+
+
+def prose(text: str) -> str:
+    """A sentence as HTML, with commands as code."""
+    return re.sub("`([^`]+)`", r"<code>\1</code>", escape(text))
+
+
+def badge(status: ClaimStatus, label: str, progress: str = "") -> str:
+    """A verdict with its colour, and what an undecided claim has shown. It needs the CSS in `STYLE`."""
+    text = ", ".join(filter(None, (label, progress)))
+    return f"<span class='badge {status.replace(' ', '-')}{' partly' if progress else ''}'>{text}</span>"
+
+
+def section(verdict: ClaimVerdict) -> str:
+    claim, result = verdict.claim, badge(verdict.status, verdict.label, progress(verdict))
+    about = [claim.where] if claim.where else []
+    about += [f"question: {claim.question.replace('_', ' ')}"] if claim.question else []
+    about += [f"runs of {verdict.of}"] if verdict.of else []
+    if not math.isnan(verdict.p):
+        about.append(f"p {p_value(verdict.p)}, corrected for {verdict.family} claim{'s' if verdict.family > 1 else ''}")
+    about += [f"{role}: {k} of {n} runs diverged" for role, (k, n) in verdict.diverged.items() if k]
+    about += [f"{role}: {k} of {n} runs were stopped" for role, (k, n) in verdict.stopped.items() if k]
+    beside = f"<h3>Beside</h3>{_findings(verdict.beside)}" if verdict.beside else ""
+    return (
+        f"<section id=claim-{claim.id}><h2>{claim.id}. {escape(claim.statement)} {result}</h2>"
+        f"<p>{prose(sentence(verdict))}<br><span class=faint>{escape('; '.join(about))}.</span></p>"
+        f"{_findings(verdict.findings)}{beside}</section>"
+    )
+
+
+def _findings(findings: Sequence[Finding]) -> str:
+    head = "<tr><th>test<th class=n>effect<th class=n>95% interval<th><th class=n>n<th class=n>p<th>alone</tr>"
+    return f"<table><thead>{head}</thead><tbody>{''.join(map(_row, findings))}</tbody></table>"
+
+
+def _row(finding: Finding) -> str:
+    comparison = finding.comparison
+    words = escape(comparison.words) + (" <span class=faint>(the paper's picture)</span>" if comparison.picture else "")
+    if not finding.n:
+        return f"<tr><td>{words}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
+    bases = [f"base {base}: {number(effect, finding, True)}" for base, effect in finding.pairs.by_base.items()]
+    has_bases = len(bases) > 1 and finding.pairs.samples is None
+    remarks = [", ".join(bases) + (" (they differ)" if finding.bases_differ else "")] if has_bases else []
+    remarks += finding.pairs.notes
+    tested = comparison.test is not Kind.description
+    cells = [
+        number(finding.effect, finding, signed=True),
+        interval(finding),
+        _plot(finding),
+        units(finding).replace(" seeds", "").replace(" seed", "").replace("base models", "bases"),
+        p_value(finding.p_two_sided) if tested else "-",
+    ]
+    under = f"<br><span class=faint>{escape('; '.join(remarks))}</span>" if remarks else ""
+    return (
+        f"<tr><td>{words}{under}"
+        + "".join(f"<td class=n>{cell}" for cell in cells)
+        + (f"<td>{finding.status if tested else ''}</tr>")
+    )
+
+
+def _plot(finding: Finding) -> str:
+    """The interval as SVG on its own scale: zero as a line, the relevant difference as dashes, the effect as a dot."""
+    low, high = finding.interval
+    relevant = finding.comparison.relevant
+    margins = [] if relevant is None else [-relevant, relevant]
+    ends = [low, high, finding.effect, *margins]
+    widest = 1.1 * max(abs(end) for end in ends) if all(map(math.isfinite, ends)) else 0.0
+    if not widest:
+        return ""
+    (width, height), middle = PLOT, PLOT[1] / 2
+    x = {end: width / 2 * (1 + end / widest) for end in (0.0, *ends)}
+    lines = [f"<path d='M{x[0.0]:.1f} 0V{height}' stroke='#999'/>"]
+    lines += [f"<path d='M{x[each]:.1f} 0V{height}' stroke='#999' stroke-dasharray='2 2'/>" for each in margins]
+    lines.append(f"<path d='M{x[low]:.1f} {middle}H{x[high]:.1f}' stroke='#0072B2' stroke-width='2'/>")
+    lines.append(f"<circle cx='{x[finding.effect]:.1f}' cy='{middle}' r='3.5' fill='#0072B2'/>")
+    return f"<svg width={width} height={height} role=img aria-label='interval'>{''.join(lines)}</svg>"

@@ -1,0 +1,175 @@
+"""Reads the sweeps that a page shows, and reads them again while they run."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+import pandas as pd
+
+from minrl.analysis.claims.reading import find_claims, load_claims
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.judging.judge import verdicts_on
+from minrl.analysis.opening import Sources
+from minrl.analysis.report.files import verdict_frame
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.archive import ENDING, read_archive
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.recorded import recorded_steps
+from minrl.analysis.runs.samples import SAMPLES, SOLVED
+from minrl.analysis.runs.settings import studied_settings
+from minrl.analysis.runs.source import split_archive, sweep_name
+from minrl.analysis.stores.cache import Memory
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError
+from minrl.sweeps.ledger import named_sweep, sweep_names
+
+REST_S = 1.0  # seconds between two readings, which is the maximum delay of a new step
+OLD_S = 5.0  # seconds after that time; older data are not shown, because nobody has requested them for a while
+REST_FACTOR = 10  # waits at least this many times longer than reading takes, to leave the machine to the trials
+
+
+@dataclass(frozen=True, eq=False)
+class Snapshot:
+    """The sweeps at one reading. `version` increases with each reading that found something new."""
+
+    sources: tuple[Runs, ...]
+    version: int
+    accept_differences: bool = False  # for verdicts; everything else only warns about differences
+    _verdicts: dict[str | None, pd.DataFrame] = field(default_factory=dict, init=False)
+
+    @cached_property
+    def runs(self) -> Runs:
+        """All sweeps pooled. Raises `ConfigError` if this is impossible."""
+        return pool(self.sources, accept=True)
+
+    @cached_property
+    def comparisons(self) -> Comparisons:
+        """Comparisons of any two variants. Raises `ConfigError` like `runs`."""
+        return Comparisons(self.sources, accept=True)
+
+    @cached_property
+    def settings(self) -> pd.DataFrame:
+        """`studied_settings` of `runs`."""
+        return studied_settings(self.runs)
+
+    @cached_property
+    def without(self) -> tuple[str, ...]:
+        """Views without data. Archives may have been written without responses."""
+        if not all(runs.source.endswith(ENDING) or is_imported(runs) for runs in self.sources):
+            return ()
+        views = {"samples": SAMPLES, "solved": SOLVED}
+        return tuple(
+            view for view, folder in views.items() if not any(recorded_steps(folder, each) for each in self.sources)
+        )
+
+    def verdicts(self, file: str | None) -> pd.DataFrame:
+        """The verdicts on the built-in claims of this name, by default on those of the sweep."""
+        if file not in self._verdicts:
+            catalogue = load_claims(find_claims(file, [source.sweep for source in self.sources]))
+            self._verdicts[file] = verdict_frame(verdicts_on(self.sources, catalogue, self.accept_differences))
+        return self._verdicts[file]
+
+
+class Session:
+    """The sources that a user has named. Sweeps come from the store at `tracking_uri`, by default that of `runs_dir`.
+
+    given: the result of `find_sources`, or names of sweeps and archives.
+    """
+
+    def __init__(
+        self,
+        given: Sources | Sequence[str],
+        runs_dir: Path,
+        tracking_uri: str | None = None,
+        accept_differences: bool = False,
+    ) -> None:
+        sources = given if isinstance(given, Sources) else Sources(tuple(given), runs_dir, arguments=tuple(given))
+        self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
+        self._own, self._study = sources.own, sources.others
+        self.sent = False  # whether the page is a file for other users, which must not name folders of this machine
+        self._accept_differences = accept_differences
+        self.tracking_uri = tracking_uri or default_uri(runs_dir)
+        self._archives: dict[str, list[Runs]] = {}
+        self._memories: defaultdict[str, Memory] = defaultdict(Memory)
+        self._seen: Snapshot | None = None
+        self._marks: object = None
+        self._rest_until = 0.0
+        self._lock = threading.Lock()  # requests come from several threads
+
+    def seen(self) -> Snapshot:
+        """The newest data.
+
+        If it is time to read again, this happens in the background, and the current data are returned. Only if they are
+        too old does this function wait, so that a view is not blocked by a store without news. Raises `ConfigError` if
+        a sweep does not exist, or has logged nothing yet.
+        """
+        seen, now = self._seen, time.monotonic()
+        if self.sent and seen is not None:
+            return seen  # all parts of a file show the same runs
+        if seen is None or now >= self._rest_until + OLD_S:
+            with self._lock:
+                if self._seen is None or time.monotonic() >= self._rest_until:
+                    self._read()
+                assert self._seen is not None
+                return self._seen
+        if now >= self._rest_until and self._lock.acquire(blocking=False):
+            threading.Thread(target=self._read_meanwhile, daemon=True).start()
+        return seen
+
+    def _read_meanwhile(self) -> None:
+        """Runs in a thread that already holds the lock."""
+        try:
+            self._read()
+        except Exception:  # the next request reads again, and reports the error
+            self._seen = None
+        finally:
+            self._lock.release()
+
+    def check(self) -> None:
+        """Raises `ConfigError` if a sweep does not exist. One that has logged nothing yet is shown anyway."""
+        try:
+            self.seen()
+        except ConfigError:
+            if not {*self.stored} or not {*self.stored} <= {*sweep_names(self.runs_dir)}:
+                raise
+
+    def beside(self, name: str) -> Session:
+        """Another sweep of the same runs folder. Raises `ConfigError` if there is none with this name."""
+        return Session([named_sweep(name, self.runs_dir)], self.runs_dir, self.tracking_uri)
+
+    @property
+    def stored(self) -> list[str]:
+        """The names of those sweeps that are not from archives, and may therefore be running."""
+        return [sweep_name(each) for each in self._own if split_archive(each, self.runs_dir)[0] is None]
+
+    @property
+    def fixed(self) -> list[Runs]:
+        """The runs that are read only once: those of archives and of other tools."""
+        archives = [each for each in self._own if split_archive(each, self.runs_dir)[0] is not None]
+        return [*(runs for each in archives for runs in self._open(each)), *self._study]
+
+    def _read(self) -> None:
+        begun = time.monotonic()
+        sources = (*(runs for each in self._own for runs in self._open(each)), *self._study)
+        marks = [(len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"])) for runs in sources]
+        if self._seen is None or marks != self._marks:
+            version = 1 if self._seen is None else self._seen.version + 1
+            self._seen = Snapshot(sources, version, self._accept_differences)
+            self._marks = marks
+        spent = time.monotonic() - begun
+        self._rest_until = time.monotonic() + max(REST_S, REST_FACTOR * spent)
+
+    def _open(self, given: str) -> list[Runs]:
+        archive, sweep = split_archive(given, self.runs_dir)
+        if archive is None:
+            return [load(self.tracking_uri, sweep_name(given), cache=self._memories[given], environments=True)]
+        if given not in self._archives:
+            self._archives[given] = read_archive(archive, sweep)
+        return self._archives[given]

@@ -1,0 +1,146 @@
+"""Writes the dashboard to one HTML file, with the page's modules, Plotly, and all documents that it may request."""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import json
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+from plotly.offline import get_plotlyjs
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.core.terminal import followed, progress_bar
+from minrl.dashboards.documents import answer
+from minrl.dashboards.documents.figure import OFFERED
+from minrl.dashboards.documents.session import Session
+from minrl.dashboards.server import PAGE, as_json
+
+POLICY = (
+    "default-src 'none'; script-src 'unsafe-inline' data:; style-src 'unsafe-inline'; img-src data: blob:; "
+    "base-uri 'none'; form-action 'none'"
+)
+WINDOWS = (None, "5", "15")  # smoothing windows that the page offers
+PAIRED = 8  # with more variants, each is compared with the baseline only, instead of all pairs
+SINGLE = 200  # with more runs, the file has no single or smoothed curves, and no x axis but steps
+_IMPORT = re.compile(r'(?<=from ")(\.[^"]+)(?=")')
+
+
+def write_page(shown: Session, file: Path) -> None:
+    """Writes the page, and creates the file's folder. Raises `ConfigError` if there is nothing to show."""
+    shown.sent = True
+    with progress_bar("reading runs"):
+        asked_for = [*_asked(shown)]
+    every = followed(asked_for, "writing the page")
+    documents = {address(name, asked): _packed(shown, name, asked) for name, asked in every}
+    file.parent.mkdir(parents=True, exist_ok=True)
+    write_atomically(file, _page(documents))
+
+
+def address(name: str, asked: dict[str, str | None]) -> str:
+    """The address of a document, as documents.js builds it."""
+    return "&".join([name, *(f"{key}={value}" for key, value in sorted(asked.items()) if value)])
+
+
+def _asked(shown: Session) -> Iterator[tuple[str, dict[str, str | None]]]:
+    """Every document that the page can request, except that samples are limited to one seed."""
+    overview = answer(shown, "overview", {})
+    for name in ("overview", "summary", "board", "settings", "claims", "figure", "samples"):
+        yield name, {}
+    for name in OFFERED:
+        yield "figure", {"name": name}
+    variants = dict.fromkeys(point["variant"] for point in overview["points"])
+    references = variants if len(variants) <= PAIRED else [overview["against"]]
+    single = sum(point["runs"] for point in overview["points"]) <= SINGLE
+    sections = [section["panels"] for section in overview["sections"]]
+    panels = [panel for section in sections for panel in section]
+    shown_twice = {panel["metric"] for panel in panels}
+    further = [each for section in overview["health"] for each in section["panels"]]
+    for panel in panels:
+        for window in WINDOWS[:1] if panel["markers"] or not single else WINDOWS:
+            for axis in overview["x"] if single else overview["x"][:1]:
+                x = None if axis["id"] == "step" else axis["id"]
+                yield "curves", {"metric": panel["metric"], "x": x, "window": window}
+            if single:
+                yield "seeds", {"metric": panel["metric"], "window": window}
+    for metric in overview["others"]:
+        yield "curves", {"metric": metric}
+    for panel in further:
+        if single and panel["metric"] not in shown_twice:
+            yield "seeds", {"metric": panel["metric"]}
+    for file in _listed(shown, "claims", "files"):
+        yield "claims", {"file": file}
+    for panel in overview["compared"]:
+        for variant in references:
+            against = None if variant == overview["against"] else variant
+            window = None if panel["markers"] else WINDOWS[1]
+            yield "differences", {"metric": panel["metric"], "against": against, "window": window}
+    for of, against in product(variants, references):
+        if of != against:
+            yield "contrast", {"of": of, "against": None if against == overview["against"] else against}
+    points = [point["id"] for point in overview["points"]]
+    baselines = [point["id"] for point in overview["points"] if point["variant"] == overview["against"]]
+    for point in points:
+        yield "solved", {"point": point}
+        for other in (None, *(points if len(points) <= PAIRED else baselines)):
+            if other != point:
+                yield "changes", {"point": point, "beside": other}
+    for step in _listed(shown, "samples", "steps"):
+        yield "samples", {"step": str(step)}
+
+
+def _listed(shown: Session, name: str, key: str) -> Sequence[Any]:
+    """A list in a document. Empty without the document: an archive may lack samples, and tuning runs test no claim."""
+    try:
+        listed: Sequence[Any] = answer(shown, name, {})[key]
+    except ConfigError:
+        return []
+    return listed
+
+
+def _packed(shown: Session, name: str, asked: dict[str, str | None]) -> str:
+    try:
+        found = answer(shown, name, {key: value for key, value in asked.items() if value})
+    except ConfigError as error:
+        found = {"problem": str(error)}
+    return base64.b64encode(gzip.compress(as_json(found).encode(), mtime=0)).decode()
+
+
+def _page(documents: dict[str, str]) -> str:
+    text = (PAGE / "index.html").read_text()
+    modules = {file.relative_to(PAGE).as_posix(): file.read_text() for file in sorted(PAGE.rglob("*.js"))}
+    places = {f"page/{name}": _as_address(_renamed(source, name)) for name, source in modules.items()}
+    head = [
+        f'<meta http-equiv="Content-Security-Policy" content="{POLICY}">',
+        f"<style>{(PAGE / 'style.css').read_text()}</style>",
+        _script("importmap", {"imports": places}),
+        _script("application/json", documents, "documents"),
+        f'<script type="text/plain" id="plotly">{get_plotlyjs()}</script>',
+        '<script type="module">import "page/main.js";</script>',
+    ]
+    stylesheet = '<link rel="stylesheet" href="/page/style.css">\n'
+    main = '<script type="module" src="/page/main.js"></script>\n'
+    assert stylesheet in text
+    assert main in text
+    return text.replace(stylesheet, "").replace(main, "\n".join([*head, ""]))
+
+
+def _renamed(source: str, name: str) -> str:
+    """Replaces relative paths of imports by names of an import map, because modules inside a page have no paths."""
+    folder = posixpath.dirname(f"page/{name}")
+    return _IMPORT.sub(lambda found: posixpath.normpath(posixpath.join(folder, found[1])), source)
+
+
+def _as_address(source: str) -> str:
+    return f"data:text/javascript;base64,{base64.b64encode(source.encode()).decode()}"
+
+
+def _script(kind: str, content: Any, name: str = "") -> str:
+    told = f' id="{name}"' if name else ""
+    return f'<script type="{kind}"{told}>{json.dumps(content).replace("<", chr(92) + "u003c")}</script>'

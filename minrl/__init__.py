@@ -1,0 +1,61 @@
+"""Ablation studies of reinforcement learning for language models. docs/python.md describes these names.
+
+Each is imported on first use, so that ``import minrl`` takes no time.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from minrl.analysis.compare.comparisons import PairedDifference
+    from minrl.api.study import Study, open_study
+    from minrl.core.errors import ConfigError, MachineError
+    from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses
+    from minrl.trainer.rollout import Graded, Problem, Verdict
+
+    __version__: str
+
+__all__ = [
+    "AdvantageInputs",
+    "ConfigError",
+    "Graded",
+    "LossInputs",
+    "MachineError",
+    "PairedDifference",
+    "Problem",
+    "Study",
+    "Verdict",
+    "compares_responses",
+    "open_study",
+]
+
+_MODULES = {
+    "api.study": ("open_study", "Study"),
+    "analysis.compare.comparisons": ("PairedDifference",),
+    "core.errors": ("ConfigError", "MachineError"),
+    "trainer.rollout": ("Problem", "Verdict", "Graded"),
+    "trainer.algorithm": ("AdvantageInputs", "LossInputs", "compares_responses"),
+    "cli.main": ("main", "app"),  # the script `minrl` of an earlier installation imports `main` from here
+}
+
+# In a checkout, four packages are links to folders at the top. Git on Windows writes links as plain files.
+if not os.path.isdir(os.path.join(__path__[0], "analysis")):
+    __path__.append(os.path.dirname(__path__[0]))
+
+
+def __dir__() -> list[str]:
+    return [*__all__, "__version__"]
+
+
+if not TYPE_CHECKING:  # so that type checkers report a mistyped name
+
+    def __getattr__(name: str) -> object:
+        if name == "__version__":
+            return importlib.import_module("importlib.metadata").version(__name__)
+        for module, names in _MODULES.items():
+            if name in names:
+                return getattr(importlib.import_module(f"{__name__}.{module}"), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,0 +1,1 @@
+"""The functions and classes that `minrl` offers to Python, and that commands call."""

@@ -1,0 +1,44 @@
+"""The command `minrl base`. Heavy imports wait until it runs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from minrl.cli.options import Overrides, RunsDir
+
+
+def base_command(overrides: Overrides = None, runs_dir: RunsDir = Path("runs")) -> None:
+    """Train the base model if needed, and show its accuracy.
+
+    [bold]minrl base[/]                      the model that trials start from
+    [bold]minrl base model.base_seed=1[/]    one with other data and weights
+    [bold]minrl base model=tiny_llama[/]     a Llama of the same size
+    [bold]minrl base model=smollm2_135m model.sft.steps=50[/]    a given model, fine-tuned
+
+    Shows accuracy by difficulty over 4 samples for each problem, and how many
+    groups are all wrong, mixed or all correct. Methods such as GRPO learn from
+    mixed groups only. Sweeps train the base models that they need.
+    """
+    from minrl.core.errors import ConfigError
+    from minrl.trainer.config import is_trained_first
+    from minrl.trainer.config.compose import compose
+    from minrl.trainer.config.effect import UNREAD_BY_BASE, note_unread
+
+    config = compose(overrides or [])
+    if not is_trained_first(config.model):
+        key, name = ("path", config.model.path) if config.model.path else ("fetched", config.model.fetched)
+        raise ConfigError(
+            f"model.{key}={name} names a finished model: leave it out to train a toy base, or set model.sft.steps to "
+            "fine-tune it"
+        )
+    note_unread(overrides or [], UNREAD_BY_BASE)
+    from minrl.core.files import read_json
+    from minrl.core.terminal import open_console
+    from minrl.trainer.bases.ensure import ensure_base
+    from minrl.trainer.display.progress import shown_base_training
+    from minrl.trainer.display.tables import base_table
+
+    with shown_base_training(open_console()) as on_step:
+        folder = ensure_base(config, runs_dir / ".bases", on_step)
+    open_console().print(base_table(read_json(folder / "report.json")))
+    print(folder)

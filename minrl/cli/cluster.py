@@ -1,0 +1,89 @@
+"""The commands `minrl submit` and `logs`. Heavy packages are imported only when a command runs."""
+
+from __future__ import annotations
+
+from pathlib import Path, PurePosixPath
+from typing import Annotated
+
+import typer
+
+Address = Annotated[
+    str, typer.Option(envvar="RAY_ADDRESS", help="Job server of the Ray cluster, usually http://HEAD:8265.")
+]
+Sweep = Annotated[str, typer.Argument(help="Name of the sweep.")]
+
+
+submit_app = typer.Typer(add_completion=False, rich_markup_mode="rich", pretty_exceptions_enable=False)
+
+
+@submit_app.command(
+    "submit",
+    context_settings={
+        "help_option_names": ["-h", "--help"],
+        "allow_extra_args": True,  # options for `minrl sweep`, which reads them on the cluster
+        "ignore_unknown_options": True,
+    },
+)
+def submit_command(
+    context: typer.Context,
+    file: Annotated[str, typer.Argument(help="Sweep file, or name of a built-in sweep.")],
+    address: Address,
+    runs_dir: Annotated[str, typer.Option(metavar="PATH", help="Runs folder that all nodes share.")],
+    wait: Annotated[
+        bool,
+        typer.Option("--wait/--no-wait", help="Show the output until the sweep ends. Ctrl-C does not stop the sweep."),
+    ] = True,
+    requirements: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            exists=True,
+            dir_okay=False,
+            help="Requirements file with packages to install on the nodes for this sweep.",
+        ),
+    ] = None,
+) -> None:
+    """Run a sweep on a Ray cluster. This machine may be switched off afterwards.
+
+    [bold]minrl submit my.yaml --address http://head:8265 --runs-dir /shared/runs[/]
+
+    Sends the sweep file and the Python and YAML files next to it. All options of
+    `minrl sweep` work, for example --add-seeds 5-9. Submit again to resume.
+    """
+    from minrl.core.errors import ConfigError
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.clusters.jobs import connect, follow, submit_job
+    from minrl.sweeps.external.consent import ALLOW_COMMAND, ask
+    from minrl.sweeps.spec import SPECS_DIR, find_spec, load_spec
+
+    if not PurePosixPath(runs_dir).is_absolute():
+        raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
+    path = find_spec(file)
+    spec, built_in = load_spec(path), path.parent == SPECS_DIR
+    options = context.args
+    if spec.program is not None and not built_in and ALLOW_COMMAND not in options:
+        ask(spec)  # here, because the cluster has no terminal
+        options = [*options, ALLOW_COMMAND]
+    console, client = open_console(), connect(address)
+    job = submit_job(client, spec, None if built_in else path, runs_dir, options, requirements)
+    console.print(f"{spec.name} runs at {address} as {job}", highlight=False, soft_wrap=True)
+    code = follow(client, job, console) if wait else None
+    if code is None:
+        told = f"it continues there: `minrl logs {spec.name} --address {address}` follows it, `minrl stop` ends it"
+        console.print(told, highlight=False, soft_wrap=True)
+    elif code:
+        raise typer.Exit(code)
+
+
+def logs_command(sweep: Sweep, address: Address) -> None:
+    """Show the output of a submitted sweep until it ends. Ctrl-C does not stop the sweep.
+
+    [bold]minrl logs my_ablation --address http://head:8265[/]
+    """
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.clusters.jobs import connect, follow, job_of
+
+    client = connect(address)
+    code = follow(client, job_of(client, sweep).submission_id, open_console())
+    if code:
+        raise typer.Exit(code)

@@ -1,0 +1,223 @@
+"""The command `minrl compare`. Heavy packages are imported only when it runs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.cli.comparisons import print_all, print_switches, print_two
+from minrl.cli.options import RunsDir, TrackingUri
+from minrl.cli.requirements import check, only_other, store
+from minrl.cli.result_options import (
+    AsJson,
+    At,
+    Budget,
+    OnlySeeds,
+    Png,
+    Unpaired,
+    warn_if_incomplete,
+    warn_of_system_texts,
+    with_seeds,
+)
+from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
+from minrl.core.errors import ConfigError
+from minrl.core.escapes import for_file_name
+from minrl.core.files import local_path, output_path
+
+if TYPE_CHECKING:
+    from minrl.analysis.opening import ReadOptions
+
+
+@with_reading_options
+def compare_command(
+    sweeps: Sweeps,
+    of: Annotated[
+        str | None,
+        typer.Option(metavar="VARIANT", help="Variant to compare with --against; default: all.", show_default=False),
+    ] = None,
+    against: Annotated[
+        str | None,
+        typer.Option(
+            metavar="VARIANT",
+            help="Baseline variant, a file from --save-baseline, or [bold]base[/] for the model before training.",
+            show_default=False,
+        ),
+    ] = None,
+    metric: Annotated[
+        list[str] | None,
+        typer.Option(help="Compare this metric, by any name that it was logged under; repeatable.", show_default=False),
+    ] = None,
+    require: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="'METRIC >= NUMBER'",
+            help="Test a requirement on --of minus --against. Exit code 0: shown; 3: the opposite is shown, or a "
+            "run of --of has failed or is missing; 4: undecided. One or two runs can give 3, but never 0.",
+            show_default=False,
+        ),
+    ] = None,
+    expect_runs: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N",
+            min=1,
+            help="How many runs --of must have for --require. A run that crashed without a log leaves no other trace.",
+            show_default=False,
+        ),
+    ] = None,
+    at: At = None,
+    budget: Budget = XAxis.step,
+    only_seeds: OnlySeeds = None,
+    out: Annotated[
+        Path | None,
+        typer.Option(
+            parser=output_path,
+            metavar="PATH",
+            help="Folder for the figure; default: in compare/ of the runs folder.",
+            show_default=False,
+        ),
+    ] = None,
+    png: Png = False,  # off by default, because starting a browser takes longer than everything else
+    markdown: Annotated[bool, typer.Option("--markdown", help="Print tables in Markdown.")] = False,
+    csv: Annotated[
+        Path | None,
+        typer.Option(
+            "--csv",
+            parser=partial(local_path, name="--csv"),
+            metavar="FILE",
+            help="Also write the table of all variants as CSV; needs --against.",
+            show_default=False,
+        ),
+    ] = None,
+    accept_differences: Annotated[
+        bool,
+        typer.Option("--accept-differences", help="Allow runs that differ in more than their variants."),
+    ] = False,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+    unpaired: Unpaired = False,
+    as_json: AsJson = False,
+    save_baseline: Annotated[
+        Path | None,
+        typer.Option(
+            parser=partial(local_path, name="--save-baseline"),
+            metavar="FILE.json",
+            help="Store the runs of --of in a small file, for a later --against. It has the main result and --metric.",
+            show_default=False,
+        ),
+    ] = None,
+    *,
+    reading: ReadOptions,
+) -> None:
+    """Compare variants, with the strongest statement that their runs allow.
+
+    [bold]minrl compare my_ablation --against grpo[/]               every variant minus GRPO
+    [bold]minrl compare my_ablation --of no_std --against grpo[/]   two variants in detail, with a figure
+    [bold]minrl compare my_ablation[/]                              pairs of variants that differ in one setting
+    [bold]minrl compare toy.zip --at rollout.n=4[/]
+    [bold]minrl compare results/[/]                                 a folder with logs of another trainer
+    [bold]minrl compare scores.csv --against grpo[/]                a table of scores: a row for each variant and seed
+    [bold]minrl compare new/ --against main.json --require "accuracy >= -0.02"[/]   a gate for CI
+
+    Runs are paired by seed and base model if possible. Several sources are pooled.
+    """
+    from minrl.analysis.compare.beside import everyone
+    from minrl.analysis.compare.comparisons import Comparisons
+    from minrl.analysis.compare.contrast import is_described
+    from minrl.analysis.compare.record import of_requirements, of_table
+    from minrl.analysis.compare.require import parse
+    from minrl.analysis.figures import METRIC_KEYS
+    from minrl.analysis.figures.differences import reference
+    from minrl.analysis.opening import is_baseline_file, lasting_warnings
+    from minrl.analysis.runs import ALL_KEYS
+    from minrl.analysis.runs.slices import averaged, read_values
+    from minrl.analysis.runs.tuning import tuned
+    from minrl.analysis.selection import find_variant
+    from minrl.core.terminal import open_console
+
+    if against is not None and is_baseline_file(against):
+        sweeps, against = [*sweeps, against], Path(against).stem
+    _check_flags(of, against, bool(require), png or out is not None, csv, markdown, as_json, save_baseline)
+    if expect_runs is not None and not require:
+        raise ConfigError("--expect-runs is for a requirement: add --require, or leave it out")
+    required = [parse(each) for each in require or ()]
+    values = read_values(at or [])
+    reading = replace(reading, metrics=tuple(metric or ()))
+    sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, to_stderr=markdown or as_json)
+    found = with_seeds(read_runs(sources, ALL_KEYS if metric or require else METRIC_KEYS), only_seeds)
+    of, against = (name and find_variant(found, name) for name in (of, against))
+    if against and against.lower().endswith(".json") and not any(against in {*it.runs["variant"]} for it in found):
+        cause = "is not a baseline file" if Path(against).exists() else "not found"
+        raise ConfigError(f"--against {against} {cause}: write one with `minrl compare SOURCE --save-baseline FILE`")
+    warnings = [*sources.warnings, *lasting_warnings(found)]
+    for runs in found:
+        warn_if_incomplete(runs, to_stderr=as_json)
+        warn_of_system_texts(runs)
+
+    def compared(variants: Sequence[str] | None) -> Comparisons:
+        comparisons = Comparisons(found, variants, values, accept_differences, budget, unpaired=unpaired)
+        for line in filter(None, (averaged(comparisons.runs), tuned(comparisons.runs))):
+            warnings.append(line)
+            open_console(highlight=False, stderr=as_json).print(line)
+        return comparisons
+
+    if save_baseline is not None:
+        variant = of or only_other(found, None, "--save-baseline stores")
+        store(compared([variant]), variant, save_baseline, metric or ())
+        return
+    if required and against is not None:
+        new = of or only_other(found, against)
+        comparisons = compared([new, against])
+        if as_json:
+            raise typer.Exit(_print_json(of_requirements(comparisons, new, against, required, expect_runs, warnings)))
+        raise typer.Exit(check(comparisons, new, against, required, expect_runs))
+    comparisons = compared(None if against is None else [of, against] if of else everyone(found, against))
+    if as_json:
+        _print_json(of_table(comparisons, against or reference(comparisons.runs), metric, warnings))
+    elif against is None:
+        print_switches(comparisons, markdown, metric)
+    elif of is None or metric or not is_described(comparisons):
+        print_all(comparisons, against, markdown, metric, csv)
+    else:
+        folder = out or runs_dir / "compare" / sources.label / for_file_name(f"{of}-{against}")
+        print_two(comparisons, of, against, folder, png, markdown)
+
+
+def _check_flags(
+    of: str | None,
+    against: str | None,
+    requires: bool,
+    draws: bool,
+    csv: Path | None,
+    markdown: bool,
+    as_json: bool,
+    baseline: Path | None,
+) -> None:
+    """Raises `ConfigError` for flags that do not fit together."""
+    if baseline is not None and (against or requires or draws or csv or markdown or as_json):
+        raise ConfigError("--save-baseline only stores runs: compare them in a second command")
+    if as_json and (draws or csv or markdown):
+        raise ConfigError("--json prints no table and draws no figure: leave out --markdown, --csv, --png and --out")
+    if of is not None and against is None and baseline is None:
+        raise ConfigError(f"{of} is compared with which variant? name it by --against")
+    if of is None and draws:
+        raise ConfigError("--png and --out are for the figure of two variants: name them by --of and --against")
+    if csv is not None and (against is None or of is not None or requires):
+        raise ConfigError(
+            "--csv writes the table of all variants: add --against VARIANT, and leave out --of and --require"
+        )
+    if requires and against is None:
+        raise ConfigError("--require needs a baseline: name it with --against")
+
+
+def _print_json(record: Mapping[str, Any]) -> int:
+    """Returns the exit code."""
+    typer.echo(json.dumps(record, indent=1, allow_nan=False))
+    return int(record["exit_code"])

@@ -1,0 +1,259 @@
+"""Prints the tables and sentences of `minrl compare`. Heavy packages are imported only when it runs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.cli.result_options import write_figures
+from minrl.core.escapes import for_markdown
+from minrl.core.files import write_atomically
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from minrl.analysis.compare.beside import Column
+    from minrl.analysis.compare.comparisons import Comparisons
+    from minrl.analysis.compare.ranking import Ranked
+
+WIDEST = 250  # characters; in files and pipes, each row is one line
+
+
+def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
+    """The pairs of variants that differ in one setting, or `print_all` if there are none."""
+    from minrl.analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
+    from minrl.analysis.figures.differences import reference
+    from minrl.analysis.measures.headlines import headlines, leading
+    from minrl.analysis.measures.outcomes import has_single_runs
+    from minrl.analysis.runs import is_imported
+    from minrl.analysis.runs.settings import no_switch
+    from minrl.core.terminal import open_console
+
+    console = open_console()
+    why = no_switch(comparisons.runs)
+    is_single = is_imported(comparisons.runs) and has_single_runs(comparisons.runs)
+    is_plain = len(leading(comparisons.runs)) == 1 and not (metrics or is_single)
+    if (why is not None or not is_plain) and len(comparisons.variants) > 1:
+        if why is not None and not is_imported(comparisons.runs):
+            console.print(f"{why}; so here is every variant minus one:\n", highlight=False)
+        print_all(comparisons, reference(comparisons.runs), markdown, metrics)
+        return
+    found, left_out = switched(comparisons)
+    console.print(f"Variants that differ in one setting, by {found[0][1].endpoint}:")
+    table = switches_table(found)
+    if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
+        table = narrow_switches_table(found)
+    _print(table, markdown)
+    _say(note([each for _, each in found]), markdown, "dim")
+    for line in left_out:
+        _say(line, markdown)
+    _print_not_shown(comparisons, headlines(comparisons.runs)[:1], markdown)
+
+
+def print_all(
+    comparisons: Comparisons, against: str, markdown: bool, metrics: Sequence[str] | None, csv: Path | None = None
+) -> None:
+    """Every variant minus the baseline. Also writes the table to the file `csv`."""
+    from minrl.analysis.compare.beside import beside, beside_frame, beside_tables, findings, note, run_notes
+    from minrl.analysis.compare.dependence import changes
+    from minrl.analysis.measures.benchmarks import MEAN
+    from minrl.core.escapes import to_csv
+    from minrl.core.terminal import open_console
+
+    found = beside(comparisons, against, metrics)
+    names = {variant: variant for variant in comparisons.variants}
+    console = open_console(highlight=False)
+    width = WIDEST if markdown or not console.is_terminal else console.width
+    has_benchmarks = bool(comparisons.benchmarks) and not metrics and comparisons.budget is XAxis.step
+    is_first = found[0].endpoint == MEAN
+    if has_benchmarks and is_first:
+        _print_benchmarks(comparisons, against, markdown, found)
+    for table in beside_tables(found, names, len(found)) if markdown else _fitting(found, names, width):
+        _print(table, markdown)
+        console.print()
+    _say("\n".join(findings(found, names)), markdown, "bold")
+    for line in filter(None, (changes(comparisons, against), *run_notes(found))):
+        _say(line, markdown)
+    _print_next_step(
+        comparisons,
+        [each for column in found if column.is_headline for each in column.ranked] or found[0].ranked,
+        markdown,
+    )
+    _say(f"\n{note(found)}", markdown, "dim")
+    shown = [*(column.endpoint for column in found), *(comparisons.benchmarks.values() if has_benchmarks else ())]
+    _print_not_shown(comparisons, shown, markdown)
+    console.print()
+    if has_benchmarks and not is_first:
+        _print_benchmarks(comparisons, against, markdown, found)
+    _by_value(comparisons, against, found[0].endpoint)
+    _print_noise(comparisons, [each.difference.of for each in found[0].ranked if each.difference.is_tested], against)
+    if csv is not None:
+        write_atomically(csv, to_csv(beside_frame(found)))
+        console.print(str(csv), soft_wrap=True)
+
+
+def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[Column]) -> None:
+    """Every variant on every benchmark. It names the runs that the table of `columns` does not name."""
+    from minrl.analysis.compare.beside import run_notes
+    from minrl.analysis.compare.contrast import plain_table
+    from minrl.analysis.tables.benchmarks import as_text, benchmark_differences, benchmark_notes, benchmark_table
+    from minrl.core.terminal import open_console
+
+    runs, found = comparisons.runs, benchmark_differences(comparisons, against)
+    text = as_text(benchmark_table(comparisons), runs, found, {point: point for point in runs.points}, intervals=False)
+    console = open_console(highlight=False)
+    width = console.width - 1 if console.is_terminal and not markdown else 100 * WIDEST if markdown else WIDEST
+    for part in _parts([text.head, *text.rows], width):
+        table = plain_table(text.head[0], numbers=[text.head[at] for at in part])
+        for row in text.rows:
+            table.add_row(row[0], *(row[at] for at in part))
+        _print(table, markdown)
+        console.print()
+    is_named = any(column.family > 1 for column in columns)
+    lines = [] if is_named else [line for line in benchmark_notes(found) if line not in run_notes(columns)]
+    for line in filter(None, [*lines, text.note]):
+        _say(line, markdown, "dim" if line == text.note else "")
+    if text.note:
+        console.print()
+
+
+def _parts(rows: Sequence[Sequence[str]], width: int) -> list[list[int]]:
+    """The columns after the first, in groups that fit `width` together with it."""
+    widths = [max(map(len, column)) + 2 for column in zip(*rows, strict=True)]
+    parts: list[list[int]] = [[]]
+    for at in range(1, len(widths)):
+        if parts[-1] and sum(widths[each] for each in (0, *parts[-1], at)) > width:
+            parts.append([])
+        parts[-1].append(at)
+    return parts
+
+
+def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[Table]:
+    """As few tables as possible that fit `width`."""
+    from minrl.analysis.compare.beside import beside_tables
+    from minrl.core.terminal import open_console
+
+    wide = open_console(width=100 * WIDEST)
+    for most in range(len(columns), 1, -1):
+        tables = beside_tables(columns, names, most)
+        if all(wide.measure(table).maximum <= width for table in tables):
+            return tables
+    return beside_tables(columns, names, 1)
+
+
+def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png: bool, markdown: bool) -> None:
+    """Two variants in detail. Writes their figure to `folder`."""
+    from minrl.analysis.compare.contrast import (
+        contrast,
+        endpoints_table,
+        has_endpoints,
+        note,
+        run_notes,
+        sentence,
+        settings_table,
+    )
+    from minrl.analysis.compare.dependence import changes
+    from minrl.analysis.compare.ranking import corrected
+    from minrl.analysis.figures.differences import differences, no_difference
+    from minrl.analysis.runs.settings import differing, studied_settings
+    from minrl.analysis.runs.untrained import has_untrained
+    from minrl.core.terminal import open_console
+
+    if not has_endpoints(comparisons.runs):
+        print_all(comparisons, against, markdown, None)
+        if no_difference(comparisons.runs, against) is None:
+            write_figures(
+                [differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)], folder, png=png
+            )
+        return
+    found = contrast(comparisons, of, against)
+    drawing = differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
+    keys = differing(studied_settings(comparisons.runs), of, against)
+    console = open_console()
+    equal = (
+        "base is what a run starts from"
+        if has_untrained(comparisons.runs)
+        else f"{of} and {against} have equal settings"
+    )
+    if keys:
+        _print(settings_table(keys, of, against), markdown)
+    else:
+        _say(f"{equal}.", markdown)
+    console.print()
+    _print(endpoints_table(found), markdown)
+    _say(f"\n{sentence(found)}", markdown, "bold")
+    for line in filter(None, (changes(comparisons, against), *run_notes(found))):
+        _say(line, markdown)
+    _print_next_step(comparisons, corrected([*found.values()][:1]), markdown)
+    _say(f"\n{note([*found.values()])}", markdown, "dim")
+    _print_not_shown(comparisons, [*found], markdown)
+    console.print()
+    _by_value(comparisons, against, next(iter(found)))
+    _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
+    write_figures([drawing], folder, png=png)
+
+
+def _print_next_step(comparisons: Comparisons, ranked: Sequence[Ranked], markdown: bool) -> None:
+    from minrl.analysis.compare.advice import closing_lines
+
+    for line in closing_lines(comparisons, ranked):
+        _say(line, markdown)
+
+
+def _by_value(comparisons: Comparisons, against: str, endpoint: str) -> None:
+    from minrl.analysis.compare.dependence import by_value
+    from minrl.core.terminal import open_console
+
+    for table in by_value(comparisons, against, endpoint):
+        open_console(highlight=False).print(table, "", sep="\n")
+
+
+def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
+    from minrl.analysis.compare.beside import not_shown
+
+    if (line := not_shown(comparisons, [*map(comparisons.endpoint, endpoints)])) is not None:
+        _say(line, markdown, "dim")
+
+
+def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> None:
+    from minrl.core.terminal import open_console
+
+    if (line := comparisons.noise(of, against)) is not None:
+        open_console(highlight=False).print(line)
+
+
+def _print(table: Table, markdown: bool) -> None:
+    from rich import box
+    from rich.table import Table
+
+    from minrl.core.terminal import open_console
+
+    if markdown:
+        escaped = Table(box=box.MARKDOWN, header_style=table.header_style)
+        for column in table.columns:
+            escaped.add_column(_as_markdown(str(column.header)), justify=column.justify)
+        for row in zip(*(column.cells for column in table.columns), strict=True):
+            escaped.add_row(*(_as_markdown(str(cell)) for cell in row))
+        table = escaped
+    console = open_console()
+    is_fitted = console.is_terminal and not markdown
+    (console if is_fitted else open_console(width=100 * WIDEST if markdown else WIDEST)).print(table)
+
+
+def _as_markdown(cell: str) -> str:
+    """A cell in which names stay text. The star of a difference, or the space in its place, stays as it is."""
+    text = (
+        cell.removesuffix(" *").rstrip() if re.match(r"[-+]?\d[\d.e+-]*(?: ± [\d.e+-]+)?(?: \*| *)$|- ", cell) else cell
+    )
+    return for_markdown(text) + cell[len(text) :]
+
+
+def _say(text: str, markdown: bool, style: str = "") -> None:
+    """Prints lines that contain names."""
+    from minrl.core.terminal import open_console
+
+    for line in text.split("\n"):
+        open_console(highlight=False).print(for_markdown(line) if markdown else line, style=style)

@@ -1,0 +1,75 @@
+"""The command `minrl dashboard`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from minrl.cli.options import RunsDir, TrackingUri
+from minrl.cli.sources import found_sources, warn_of_imports, with_reading_options
+
+if TYPE_CHECKING:
+    from minrl.analysis.opening import ReadOptions
+
+DEFAULT_PORT = 8800
+
+
+@with_reading_options
+def dashboard_command(
+    sweeps: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[SOURCE]...",
+            help="Sources as in `minrl compare`; default: the newest sweep.",
+        ),
+    ] = None,
+    export: Annotated[Path | None, typer.Option(metavar="FILE.html", help="Write the page to a file instead.")] = None,
+    port: Annotated[
+        int | None, typer.Option(min=1, max=65535, help="Port; default: 8800 or the next free one.")
+    ] = None,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+    *,
+    reading: ReadOptions,
+) -> None:
+    """Show sweeps in the browser, during and after training.
+
+    [bold]minrl dashboard[/]                              the newest sweep
+    [bold]minrl dashboard quickstart[/]                   one sweep, or several together
+    [bold]minrl dashboard single[/]                       trials of `minrl train`
+    [bold]minrl dashboard runs.zip --export page.html[/]  write a file to share or keep
+
+    Open the printed address. Only this machine can open it. Ctrl-C stops the
+    dashboard, not the training.
+    """
+    import uvicorn
+
+    from minrl.core.terminal import open_console
+    from minrl.dashboards.documents.session import Session
+    from minrl.dashboards.ports import HOST, free_port
+    from minrl.dashboards.report import write_page
+    from minrl.dashboards.server import application
+
+    sources = found_sources("dashboard", sweeps or [_newest(runs_dir)], reading, runs_dir, tracking_uri)
+    shown = Session(sources, runs_dir, tracking_uri)
+    warn_of_imports(shown.fixed)
+    console = open_console()
+    if export is not None:
+        write_page(shown, export)
+        console.print(f"{export}, {export.stat().st_size / 1e6:.1f} MB", soft_wrap=True, highlight=False)
+        return
+    shown.check()
+    chosen = free_port(port, DEFAULT_PORT)
+    console.print(f"{shown.title} is shown at http://{HOST}:{chosen} (Ctrl-C ends it)", soft_wrap=True)
+    # The application logs its own errors. For a request that Ctrl-C interrupts, uvicorn would print forty lines.
+    uvicorn.run(application(shown), host=HOST, port=chosen, log_level="critical", timeout_graceful_shutdown=1)
+
+
+def _newest(runs_dir: Path) -> str:
+    """The newest sweep, or the trials of `minrl train` if there is no sweep."""
+    from minrl.core.keys import SINGLE
+    from minrl.sweeps.ledger import newest_sweep, sweep_names
+
+    return SINGLE if not sweep_names(runs_dir) and (runs_dir / SINGLE).is_dir() else newest_sweep(runs_dir)

@@ -1,0 +1,106 @@
+"""Prints the results of `minrl sweep --dry-run`. Writes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.values import plural
+from minrl.sweeps.bases import describe_bases
+from minrl.sweeps.estimate.machine_plan import print_machine_plan
+from minrl.sweeps.estimate.needs import gpu_hours, no_gpus, print_disk, print_estimates, print_needs
+from minrl.sweeps.plan import Trial, bases_of, differences, of_what, read_plan
+from minrl.sweeps.preparation import Submission
+from minrl.sweeps.program.plan import command_of
+from minrl.sweeps.progress.matrix import matrix
+from minrl.sweeps.progress.pace import at_once
+from minrl.sweeps.progress.table import count_states, print_differences
+from minrl.sweeps.reuse.sharing import finished
+from minrl.sweeps.spec import SPECS_DIR
+from minrl.trainer.config.accelerators import Machine, machine_of
+from minrl.trainer.forecast.estimate import TrialEstimate
+
+
+def print_plan(submission: Submission, console: Console, machine: str | None = None) -> None:
+    """Prints how many trials there are and what they need, then their states, settings and detailed estimates.
+
+    machine: another machine than this one, such as ``8xH100``. Raises `ConfigError` if it is unknown.
+    """
+    there = machine_of(machine) if machine is not None else None
+    missing: list[str] = []
+    trials = submission.trials(missing)
+    rows = submission.rows(trials)
+    title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
+    console.print(title, style="bold", highlight=False)
+    external = submission.spec.program is not None
+    of = "; ".join(filter(None, (of_what(trials), "" if external else f"scale {submission.spec.scale}")))
+    bases = describe_bases(bases_of(trials), submission.bases_dir)
+    for line in filter(None, (of, bases)):
+        console.print(line, highlight=False, markup=False, soft_wrap=True)
+    left = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
+    shared = {*finished(left, submission.runs_dir, but=submission.spec.name), *submission.archived(left)}
+    to_run = [trial for trial in left if trial.identity.trial_id not in shared]
+    done = f"{len(rows) - len(left)} done" + (f", {len(shared)} done in other sweeps" if shared else "")
+    console.print(f"{len(to_run)} to run, {done}; nothing was written", highlight=False)
+    needs = _print_needs(trials, to_run, submission, missing, there, console)
+    console.print(matrix(rows, console.width))
+    print_differences(differences(trials), console)
+    print_estimates(needs, console)
+    if external:
+        _print_command(next(iter(to_run), trials[0]), submission, console)
+
+
+def _print_command(trial: Trial, submission: Submission, console: Console) -> None:
+    """Prints the command of one trial as the shell gets it, without line breaks that would spoil a copy."""
+    identity, path = trial.identity, (submission.sweep_dir / trial.directory).resolve()
+    console.out(f"{identity.run_name} runs in {trial.config.program.folder}:", style="italic", highlight=False)
+    console.out(command_of(trial.config, identity.variant, path), highlight=False)
+
+
+def _print_needs(
+    trials: Sequence[Trial],
+    to_run: Sequence[Trial],
+    submission: Submission,
+    missing: Sequence[str],
+    machine: Machine | None,
+    console: Console,
+) -> Mapping[TrialEstimate, Sequence[str]]:
+    """Prints time, memory and disk in a few lines, with warnings. Returns the estimates of a trial."""
+    if submission.spec.program is not None:
+        console.print("the memory and time of a custom trainer are not known", highlight=False)
+        return {}
+    concurrency = submission.concurrency or submission.spec.concurrency
+    if machine is not None:
+        return print_machine_plan(trials, to_run, machine, concurrency, submission.spec.price, console)
+    needs = print_needs(trials, [*missing, *no_gpus(trials)], console)
+    if to_run:
+        together = at_once(to_run[0].config, concurrency)
+        print_disk(to_run, needs, min(together, len(to_run)), submission.runs_dir, console)
+        _print_time_here(to_run, submission, console)
+        _print_power(trials, submission, console)
+    return needs
+
+
+def _print_time_here(to_run: Sequence[Trial], submission: Submission, console: Console) -> None:
+    """Prints how long the trials take on this machine, and what their GPUs cost."""
+    seconds = submission.seconds(to_run)
+    unknown = f"no estimate of the time yet: it needs a finished trial of scale {submission.spec.scale}"
+    console.print(unknown if seconds is None else submission.describe_time(to_run, seconds), highlight=False)
+    hours, price = gpu_hours(to_run, submission.runs_dir), submission.spec.price
+    if hours is not None:
+        cost = f", {price.of(hours)}" if price else ""
+        console.print(f"about {hours:,.{0 if hours >= 10 else 1}f} GPU-hours{cost}", highlight=False)
+    elif price:
+        console.print("no estimate of the cost: no trial reserves a GPU of known speed", highlight=False)
+
+
+def _print_power(trials: Sequence[Trial], submission: Submission, console: Console) -> None:
+    """Prints how many seeds would decide the sweep's claims, if it ran before or is a built-in one."""
+    if read_plan(submission.sweep_dir) is None and Path(submission.spec.source).parent != SPECS_DIR:
+        return
+    from minrl.sweeps.claims.power import describe_power  # only here, because pandas takes a second to import
+
+    if (text := describe_power(submission, trials)) is not None:
+        console.print(text, highlight=False, soft_wrap=True)

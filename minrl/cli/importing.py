@@ -1,0 +1,69 @@
+"""The command `minrl import`. Heavy packages are imported only when it runs."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from minrl.cli.options import RunsDir
+from minrl.cli.sources import print_reading, with_reading_options
+from minrl.core.commands import command
+from minrl.core.terminal import progress_bar
+
+if TYPE_CHECKING:
+    from minrl.analysis.opening import ReadOptions
+
+
+@with_reading_options
+def import_command(
+    sources: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="SOURCE...",
+            help="Files or folders of logged runs, an MLflow server, or a project of W&B.",
+            show_default=False,
+        ),
+    ],
+    name: Annotated[
+        str | None, typer.Option(help="Name of the study; default: the source's.", show_default=False)
+    ] = None,
+    one_seed: Annotated[bool, typer.Option("--one-seed", hidden=True)] = False,  # scripts may still pass it
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show what was found, and write nothing.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Replace a study of this name.")] = False,
+    runs_dir: RunsDir = Path("runs"),
+    *,
+    reading: ReadOptions,
+) -> None:
+    """Keep runs of other trainers as a study under a name.
+
+    [bold]minrl import wandb/ --name my_study[/]                                 the folder that W&B wrote
+    [bold]minrl import outputs/ --name my_study --dry-run[/]                     TRL: trainer_state.json in each folder
+    [bold]minrl import http://localhost:5000 --experiment gsm8k --name gsm8k[/]  an MLflow server
+    [bold]minrl import wandb:my_team/gsm8k --name gsm8k[/]                       a project on W&B's server
+    [bold]minrl import long.csv --variant algo --seed seed --name my_study[/]    a table
+
+    All commands on results read the same sources without an import. An imported
+    study opens faster, and no longer needs its files or the reading options.
+    """
+    from minrl.analysis.imports.shown import cells_table, metric_lines
+    from minrl.analysis.imports.writing import check_name, write
+    from minrl.analysis.opening import read_files, study_name
+    from minrl.core.terminal import open_console
+
+    title = name or study_name(sources, reading)
+    target = check_name(title, runs_dir, force or dry_run)
+    with progress_bar("reading runs") as progress:
+        found = read_files(sources, reading, title, "import", progress)
+    print_reading(found.lines, [*found.warnings, *found.study.plan["imported"]["warnings"]])
+    console = open_console(highlight=False)
+    console.print(cells_table(found.study.cells))
+    for line in metric_lines(found.study):
+        console.print(line, soft_wrap=True)
+    if dry_run:
+        console.print("Dry run: nothing was written.")
+        return
+    write(found.study, target, force)
+    console.print(f"Imported as {title}. Next: {command(f'compare {shlex.quote(title)}', runs_dir)}", soft_wrap=True)

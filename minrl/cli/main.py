@@ -1,0 +1,181 @@
+"""The command `minrl`. A package is imported only when one of its commands runs.
+
+Invalid input ends with one line on stderr and exit code 2.
+"""
+
+from __future__ import annotations
+
+import errno
+import importlib
+import locale
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated, Any, NoReturn
+
+import typer
+from typer.core import TyperGroup
+
+# command: its module and function, its panel, and its line in `minrl --help`
+COMMANDS = {
+    "sweep": ("sweep:sweep_command", "Sweeps", "Train every variant of a sweep file with every seed."),
+    "tune": ("tune:tune_command", "Sweeps", "Find the best learning rate for each variant of a sweep file."),
+    "work": ("work:work_command", "Sweeps", "Train free trials of a sweep, next to other workers."),
+    "status": ("sweep:status_command", "Sweeps", "Show the progress of all trials."),
+    "reevaluate": (
+        "reevaluate:reevaluate_command",
+        "Sweeps",
+        "Evaluate finished trials with more responses.",
+    ),
+    "stop": ("stop:stop_command", "Sweeps", "Stop one trial for good, or a submitted sweep."),
+    "note": ("sweep:note_command", "Sweeps", "Add a note to a sweep."),
+    "doctor": ("sweep:doctor_command", "Sweeps", "Find and repair corrupted files."),
+    "sync": ("sweep:sync_command", "Sweeps", "Send missing metrics to MLflow."),
+    "submit": ("cluster:submit_app", "Clusters", "Run a sweep on a Ray cluster."),
+    "logs": ("cluster:logs_command", "Clusters", "Show the output of a submitted sweep."),
+    "figures": ("figures:figures_command", "Results", "Draw curves and differences as HTML, CSV and PNG."),
+    "import": ("importing:import_command", "Results", "Import runs of TRL, verl, W&B, MLflow and others."),
+    "compare": ("compare:compare_command", "Results", "Compare variants, with confidence intervals."),
+    "claims": ("claims:claims_command", "Results", "Test claims about methods on your runs."),
+    "literature": ("literature:literature_command", "Results", "Compare papers' claims with your runs."),
+    "report": ("report:report_command", "Results", "Write the dashboard as one HTML file."),
+    "export": ("export:export_command", "Results", "Write sweeps to an archive."),
+    "dashboard": ("dashboard:dashboard_command", "Results", "Show sweeps in the browser."),
+    "ui": ("ui:ui_command", "Results", "Open sweeps in MLflow."),
+    "train": ("train:train_command", "Models and data", "Train one model, without Ray."),
+    "base": ("base:base_command", "Models and data", "Train the base model, and show its accuracy."),
+    "evaluate": ("evaluate:evaluate_command", "Models and data", "Measure the accuracy of a model."),
+    "model": ("model:model_app", "Models and data", "Download a model before training."),
+    "data": ("data:data_app", "Models and data", "Prepare data sets."),
+}
+
+
+class LazyGroup(TyperGroup):
+    """Lists all commands from `COMMANDS` alone and imports a command's package when that command is called."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        name, listed, rest = super().resolve_command(ctx, args)
+        return name, (_load(name) if name in COMMANDS else listed), rest
+
+    def make_context(self, *arguments: Any, **options: Any) -> Any:
+        with _escaped_usage_errors():
+            return super().make_context(*arguments, **options)
+
+    def invoke(self, ctx: Any) -> Any:
+        with _escaped_usage_errors():
+            return super().invoke(ctx)
+
+
+@contextmanager
+def _escaped_usage_errors() -> Iterator[None]:
+    """Typer prints these errors with its own console, which would let colours in the user's arguments through."""
+    try:
+        yield
+    except Exception as error:
+        if hasattr(error, "format_message") and hasattr(error, "message"):  # their class depends on Typer's version
+            from minrl.core.terminal import escape_controls  # here, as packages are imported when a command runs
+
+            error.message = escape_controls(error.message)
+        raise
+
+
+app = typer.Typer(
+    cls=LazyGroup,
+    add_completion=False,
+    no_args_is_help=True,
+    rich_markup_mode="rich",
+    pretty_exceptions_enable=False,
+    # color: or `typer.echo` would silently remove sequences from text in a pipe, before `guarded` can escape them
+    context_settings={"help_option_names": ["-h", "--help"], "color": True},
+    epilog="Start with [bold]minrl sweep quickstart[/], then [bold]minrl dashboard quickstart[/].",
+)
+
+
+def _version(asked: bool) -> None:
+    if asked:
+        from importlib.metadata import version  # here, as it takes time that other commands need not
+
+        print(f"minrl {version('minrl')}")
+        raise typer.Exit
+
+
+@app.callback()
+def front_door(
+    version: Annotated[
+        bool, typer.Option("--version", callback=_version, is_eager=True, help="Show the version.")
+    ] = False,
+) -> None:
+    """Run ablation studies of reinforcement learning for language models.
+
+    A [bold]sweep file[/] names variants and seeds. minrl trains each variant with
+    each seed and compares them. Run a command again to resume it.
+    """
+
+
+def _listed(name: str, panel: str, summary: str) -> None:
+    def stand_in() -> NoReturn:
+        raise AssertionError(f"{name} is resolved by LazyGroup")
+
+    app.command(name, help=summary, rich_help_panel=panel)(stand_in)
+
+
+def _load(name: str) -> Any:
+    """The real command of that name; Typer makes of an application with one function a command, not a group."""
+    module, _, attribute = COMMANDS[name][0].partition(":")
+    found: Any = getattr(importlib.import_module(f"minrl.cli.{module}"), attribute)
+    if isinstance(found, typer.Typer):  # a group of commands
+        return typer.main.get_command(found)
+    alone = typer.Typer(add_completion=False, rich_markup_mode="rich", pretty_exceptions_enable=False)
+    alone.command(name, context_settings={"help_option_names": ["-h", "--help"]})(found)
+    return typer.main.get_command(alone)
+
+
+for _name, (_, _panel, _summary) in COMMANDS.items():
+    _listed(_name, _panel, _summary)
+
+
+OF_A_PATH = (FileExistsError, NotADirectoryError, IsADirectoryError, PermissionError)  # one that was given
+OF_A_DISK = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS)  # full, or not to be written to
+
+
+def main() -> None:
+    """Runs the command line. Exit codes: 0 well, 1 something failed, 2 wrong input, 128 + a signal that stopped it."""
+    from minrl.core.signals import repeat_lost_interrupts  # here, as packages are imported when a command runs
+
+    repeat_lost_interrupts()
+    spoken = locale.getpreferredencoding(False).lower()
+    if spoken not in ("utf-8", "utf8") and os.environ.get("PYTHONUTF8") != "1":  # files are in UTF-8 on every machine
+        os.environ["PYTHONUTF8"] = "1"
+        os.execv(sys.executable, sys.orig_argv)
+    if os.path.expanduser("~") == "~":  # no HOME, and a user without a name
+        os.environ["HOME"] = "/"  # as container runtimes set it; MLflow raises without one
+    from minrl.core.terminal import guarded  # as above
+
+    with guarded():
+        _run()
+
+
+def _run() -> None:
+    try:
+        app(prog_name="minrl")
+    except ValueError as error:
+        from minrl.core.errors import ConfigError, brief  # not above: `minrl --help` needs none of the packages
+
+        if not isinstance(error, ConfigError):
+            raise
+        print(f"error: {brief(str(error))}", file=sys.stderr)
+        sys.exit(2)
+    except RuntimeError as error:
+        from minrl.core.errors import MachineError  # as above
+
+        if not isinstance(error, MachineError):
+            raise
+        print(f"error: {error}", file=sys.stderr)
+        sys.exit(1)
+    except OSError as error:
+        if not isinstance(error, OF_A_PATH) and error.errno not in OF_A_DISK:
+            raise
+        parts = [str(part) for part in (error.strerror, error.filename) if part]  # a cloud service gives only a text
+        print(f"error: {': '.join(parts) or error}", file=sys.stderr)
+        sys.exit(2 if isinstance(error, OF_A_PATH) else 1)

@@ -1,0 +1,78 @@
+"""`minrl model`: downloads a model before it is needed, and merges a LoRA adapter. Imports nothing heavy."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from minrl.cli.options import RunsDir, command_group
+
+model_app = command_group()
+
+
+@model_app.callback()
+def model() -> None:
+    """Download models before you train, and merge LoRA adapters afterwards.
+
+    [bold]minrl model fetch smollm2_135m[/]
+    [bold]minrl train model=smollm2_135m ...[/]
+    """
+
+
+@model_app.command("fetch")
+def fetch_command(
+    name: Annotated[str, typer.Argument(help="Name of the model: smollm2_135m.", show_default=False)],
+    wheel: Annotated[Path | None, typer.Option(hidden=True)] = None,
+    runs_dir: RunsDir = Path("runs"),
+) -> None:
+    """Download a small model from the Hugging Face Hub.
+
+    [bold]minrl model fetch smollm2_135m[/]    SmolLM2-135M-Instruct, 270 MB
+
+    Trials download their model when they start. Use this command first if they
+    run without a network. The model is stored in the cache of the Hub (HF_HOME),
+    with a link in <runs>/models/<name>.
+    """
+    from minrl.trainer.bases.given import fetch
+
+    if wheel is not None:
+        print("note: --wheel has no effect: the model comes from the Hugging Face Hub", file=sys.stderr)
+    print(fetch(name, runs_dir))
+
+
+@model_app.command("merge")
+def merge_command(
+    folder: Annotated[Path, typer.Argument(help="A LoRA trial, or its policy/.", show_default=False)],
+) -> None:
+    """Merge the adapter of a LoRA trial into its base model.
+
+    [bold]minrl model merge runs/single/grpo-seed0-1a2b3c4d[/]
+
+    Only trials with model.lora_merge=false need this. The model is written to
+    policy/, in float32. The adapter stays in policy/adapter. If you name a trial,
+    its averaged policy is merged too.
+    """
+    from minrl.core.errors import ConfigError
+    from minrl.trainer.config.machine import ADAPTER
+    from minrl.trainer.record.directory import AVERAGED_POLICY, POLICIES, TrialRecord
+    from minrl.trainer.record.sums import SUMS, write_sums
+
+    policy = folder if (folder / ADAPTER).is_dir() else folder / "policy"
+    if not (policy / ADAPTER / "adapter_config.json").is_file():
+        raise ConfigError(f"{folder} holds no LoRA adapter: give the folder of a trial with model.lora_rank")
+    policies = [each for each in (policy, folder / AVERAGED_POLICY) if (each / ADAPTER).is_dir()]
+    left = [each for each in policies if not (each / "config.json").is_file()]
+    if not left:
+        print(f"{policy} holds the merged model already")
+        return
+    from minrl.trainer.policy.lora import merge_saved
+
+    for each in left:
+        merge_saved(each)
+    trial = TrialRecord(policy.parent.parent if policy.parent.name == POLICIES else policy.parent)
+    if (trial.path / SUMS).is_file():
+        write_sums(trial.path, trial.kept_files())
+    print(*left, sep="\n")

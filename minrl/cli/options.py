@@ -1,0 +1,90 @@
+"""Arguments that several commands share."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import is_module_name, runs_directory
+
+
+def command_group() -> typer.Typer:
+    """An empty group of commands, with the same help and errors as the main command."""
+    return typer.Typer(
+        add_completion=False,
+        no_args_is_help=True,
+        rich_markup_mode="rich",
+        pretty_exceptions_enable=False,
+        context_settings={"help_option_names": ["-h", "--help"]},
+    )
+
+
+Overrides = Annotated[
+    list[str] | None,
+    typer.Argument(help="Settings as key=value, e.g. algorithm=grpo seed=1 trainer.steps=20.", show_default=False),
+]
+RunsDir = Annotated[
+    Path,
+    typer.Option(envvar="MINRL_RUNS_DIR", parser=runs_directory, metavar="PATH", help="Folder of all runs."),
+]
+
+
+def module(text: str) -> str:
+    """Checks a value of --allow-code. Raises `ConfigError` if it is not a module name."""
+    if not is_module_name(text):
+        raise ConfigError(
+            f"--allow-code {text!r} is not a module name: write parity for parity.py, or a package's name"
+        )
+    return text
+
+
+AllowCode = Annotated[
+    list[str] | None,
+    typer.Option(
+        parser=module,
+        metavar="MODULE",
+        help="Allow the file to run this Python module; repeatable.",
+        show_default=False,
+    ),
+]
+TrackingUri = Annotated[
+    str | None,
+    typer.Option(envvar="MLFLOW_TRACKING_URI", help="MLflow store; default: mlflow.db in the runs folder."),
+]
+Offline = Annotated[bool, typer.Option("--offline", help="Do not use MLflow.")]
+Storage = Annotated[
+    str | None,
+    typer.Option(
+        envvar="MINRL_STORAGE",
+        metavar="URI",
+        help="Object storage instead of a shared runs folder, e.g. [bold]s3://bucket/runs[/].",
+        show_default=False,
+    ),
+]
+StoredSweep = Annotated[
+    str | None,
+    typer.Option("--storage", metavar="URI", help="Object storage that contains the sweep.", show_default=False),
+]
+AllowCommand = Annotated[
+    bool, typer.Option("--allow-command", help="Run the command that the sweep file names without asking.")
+]
+Reuse = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="ARCHIVE",
+        help="Take finished trials from this archive of `minrl export` instead of training them; repeatable.",
+        show_default=False,
+    ),
+]
+Notify = Annotated[
+    str | None,
+    typer.Option(
+        envvar="MINRL_NOTIFY",
+        metavar="URL|COMMAND",
+        help="Webhook or shell command for the first failure and the end.",
+        show_default=False,
+    ),
+]

@@ -1,0 +1,68 @@
+"""The command `minrl reevaluate`. Heavy packages are imported only when it runs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from minrl.cli.options import AllowCode, Offline, Overrides, RunsDir, TrackingUri
+
+
+def reevaluate_command(
+    sweep: Annotated[str, typer.Argument(help="Name of a sweep.")],
+    overrides: Overrides = None,
+    k: Annotated[int, typer.Option(min=2, help="Responses for each problem.")] = 64,
+    problems: Annotated[
+        int | None,
+        typer.Option(min=1, help="Size of a fixed random sample of the held-out problems; default: all."),
+    ] = None,
+    concurrency: Annotated[
+        int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")
+    ] = None,
+    address: Annotated[str | None, typer.Option(help="Address of a Ray cluster that includes this machine.")] = None,
+    storage: Annotated[
+        str | None, typer.Option(help="Where the policies are, for a sweep that ran with --storage.")
+    ] = None,
+    allow_code: AllowCode = None,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+    offline: Offline = False,
+) -> None:
+    """Evaluate all finished trials of a sweep with more responses.
+
+    [bold]minrl reevaluate quickstart[/]                         64 responses to every held-out problem
+    [bold]minrl reevaluate my_ablation --k 16 --problems 500[/]
+
+    Uses the saved policies: nothing is trained again. Differences between
+    variants become clearer, so fewer seeds decide a claim. Results are in the
+    metrics `final/...`, and in `averaged/...` for trials with averaged weights.
+
+    Settings (key=value) change those of the trials. Run the same command again
+    to resume. Exit codes: 0 success, 1 a trial could not be evaluated, 2 invalid
+    input, 130 after Ctrl-C, 143 after SIGTERM.
+    """
+    from minrl.cli.consent import with_consent
+    from minrl.core.addresses import default_uri
+    from minrl.core.errors import ConfigError
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.ledger import named_sweep, read_ledger
+    from minrl.sweeps.reevaluation import reevaluate
+    from minrl.sweeps.repair.syncing import sync
+    from minrl.sweeps.storage.objects import Storage
+    from minrl.trainer.evaluation.size import Size
+    from minrl.trainer.record.directory import TrialRecord
+
+    console = open_console()
+    records = [TrialRecord(row.path) for row in read_ledger(runs_dir / named_sweep(sweep, runs_dir))]
+    allowed = with_consent(allow_code or [], [each.config().task.name for each in records if each.exists], runs_dir)
+    size = Size(k, problems, tuple(overrides or ()))
+    if storage and address:
+        raise ConfigError("--storage evaluates on this machine: leave out --address")
+    there = Storage(storage) if storage else None
+    code = reevaluate(sweep, size, runs_dir, console, concurrency, address, allowed, there)
+    if code < 2 and not offline:
+        code = max(code, sync([sweep], runs_dir, tracking_uri or default_uri(runs_dir), console))
+    if code:
+        raise typer.Exit(code)

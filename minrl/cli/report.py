@@ -1,0 +1,69 @@
+"""The command `minrl report`, which writes the dashboard to a file."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from minrl.cli.options import RunsDir, TrackingUri
+from minrl.cli.sources import Sweeps, found_sources, warn_of_imports, with_reading_options
+from minrl.core.files import output_path
+
+if TYPE_CHECKING:
+    from minrl.analysis.opening import ReadOptions
+
+
+@with_reading_options
+def report_command(
+    sweeps: Sweeps,
+    out: Annotated[
+        Path | None,
+        typer.Option(
+            parser=output_path,
+            metavar="PATH",
+            help="Output file; default: in reports/ of the runs folder.",
+            show_default=False,
+        ),
+    ] = None,
+    log: Annotated[
+        bool, typer.Option("--log", help="Also store the page, and the output of `minrl figures`, in MLflow.")
+    ] = False,
+    accept_differences: Annotated[
+        bool,
+        typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
+    ] = False,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+    *,
+    reading: ReadOptions,
+) -> None:
+    """Write the dashboard of one or more sweeps as one HTML file.
+
+    [bold]minrl report paper_ablation[/]
+    [bold]minrl report results/[/]
+    [bold]minrl report paper_ablation positive_only --out both.html[/]
+
+    Several sources are pooled. The file opens without a network.
+    """
+    from minrl.core.errors import ConfigError
+    from minrl.dashboards.documents.session import Session
+    from minrl.dashboards.report import write_page
+
+    if out is not None and out.is_dir():
+        raise ConfigError(f"{out} is a folder: give the file to write, e.g. {out / 'report.html'}")
+    sources = found_sources("report", sweeps, reading, runs_dir, tracking_uri)
+    shown = Session(sources, runs_dir, tracking_uri, accept_differences)
+    if log and len(shown.stored) < len(sweeps):
+        raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
+    warn_of_imports(shown.fixed)
+    path = out or runs_dir / "reports" / f"{shown.title}.html"
+    write_page(shown, path)
+    typer.echo(str(path))
+    if log:
+        from minrl.trainer.tracking.parent import attach  # only here, because importing MLflow takes seconds
+
+        for sweep in shown.stored:
+            attach(shown.tracking_uri, sweep, [path])
+            attach(shown.tracking_uri, sweep, sorted((runs_dir / sweep / "figures").glob("*.png")), "figures")

@@ -1,0 +1,62 @@
+"""Shows some responses on the terminal, correct and wrong ones in turn. Control characters in them are escaped."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain, zip_longest
+
+from rich.console import Console
+from rich.text import Text
+
+from minrl.core.terminal import escape_all
+from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
+from minrl.trainer.rollout import Group, Rollout, Verdict
+
+LONGEST = 600  # characters of the longest text that is shown completely
+COLOURS = {Verdict.correct: "green", Verdict.wrong: "red"}
+
+
+def show_responses(console: Console, plan: EvaluationPlan, found: EvaluationResult, count: int) -> None:
+    """Prints `count` responses of each model, from different problems if possible."""
+    for subject, groups in zip(plan.subjects, found.groups, strict=True):
+        # The named parts of the score, if the task returns any.
+        parts = {id(r): named for group in groups for r, named in zip(group.rollouts, group.parts, strict=False)}
+        for rollout, verdict in chosen(groups, count):
+            problem, ended = rollout.problem, "" if rollout.finish_reason == "stop" else ", cut off"
+            head = Text(f"\n{subject.name}  {problem.id} [{rollout.sample_index}]  ")
+            head.append(str(verdict), COLOURS.get(verdict, "yellow"))
+            for name, value in parts.get(id(rollout), {}).items():
+                head.append(f"  {escape_all(name)} {value:g}")
+            head.append(f"  reference {shortened(problem.answer)}  {len(rollout.response_ids)} tokens{ended}")
+            console.print(head)
+            if problem.system is not None:
+                console.print(Text(shortened(problem.system), "dim italic"))
+            console.print(Text(shortened(problem.prompt), "dim"))
+            console.print(Text(shortened(rollout.response)))
+
+
+def chosen(groups: Sequence[Group], count: int) -> list[tuple[Rollout, Verdict]]:
+    """Correct and wrong responses in turn while there are both.
+
+    A problem's second response comes after all first ones.
+    """
+    right, wrong = (list(_of(groups, is_right)) for is_right in (True, False))
+    in_turn = chain.from_iterable(zip_longest(right, wrong))
+    return [pair for pair in in_turn if pair is not None][:count]
+
+
+def _of(groups: Sequence[Group], is_right: bool) -> Iterator[tuple[Rollout, Verdict]]:
+    by_problem = [
+        [pair for pair in zip(group.rollouts, group.verdicts, strict=True) if (pair[1] is Verdict.correct) == is_right]
+        for group in groups
+    ]
+    for layer in zip_longest(*by_problem):
+        yield from (pair for pair in layer if pair is not None)
+
+
+def shortened(text: str) -> str:
+    """The start and the end of a long text. Characters that control the terminal are escaped."""
+    if len(text) > LONGEST:
+        half = LONGEST // 2
+        text = f"{text[:half]} [... {len(text) - 2 * half:,} characters ...] {text[-half:]}"
+    return escape_all(text, but="\n")

@@ -1,0 +1,77 @@
+"""The command `minrl stop`. Heavy packages are imported only when it runs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from minrl.cli.options import RunsDir, StoredSweep
+
+BY_USER = "requested by the user"
+
+
+def stop_command(
+    sweep: Annotated[str, typer.Argument(help="Name of the sweep.")],
+    trial: Annotated[str | None, typer.Option(metavar="NAME", help="Stop only this trial, e.g. grpo-seed0.")] = None,
+    reason: Annotated[str, typer.Option(metavar="TEXT", help="Shown next to the stopped trial.")] = BY_USER,
+    undo: Annotated[bool, typer.Option("--undo", help="Let a stopped trial continue.")] = False,
+    runs_dir: RunsDir = Path("runs"),
+    address: Annotated[
+        str | None,
+        typer.Option(envvar="RAY_ADDRESS", help="Ray cluster of a submitted sweep, e.g. http://HEAD:8265."),
+    ] = None,
+    storage: StoredSweep = None,
+) -> None:
+    """Stop one trial, or a submitted sweep.
+
+    [bold]minrl stop my_ablation --trial grpo-seed0[/]
+    [bold]minrl stop my_ablation --trial grpo-seed0 --undo[/]
+    [bold]minrl stop my_ablation[/]                               all its workers
+    [bold]minrl stop my_ablation --address http://head:8265[/]    the whole sweep
+
+    A stopped trial finishes its step, and its model is saved and evaluated. It
+    starts again only with --undo. The other trials continue.
+
+    A stopped sweep saves checkpoints: submit it again, or start workers again, to
+    resume. To stop `minrl sweep` on this machine, press Ctrl-C where it runs.
+    """
+    from minrl.core.errors import ConfigError
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.ledger import read_ledger, sweep_names
+    from minrl.sweeps.repair.stopping_trial import find_trial, resume_trial, stop_trial
+    from minrl.sweeps.storage.presence import stop_workers
+    from minrl.sweeps.storage.shared_folder import find_shared
+
+    console = open_console()
+    if trial is None and undo:
+        raise ConfigError("--undo needs --trial NAME")
+    if storage is not None:
+        address = None
+    if trial is None and address is None:
+        ended = stop_workers(find_shared(sweep, runs_dir, storage))
+        if not ended:
+            raise ConfigError(
+                f"{sweep} has no workers. Add --trial NAME to stop one trial, or --address to stop a submitted sweep. "
+                "To stop a sweep on this machine, press Ctrl-C where it runs"
+            )
+        they = "1 worker ends after its" if ended == 1 else f"{ended} workers end after their"
+        console.print(f"{they} current step: run `minrl work` again to resume", highlight=False)
+        return
+    if address is not None and (trial is None or sweep not in sweep_names(runs_dir)):
+        from minrl.sweeps.clusters.jobs import connect, job_of, run_there, stop_job
+
+        client = connect(address)
+        if trial is not None:
+            options = ["--trial", trial, "--reason", reason, *(["--undo"] if undo else [])]
+            raise typer.Exit(run_there(client, "stop", sweep, options, console))
+        stop_job(client, job_of(client, sweep).submission_id, console)
+        console.print(f"{sweep} is stopped: the same `minrl submit` continues it")
+        return
+    assert trial is not None
+    shared = find_shared(sweep, runs_dir, storage)
+    row = find_trial(read_ledger(shared.path), trial)
+    with shared.changing(row.path):
+        said = resume_trial(row) if undo else stop_trial(row, reason)
+    console.print(said, highlight=False, markup=False, soft_wrap=True)

@@ -1,0 +1,83 @@
+"""The command `minrl tune`. Heavy packages are imported only when it runs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from minrl.cli.options import AllowCode, AllowCommand, Reuse, RunsDir, TrackingUri
+
+
+def tune_command(
+    file: Annotated[str, typer.Argument(help="Sweep file, or name of a built-in sweep.")],
+    over: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="SETTING=VALUES",
+            help="Values of a setting, e.g. optim.lr=1e-4,3e-4; repeatable for all combinations. Default: a third, one "
+            "and three times the learning rate.",
+            show_default=False,
+        ),
+    ] = None,
+    seeds: Annotated[str, typer.Option(help="Seeds for tuning, which the sweep file must not have.")] = "1000-1001",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="List the trials, their memory and time, and what this machine lacks.")
+    ] = False,
+    concurrency: Annotated[
+        int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")
+    ] = None,
+    address: Annotated[str | None, typer.Option(help="Address of a Ray cluster that includes this machine.")] = None,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+    allow_code: AllowCode = None,
+    reuse: Reuse = None,
+    allow_command: AllowCommand = False,
+) -> None:
+    """Find the best learning rate for each variant of a sweep file.
+
+    [bold]minrl tune my_ablation.yaml[/]
+    [bold]minrl tune my_ablation.yaml --over optim.lr=1e-4,3e-4,1e-3 --seeds 1000-1004[/]
+
+    Trains every variant with every value, as the sweep my_ablation_tuning. If
+    the best value is at an end of the grid, up to two more are added there. The
+    accuracy is measured on training problems that are left out of training.
+
+    Writes my_ablation_tuned.yaml with the best settings of each variant. Run the
+    same command again to resume. Exit codes are those of `minrl sweep`.
+    """
+    from minrl.cli.consent import with_consent
+    from minrl.cli.dry_run import print_plan
+    from minrl.core.addresses import default_uri
+    from minrl.core.seeds import parse_seeds
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.external.consent import check_consent
+    from minrl.sweeps.preparation import Submission
+    from minrl.sweeps.spec import find_spec, load_spec
+    from minrl.sweeps.tuning.file import place
+    from minrl.sweeps.tuning.grid import read_over
+    from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
+
+    console, runs_dir = open_console(), runs_dir.resolve()
+    spec = load_spec(find_spec(file))
+    allowed = with_consent(allow_code or [], spec.code_names, runs_dir, spec.folder)
+    submission = Submission(
+        spec=replace(spec, allowed_code=tuple(allowed)),
+        runs_dir=runs_dir,
+        uri=tracking_uri or default_uri(runs_dir),
+        address=address,
+        concurrency=concurrency,
+        notify=spec.notify,
+        reuse=tuple(reuse or ()),
+    )
+    grid, chosen = first_grid(submission, read_over(over) if over else LEARNING_RATE), parse_seeds(seeds)
+    if dry_run:
+        print_plan(replace(submission, spec=tuning_sweep(submission.spec, grid, chosen)), console)
+        return
+    if spec.program is not None:
+        check_consent(tuning_sweep(submission.spec, grid, chosen), runs_dir, allow_command)
+    code = tune(submission, grid, chosen, place(spec), console)
+    if code:
+        raise typer.Exit(code)

@@ -1,0 +1,176 @@
+"""The command `minrl ui`, which opens MLflow's own interface."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from types import FrameType
+from typing import Annotated
+
+import typer
+from rich.console import Console
+
+from minrl.cli.options import RunsDir, TrackingUri
+from minrl.core.addresses import default_uri, public, sqlite_file
+from minrl.core.errors import ConfigError
+from minrl.core.terminal import open_console
+from minrl.dashboards.ports import HOST, free_port
+from minrl.sweeps.ledger import newest_sweep, reject_archive, sweep_names
+
+DEFAULT_PORT = 5000
+START_TIMEOUT_S = 120.0
+STOP_TIMEOUT_S = 10.0
+# Without job execution, the server has two processes and needs 0.5 GB instead of ten and 1.5 GB.
+ENVIRONMENT = {
+    "PYTHONWARNINGS": "ignore",
+    "MLFLOW_SERVER_ENABLE_JOB_EXECUTION": "false",
+    "MLFLOW_DISABLE_TELEMETRY": "true",
+}
+# Not passed as an argument, because all users of the machine can see arguments, including passwords.
+STORE = "MLFLOW_BACKEND_STORE_URI"
+
+
+def ui_command(
+    sweep: Annotated[str | None, typer.Argument(help="Name of a sweep; default: the newest.")] = None,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+    port: Annotated[
+        int | None, typer.Option(min=1, max=65535, help="Port; default: 5000 or the next free one.")
+    ] = None,
+) -> None:
+    """Open a sweep in MLflow's own interface.
+
+    [bold]minrl ui[/]               the newest sweep
+    [bold]minrl ui quickstart[/]    another one
+    [bold]minrl ui --port 8000[/]
+
+    Prints the address. Only this machine can open it. Ctrl-C stops the server.
+    """
+    reject_archive(sweep or "")
+    console = open_console()
+    uri = tracking_uri or default_uri(runs_dir)
+    if uri.startswith(("http://", "https://")):
+        page = _page(uri, sweep, runs_dir, console)
+        _tell(console, f"The store is a server with its own pages: {public(uri).rstrip('/')}/{page}")
+        return
+    _check_store(uri)
+    chosen = free_port(port, DEFAULT_PORT)
+    with _server(uri, chosen) as server:
+        page = _page(uri, sweep, runs_dir, console)  # while the server starts
+        address = f"http://{HOST}:{chosen}"
+        _wait_until_up(server, address)
+        _tell(console, f"MLflow's pages: {address}/{page}")
+        _tell(console, f"They show {public(uri)} until Ctrl-C.")
+        server.wait()
+    if server.returncode not in (0, -signal.SIGTERM, -signal.SIGKILL):
+        raise ConfigError(f"MLflow's server stopped with exit code {server.returncode}: see its output above")
+
+
+def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
+    """The path after the server's address that opens the sweep; "" if the store is not readable.
+
+    Raises `ConfigError` if the store lacks a sweep that the user named.
+    """
+    from minrl.trainer.tracking.store import (
+        one_line,
+        store_errors,
+    )  # only here, because `--help` should not wait for MLflow
+    from minrl.trainer.tracking.view import PAGE, sweep_page
+
+    chosen = sweep or (newest_sweep(runs_dir) if sweep_names(runs_dir) else None)
+    try:
+        page, trials = sweep_page(uri, chosen)
+    except store_errors() as error:
+        _tell(console, f"MLflow cannot show the sweep: {one_line(error, uri)}")
+        return ""
+    if sweep and not trials:
+        raise ConfigError(f"the MLflow store {public(uri)} has no trial of a sweep {sweep!r}: `minrl sync` sends it")
+    if trials > PAGE:
+        _tell(console, f"MLflow draws {PAGE} of the {trials} trials until you click `Load more` below their list.")
+    return page
+
+
+def _tell(console: Console, text: str) -> None:
+    """Prints on one line, even on a narrow terminal, so that addresses can be copied."""
+    console.print(text, soft_wrap=True, markup=False, highlight=False)
+
+
+def _check_store(uri: str) -> None:
+    """Raises `ConfigError` if there is no store, because MLflow would silently create an empty one.
+
+    Also updates the paths of artifacts if the store was moved.
+    """
+    file = sqlite_file(uri)
+    if file is None:
+        return
+    if not file.is_file():
+        raise ConfigError(
+            f"there is no MLflow store at {file}: run `minrl sweep quickstart` first, "
+            "or name another with --runs-dir or --tracking-uri"
+        )
+    if os.access(file, os.W_OK) and os.access(file.parent, os.W_OK):
+        from minrl.trainer.tracking.store import (
+            answering,
+            prepare_file,
+        )  # only here, because `--help` should not wait for it
+
+        with answering(uri):
+            prepare_file(uri)
+
+
+@contextmanager
+def _server(uri: str, port: int) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs MLflow's server in its own process group, which is ended after Ctrl-C or SIGTERM."""
+    command = [sys.executable, "-m", "mlflow", "server", "--host", HOST, "--port", str(port)]
+    command += ["--workers", "1", "--uvicorn-opts", "--log-level warning"]
+    server = subprocess.Popen(
+        command, env={**os.environ, **ENVIRONMENT, STORE: uri}, stdout=subprocess.DEVNULL, start_new_session=True
+    )
+    previous = signal.signal(signal.SIGTERM, _interrupt)
+    try:
+        yield server
+    except KeyboardInterrupt:
+        pass  # the usual way to end it
+    finally:
+        _end(server)
+        signal.signal(signal.SIGTERM, previous)
+
+
+def _interrupt(_signal: int, _frame: FrameType | None) -> None:
+    raise KeyboardInterrupt
+
+
+def _end(server: subprocess.Popen[bytes]) -> None:
+    """Ends all processes of the server's group: first with SIGTERM, then with SIGKILL."""
+    for number, patience in ((signal.SIGTERM, STOP_TIMEOUT_S), (signal.SIGKILL, STOP_TIMEOUT_S)):
+        deadline = time.monotonic() + patience
+        try:
+            os.killpg(server.pid, number)
+            while time.monotonic() < deadline:
+                server.poll()  # collects the leader's exit status, because otherwise the group would never be empty
+                os.killpg(server.pid, 0)
+                time.sleep(0.05)
+        except ProcessLookupError:
+            break
+    server.wait()
+
+
+def _wait_until_up(server: subprocess.Popen[bytes], address: str) -> None:
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # http_proxy is only for other machines
+    deadline = time.monotonic() + START_TIMEOUT_S
+    while time.monotonic() < deadline and server.poll() is None:
+        try:
+            with direct.open(f"{address}/health", timeout=2):
+                return
+        except (urllib.error.URLError, TimeoutError, ConnectionError):
+            time.sleep(0.2)
+    if server.poll() is None:
+        raise ConfigError(f"MLflow's server did not answer at {address} within {START_TIMEOUT_S:.0f} seconds")

@@ -1,0 +1,1 @@
+"""What all packages share: errors, files, names of metrics, and safe text."""

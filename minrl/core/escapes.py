@@ -1,0 +1,73 @@
+"""Escapes text from users, data and models, so that documents show it as it was written. Imports without torch.
+
+`core.terminal` does the same for terminal output.
+"""
+
+from __future__ import annotations
+
+import html
+import re
+import zlib
+from typing import TYPE_CHECKING
+
+from minrl.core.terminal import escape_controls
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+LONGEST_LABEL = 60  # characters of a label in a figure
+LONGEST_FILE_NAME = 200  # bytes; file systems allow 255
+_NOT_IN_A_FILE_NAME = re.compile(r"^[.-]|[^\w .,+=()%:#-]")
+_FORMULA = re.compile(r"[=+\-@\t\r]")
+_NUMBER = re.compile(r"[-+]?(?:\d[\d.,]*|\.\d+)(?:[eE][-+]?\d+)?%?")
+
+
+def for_markdown(text: str) -> str:
+    """Text for a table cell, which cannot end the cell and contains no HTML or links."""
+    plain = html.escape(" ".join(text.split()), quote=False)
+    return re.sub(r"([|\[\]`*])", r"\\\1", plain)
+
+
+def for_spreadsheet(value: object) -> object:
+    """The value with an apostrophe before text that a spreadsheet would take for a formula. Numbers stay numbers."""
+    is_formula = isinstance(value, str) and _FORMULA.match(value) and not _NUMBER.fullmatch(value)
+    return f"'{value}" if is_formula else value
+
+
+def to_csv(table: pd.DataFrame) -> str:
+    """The table as CSV that is safe to open in any spreadsheet."""
+    guarded = table.rename(columns=for_spreadsheet)
+    for place, column in enumerate(table.columns):
+        if table.dtypes.iloc[place].kind not in "biufcmM":
+            guarded.isetitem(place, list(map(for_spreadsheet, table[column])))
+    return str(guarded.to_csv(index=False))
+
+
+def for_chat(text: str) -> str:
+    """Text for Slack and similar chats, where ``<!channel>`` would notify everybody."""
+    return escape_controls(html.escape(text, quote=False))
+
+
+def for_figure(text: str) -> str:
+    """A label for Plotly, which interprets HTML and %{x}.
+
+    Long labels are shortened in the middle, where a mark keeps them apart. Can be applied twice.
+    """
+    text, half = html.unescape(text), (LONGEST_LABEL - 10) // 2
+    short = text if len(text) <= LONGEST_LABEL else f"{text[:half]}...{_mark(text)[:4]}...{text[-half:]}"
+    return as_plotly_text(short)
+
+
+def as_plotly_text(text: str) -> str:
+    """Text of any length in which Plotly finds neither HTML nor %{x}."""
+    return html.escape(text, quote=False).replace("%{", "&#37;{")
+
+
+def for_file_name(text: str) -> str:
+    """The name of one file or folder. If characters must be replaced or cut, a mark keeps different texts apart."""
+    name = _NOT_IN_A_FILE_NAME.sub("_", text).encode()[:LONGEST_FILE_NAME].decode(errors="ignore")
+    return name if name == text and text else f"{name}-{_mark(text)}"
+
+
+def _mark(text: str) -> str:
+    return f"{zlib.crc32(text.encode(errors='backslashreplace')):08x}"

@@ -1,0 +1,215 @@
+"""Writes files and folders atomically, and JSON objects in them. Imports without torch.
+
+`sealed` files have a checksum, because disks can return other bytes than were written.
+"""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import re
+import shutil
+import socket
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from keyword import iskeyword
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, damaged
+
+FORMAT = 4  # version of the runs folder; raise it if earlier releases would misread what this one writes
+SEAL = "crc32"  # the last entry of a sealed object
+
+REOPENED = 5  # attempts; a file is replaced at most a few times a second
+
+_NOT_IN_AN_ADDRESS = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
+
+
+def local_path(text: str | Path, name: str) -> Path:
+    """The path that a user wrote, with ``~`` expanded; it need not exist.
+
+    Raises `ConfigError` for an impossible path: an unknown user's home, a name that is too long, a folder without
+    access. `name` is the option or setting, as in "--out" or "model.path".
+    """
+    try:
+        path = Path(text).expanduser()
+        path.exists()
+    except (OSError, RuntimeError, ValueError) as error:
+        why = getattr(error, "strerror", None) or str(error).rstrip(".")
+        raise ConfigError(f"{name}={str(text)[:80]} is no path: {why}") from error
+    return path
+
+
+def runs_directory(text: str | Path) -> Path:
+    """The folder in ``--runs-dir`` or MINRL_RUNS_DIR, for all commands.
+
+    Raises `ConfigError` like `local_path`, and for a path that cannot be part of the address of MLflow's store.
+    """
+    path = local_path(text, "--runs-dir")
+    wrong = _NOT_IN_AN_ADDRESS.search(str(path.absolute()))
+    if wrong is not None:
+        raise ConfigError(
+            f"--runs-dir={str(path)!r}: MLflow's store cannot be in a folder with {wrong[0]!r} in its name: choose "
+            "another place"
+        )
+    return path
+
+
+def output_path(text: str | Path) -> Path:
+    """The path in ``--out``, for all commands."""
+    return local_path(text, "--out")
+
+
+def is_module_name(text: str) -> bool:
+    """Whether Python could import a module of this name, like ``parity`` or ``lab.tasks``. File paths are not names."""
+    return all(part.isidentifier() and not iskeyword(part) for part in text.split("."))
+
+
+def cache_folder() -> Path | None:
+    """The user's folder for caches, which may not exist yet; None for a user without a home folder."""
+    given = Path(os.environ.get("XDG_CACHE_HOME", ""))
+    try:
+        return (given if given.is_absolute() else Path.home() / ".cache") / "minrl"
+    except RuntimeError:
+        return None
+
+
+def write_json(path: Path, content: Mapping[str, Any]) -> None:
+    write_atomically(path, json.dumps(content, indent=1, allow_nan=False) + "\n")
+
+
+def read_bytes(path: Path) -> bytes:
+    """The content of a file that a process of another machine may replace.
+
+    On NFS, reading a file that was replaced after it was opened raises ESTALE. It is then opened again.
+    """
+    for _ in range(REOPENED):
+        try:
+            return path.read_bytes()
+        except OSError as error:
+            if error.errno != errno.ESTALE:
+                raise
+    return path.read_bytes()
+
+
+def read_json(path: Path) -> dict[str, Any]:
+    content = json.loads(read_bytes(path))
+    if not isinstance(content, dict):
+        raise ValueError(f"{path} does not hold a JSON object")
+    return content
+
+
+def write_sealed(path: Path, content: Mapping[str, Any]) -> None:
+    """Like `write_json`, with a checksum for `read_sealed`."""
+    write_json(path, {**content, SEAL: _checksum(content)})
+
+
+def read_sealed(path: Path) -> dict[str, Any]:
+    """The object that `write_sealed` wrote. Raises `DamagedError`, with the path, if the file has changed.
+
+    Earlier versions wrote no checksum, and their objects are accepted. Raises `ConfigError` for an object in the format
+    of a newer release.
+    """
+    try:
+        content = read_json(path)
+    except ValueError as error:  # includes UnicodeDecodeError
+        raise damaged(path, "it is empty" if path.stat().st_size == 0 else "it is no JSON object") from error
+    if SEAL in content and content.pop(SEAL) != _checksum(content):
+        raise damaged(path, "its checksum does not match")
+    if isinstance(written := content.get("format"), int) and written > FORMAT:
+        raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use this folder")
+    return content
+
+
+def _checksum(content: Mapping[str, Any]) -> int:
+    return zlib.crc32(json.dumps(content).encode())
+
+
+def write_atomically(path: Path, content: str | bytes) -> None:
+    """Writes a file so that readers see the old content or the new one.
+
+    A crash leaves at most a hidden temporary file.
+    """
+    with atomic_path(path) as temporary:
+        temporary.write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+def as_made_here(folder: Path) -> None:
+    """Gives the files in `folder` the permissions of a new file there.
+
+    safetensors 0.8 and later writes files that only their owner can read.
+    """
+    # Needed until tests/upstream/test_safetensors.py::test_file_permissions fails.
+    probe = folder / f".permissions.{os.getpid()}"
+    try:
+        probe.touch()
+        mode = probe.stat().st_mode & 0o777
+    finally:
+        probe.unlink(missing_ok=True)
+    for path in folder.rglob("*"):
+        if path.is_file() and not path.is_symlink():
+            path.chmod(mode)
+
+
+@contextmanager
+def disk_errors(folder: Path) -> Iterator[None]:
+    """Raises `OSError` if the disk is full while the block writes a model. safetensors and tokenizers do not."""
+    try:
+        yield
+    except Exception as error:
+        number = re.search(r"\(os error (\d+)\)", str(error))  # Rust's messages end like this
+        if number is None:
+            raise
+        raise OSError(int(number[1]), os.strerror(int(number[1])), str(folder)) from error
+
+
+def _beside(path: Path) -> Path:
+    """The temporary name of this process for `path`. Processes in containers on several hosts often have equal ids."""
+    return path.with_name(f".{path.name}.{socket.gethostname()}.{os.getpid()}.tmp")
+
+
+@contextmanager
+def atomic_path(path: Path, replace: bool = True) -> Iterator[Path]:
+    """A temporary path next to `path` to write to.
+
+    If the block raises no error, the file then becomes `path`, durably. Without `replace`, raises `FileExistsError` if
+    `path` exists by then, so that only one of several writers succeeds.
+    """
+    path.parent.mkdir(parents=True, exist_ok=True)
+    temporary = _beside(path)
+    try:
+        yield temporary
+        with open(temporary, "rb") as file:
+            os.fsync(file.fileno())
+        (os.replace if replace else _create)(temporary, path)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def _create(temporary: Path, path: Path) -> None:
+    try:
+        os.link(temporary, path)
+    except FileExistsError:
+        raise
+    except OSError:  # the file system has no hard links
+        path.touch(exist_ok=False)
+        os.replace(temporary, path)
+
+
+@contextmanager
+def atomic_folder(path: Path) -> Iterator[Path]:
+    """A temporary folder next to `path` to fill. If the block raises no error, the folder then becomes `path`.
+
+    An empty folder at `path` is replaced. One with files in it raises `OSError`, unless the caller removes it first.
+    """
+    temporary = _beside(path)
+    shutil.rmtree(temporary, ignore_errors=True)
+    try:
+        temporary.mkdir(parents=True)
+        yield temporary
+        os.replace(temporary, path)
+    finally:
+        shutil.rmtree(temporary, ignore_errors=True)

@@ -1,0 +1,33 @@
+"""Names of earlier releases. They keep working, and the first use of each prints its current name. Imports no torch.
+
+Each kind has one table: `core.keys.FORMER` for metrics, and `analysis.claims.former` for keys of claims files. If a
+setting is renamed, add its table here. `tests/compatibility/` has the names of earlier releases and tests them.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+
+from minrl.core.keys import FORMER
+
+_printed: set[str] = set()
+
+
+def hint(line: str) -> None:
+    """Prints the line once per process, on stderr, because a program may read stdout."""
+    if line not in _printed:
+        _printed.add(line)
+        print(f"note: {line}", file=sys.stderr)
+
+
+def metric(name: str) -> str:
+    """The current name of a metric that the user has named."""
+    if name in FORMER:
+        hint(f"the metric {name} is now called {FORMER[name]}")
+    return FORMER.get(name, name)
+
+
+def metrics(named: Mapping[str, float]) -> dict[str, float]:
+    """`named` with the current names of its metrics."""
+    return {metric(name): value for name, value in named.items()}

@@ -1,0 +1,118 @@
+"""Commands that add packages to the environment that runs minrl, and the commit that it was installed from.
+
+minrl is installed from a checkout, a wheel or a git repository, and not from a package index. So a command that adds an
+extra must name the same source again. The source of an installed package is in its ``direct_url.json`` (PEP 610).
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import sys
+from collections.abc import Iterator
+from importlib.machinery import PathFinder
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+from urllib.request import url2pathname
+
+if TYPE_CHECKING:
+    from importlib.metadata import Distribution
+
+CHECKOUT = Path(__file__).parents[2]
+
+
+def program() -> str:
+    """minrl as the user's shell finds it: by its path if its environment is not active."""
+    own, found = Path(sys.executable).parent / "minrl", shutil.which("minrl")
+    if not own.is_file() or (found is not None and _same(found, own)):
+        return "minrl"
+    here = Path.cwd()
+    return shlex.quote(str(own.relative_to(here) if own.is_relative_to(here) else own))
+
+
+def install_command(package: str, *options: str) -> str:
+    """The command that installs a package, by an extra of minrl if one contains it.
+
+    `options` are for pip, for a package that is in no extra.
+    """
+    for extra, requirement in _extras(_distribution()):
+        if extra != "dev" and re.match(rf"{re.escape(package)}(?![\w.-])", requirement):
+            return install_extra(extra)
+    return _command(*options, package)
+
+
+def install_extra(extra: str) -> str:
+    """The command that adds the packages of an extra, such as ``models``."""
+    found = _distribution()
+    return _command(*(_same_source(found, extra) or [each for name, each in _extras(found) if name == extra]))
+
+
+def installed_commit() -> str | None:
+    """The commit of the git repository that the running sources were installed from; None for other installations."""
+    found = _distribution()
+    if found is None or Path(str(found.locate_file("minrl"))) != CHECKOUT / "minrl":
+        return None
+    commit = _direct_url(found).get("vcs_info", {}).get("commit_id")
+    return None if commit is None else str(commit)
+
+
+def _distribution() -> Distribution | None:
+    from importlib.metadata import PackageNotFoundError, distribution  # here, as few commands need it and it takes time
+
+    try:
+        return distribution("minrl")
+    except PackageNotFoundError:  # minrl runs from its sources, without an installation
+        return None
+
+
+def _direct_url(found: Distribution) -> dict[str, Any]:
+    return dict(json.loads(found.read_text("direct_url.json") or "{}"))
+
+
+def _extras(found: Distribution | None) -> Iterator[tuple[str, str]]:
+    """Each package that only an extra installs, as (extra, requirement)."""
+    for each in (found.requires or ()) if found else ():
+        requirement, _, marker = each.partition(";")
+        if extra := re.search(r"extra == .([\w-]+)", marker):
+            yield extra[1], requirement.strip()
+
+
+def _same_source(found: Distribution | None, extra: str) -> list[str]:
+    """pip's arguments for minrl's own source with an extra. Empty if that source no longer exists."""
+    if found is None:
+        return ["-e", f"{CHECKOUT}[{extra}]"] if (CHECKOUT / "pyproject.toml").is_file() else []
+    origin = _direct_url(found)
+    url = str(origin.get("url", ""))
+    if "vcs_info" in origin:
+        version = origin["vcs_info"]
+        return [f"minrl[{extra}] @ {version['vcs']}+{url}@{version['commit_id']}"]
+    if not url.startswith("file:"):
+        return [f"minrl[{extra}] @ {url}"] if url else []
+    path = Path(url2pathname(urlsplit(url).path))
+    if not path.exists():
+        return []
+    return [*(["-e"] if origin.get("dir_info", {}).get("editable") else []), f"{path}[{extra}]"]
+
+
+def _command(*arguments: str) -> str:
+    return f"{_installer()} {shlex.join(arguments)}"
+
+
+def _installer() -> str:
+    """The command for pip of this interpreter. Names the interpreter unless `pip` in the shell is the same one."""
+    python = shlex.quote(sys.executable)
+    # Not importlib's find_spec: setuptools would conclude that pip is running, and could not be imported afterwards.
+    if PathFinder.find_spec("pip") is None:  # as in an environment created by uv
+        active = os.environ.get("VIRTUAL_ENV")
+        return "uv pip install" if active and _same(active, sys.prefix) else f"uv pip install --python {python}"
+    found = shutil.which("pip")
+    ours = found is not None and _same(Path(found).parent, Path(sys.executable).parent)
+    return "pip install" if ours else f"{python} -m pip install"
+
+
+def _same(one: str | Path, other: str | Path) -> bool:
+    return os.path.realpath(one) == os.path.realpath(other)

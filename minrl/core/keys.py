@@ -1,0 +1,329 @@
+"""Every metric and tag of a trial. docs/metrics.md is generated from the texts here. Imports without torch.
+
+A metric that could not be measured is missing in its step, never zero. Names have the form section/name[/stat]. None is
+a prefix of another, and none has a character that MLflow rejects.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Mapping
+from typing import Any
+
+# What the metrics of each section are measured on.
+SECTIONS = {
+    "rollout": "All sampled responses of the step, before any filter. Compare variants by these.",
+    "reward": "All sampled responses of the step, before any filter.",
+    "group": "All groups of the step. A group has the `rollout.n` responses to one problem.",
+    "verify": "All sampled responses of the step.",
+    "response_length": "Tokens of all sampled responses, with the end of sequence.",
+    "val": "Held-out problems, every `evaluation.every` steps. `<set>` is `all`, a set of the task, or "
+    "`level_<difficulty>`, which has `average_at_<k>` only.",
+    "final": "Held-out problems after training, with more responses than in `val`: `evaluation.final_k`, or "
+    "`minrl reevaluate`.",
+    "averaged": "The same evaluation of the averaged weights (`evaluation.average_power`), with the same names.",
+    "batch": "What the step trains on. Metrics of a custom advantage function are here, too.",
+    "trained": "Samples that were trained on. Variants select different samples: compare them by `rollout/entropy`.",
+    "actor": "The policy's updates in this step. Metrics of a custom loss are here, too.",
+    "critic": "With `algorithm.baseline=critic` only. G is the return of a token, V the critic's value.",
+    "sync": "Whether the sampler has the same weights as the trainer. The trial stops if they diverge.",
+    "timing_s": "Seconds of the step by phase.",
+    "perf": "Speed and memory. These differ between two equal trials.",
+}
+
+ROLLOUT_ENTROPY = "rollout/entropy"
+"""Entropy of the policy in nats: mean over tokens of -sum_v pi(v) log pi(v)."""
+ROLLOUT_KL_K1 = "rollout/kl_k1"
+"""KL divergence to the base model in nats: mean over tokens of log pi - log ref. It is estimated from the
+sampled tokens, so it can be negative, unlike the true value."""
+ROLLOUT_KL_K3 = "rollout/kl_k3"
+"""The same by another estimator, ref / pi - (log ref - log pi) - 1. Never negative; single tokens can cause spikes."""
+REWARD_MEAN = "reward/mean"
+"""Mean reward, as `algorithm.reward` defines it, before the KL penalty."""
+REWARD_KL_PENALTY = "reward/kl_penalty"
+"""Mean of what `algorithm.kl_reward_coef` subtracts from a response's reward."""
+REWARD_ACCURACY = "reward/accuracy"
+"""Share of correct responses, whatever the reward."""
+REWARD_SCORE = "reward/score"
+"""Mean score, for tasks that return scores."""
+REWARD_PART = "reward/score_<part>"
+"""Mean of a named part of the score, before its weight."""
+GROUP_ALL_CORRECT = "group/all_correct_frac"
+"""Share of groups with only correct responses."""
+GROUP_ALL_WRONG = "group/all_wrong_frac"
+"""Share of groups without a correct response."""
+GROUP_MIXED = "group/mixed_frac"
+"""Share of groups with both. Methods with a group baseline, such as GRPO, learn from these only."""
+VERIFY_UNPARSABLE = "verify/unparsable_frac"
+"""Share of responses in which no answer was found."""
+VERIFY_TIMEOUT = "verify/timeout_frac"
+"""Share of responses whose check ran out of time or memory."""
+RESPONSE_LENGTH_MEAN = "response_length/mean"
+"""Mean."""
+RESPONSE_LENGTH_MAX = "response_length/max"
+"""Maximum."""
+RESPONSE_LENGTH_CLIP_RATIO = "response_length/clip_ratio"
+"""Share of responses that were cut off at `rollout.max_response_length`."""
+RESPONSE_LENGTH_CORRECT = "response_length/correct"
+"""{} over correct responses."""
+RESPONSE_LENGTH_WRONG = "response_length/wrong"
+"""{} over all other responses."""
+
+SYNC_LOGPROB_DIFF_MEAN = "sync/logprob_diff/mean"
+"""Mean over tokens of |log pi_sampler - log pi_trainer| before any update, in nats."""
+SYNC_LOGPROB_DIFF_MAX = "sync/logprob_diff/max"
+"""Its maximum."""
+
+BATCH_KEPT = "batch/kept_frac"
+"""Share of responses that take part in updates."""
+BATCH_ADVANTAGE_MAX = "batch/advantage/max"
+"""Largest advantage of a response, or of a token with a critic."""
+BATCH_ADVANTAGE_MIN = "batch/advantage/min"
+"""Smallest advantage."""
+BATCH_EMPTY_UPDATES = "batch/empty_updates"
+"""Mini-batches in which all samples were rejected, so that there was no update."""
+BATCH_FURTHER_PROMPTS = "batch/further_prompts"
+"""Problems that were sampled to replace rejected groups (`algorithm.rejected=resample`)."""
+BATCH_UNFILLED = "batch/unfilled_frac"
+"""Share of groups that were rejected and not replaced (`algorithm.rejected=resample`)."""
+# Without KL loss and entropy bonus, samples with zero advantage have no gradient and skip the passes of an update. For
+# them, the entropy and KL below are those before the step's first update.
+ACTOR_PG_LOSS = "actor/pg_loss"
+"""Policy-gradient loss; mean over updates."""
+TRAINED_ENTROPY = "trained/entropy"
+"""Entropy in nats, averaged like the loss."""
+ACTOR_KL_LOSS = "actor/kl_loss"
+"""KL divergence to the base model by `algorithm.kl_loss_type`, averaged like the loss and before its weight."""
+ACTOR_PPO_KL = "actor/ppo_kl"
+"""How far the updates moved the policy: mean over tokens of log pi_old - log pi, in nats."""
+ACTOR_RATIO_MAX = "actor/ratio/max"
+"""Largest importance ratio pi / pi_old of a token."""
+ACTOR_RATIO_MIN = "actor/ratio/min"
+"""Smallest importance ratio."""
+ACTOR_PG_CLIPFRAC = "actor/pg_clipfrac"
+"""Share of tokens whose ratio was clipped, so that they have no gradient."""
+ACTOR_TIS_CLIPFRAC = "actor/tis_clipfrac"
+"""Share of tokens whose correction for the sampler was limited by `algorithm.tis_clip`."""
+ACTOR_GRAD_NORM = "actor/grad_norm"
+"""Norm of the gradient before clipping; mean over updates."""
+ACTOR_LR = "actor/lr"
+"""Learning rate; mean over updates."""
+ACTOR_DPO_LOSS = "actor/dpo_loss"
+"""DPO: mean over pairs of -log sigmoid(margin). The margin is `dpo_beta` times the difference in log(pi / ref)."""
+ACTOR_DPO_ACCURACY = "actor/dpo_accuracy"
+"""DPO: share of pairs with a positive margin before the update; a margin of 0 counts half."""
+ACTOR_DPO_MARGIN = "actor/dpo_margin"
+"""DPO: mean margin before the update."""
+
+CRITIC_EXPLAINED_VARIANCE = "critic/explained_variance"
+"""1 - var(G - V) / var(G) over all sampled tokens before any update; 1 is a perfect critic."""
+CRITIC_VALUE_LOSS = "critic/value_loss"
+"""Mean over trained tokens of (V - G)^2 / 2, or of the clipped error if that is larger."""
+CRITIC_CLIPFRAC = "critic/clipfrac"
+"""Share of trained tokens whose value moved by more than `value_clip`, so that the clipped error counts."""
+CRITIC_GRAD_NORM = "critic/grad_norm"
+"""Norm of the gradient before clipping; mean over updates."""
+CRITIC_LR = "critic/lr"
+"""Learning rate; mean over updates."""
+
+# Held-out evaluation: val/<set>/<name>. Sets are "all", the task's own, and "level_<difficulty>" (average_at_k only).
+VAL_ALL = "all"
+LEVEL = "level_"
+SCORE = "score"
+PART = f"{SCORE}_"  # followed by the name of a part of the score, in metrics and recorded samples
+PROBLEMS = "problems"
+HELDOUT = {  # val/<set>/<name>
+    "average_at_<k>": "Accuracy: share of correct responses among `evaluation.k` for each problem.",
+    "pass_at_<j>": "Share of problems with a correct response among j, for j = 2, 4, 8, ... and `evaluation.k`.",
+    "entropy": "As `rollout/entropy`, on the problems that `evaluation.score_problems` selects. Left out if "
+    "evaluations sample in another way than training.",
+    "kl_k3": "As `rollout/kl_k3`, on the same problems.",
+    SCORE: "Mean score, for tasks that return scores.",
+    "score_<part>": "Mean of a named part of the score, before its weight.",
+}
+FINAL = {  # final/<set>/<name>
+    "average_at_<k>": "Accuracy: share of correct responses among k for each problem.",
+    "pass_at_<j>": "Share of problems with a correct response among j, for j = 2, 4, 8, ... and k.",
+    SCORE: "Mean score, for tasks that return scores.",
+    "score_<part>": "Mean of a named part of the score, before its weight.",
+    PROBLEMS: "Number of problems, for the set `all`.",
+}
+AVERAGE_POWER = "averaged/all/power"
+"""The `evaluation.average_power` with which the weights were averaged."""
+AFTER_TRAINING = ("final/", "averaged/")  # the sections of the final evaluation
+
+# Former names of metrics. Runs and archives of earlier versions are read with the current names.
+FORMER = {"actor/entropy": TRAINED_ENTROPY}
+
+LATE_SHARE = 0.25  # "late" means the last quarter of the steps, as in all statements about the paper's claims
+
+TIMING = "timing_s"
+PHASES = {  # timing_s/<phase>
+    "sample": "Sampling responses.",
+    "verify": "Checking answers.",
+    "score": "Log-probabilities of the policy and the base model before any update.",
+    "update": "Optimizer updates.",
+    "evaluate": "Held-out evaluation.",
+    "final": "Final evaluation, of the last and the averaged weights together.",
+    "step": "The whole step without evaluation.",
+}
+PERF_TOKENS_PER_S = "perf/tokens_per_s"
+"""Sampled response tokens per second of the step."""
+PERF_GENERATED_TOKENS = "perf/generated_tokens"
+"""Sampled response tokens since the start of training."""
+PERF_TRAINED_TOKENS = "perf/trained_tokens"
+"""Response tokens in backward passes since the start of training."""
+PERF_WALL_TIME = "perf/wall_time_s"
+"""Seconds of training steps since the start, without evaluation. Continues after a resume."""
+PERF_PEAK_MEMORY = "perf/peak_memory_gib"
+"""Most memory since the trial began: of the process on a CPU, of the device on a GPU."""
+
+# Metrics of time and machine. All others are equal for two equal trials.
+MACHINE_SECTIONS = (f"{TIMING}/", PERF_TOKENS_PER_S, PERF_WALL_TIME, PERF_PEAK_MEMORY)
+
+# In MLflow there is one experiment, with a parent run per sweep and a child run per trial.
+EXPERIMENT = "minrl"
+TAG_KIND = "minrl.kind"  # "sweep" or "trial"
+TAG_SWEEP = "minrl.sweep"
+TAG_VARIANT = "minrl.variant"
+TAG_SEED = "minrl.seed"
+TAG_TRIAL_ID = "minrl.trial_id"
+TAG_SCALE = "minrl.scale"
+TAG_AXES = "minrl.axes"  # JSON object: the values of the sweep's axes for this trial
+TAG_MODEL = "minrl.model"  # readable (trainer.config.names): "Qwen2.5-Math-7B"
+PARAM_BASE_WEIGHTS = "model.base_weights"  # hash of a trained base model, which depends on the processor
+PARAM_CONTENTS = "model.contents"  # hash of a given model, because different models can have the same name
+TAG_TASK = "minrl.task"  # readable: "math (math500)"
+TAG_HELDOUT = "minrl.heldout"  # number of held-out problems in evaluations, once it is known
+TAG_OF = "minrl.of"  # of a sweep: models, tasks and held-out problems of its trials, readable
+TAG_NOTE = "mlflow.note.content"  # the run's description in MLflow's interface
+TAG_NOTED = "minrl.noted"  # of a sweep: checksum of the description that minrl wrote, to recognise a user's
+TAG_STATE = "minrl.state"  # a value of `trainer.record.directory.State`
+ENDED_EARLY = ("diverged", "stopped")
+ENDED = ("done", *ENDED_EARLY)  # the states of trials that do not continue
+TAG_FINISH_REASON = "minrl.finish_reason"
+TAG_GIT_COMMIT = "mlflow.source.git.commit"
+TAG_GIT_DIRTY = "minrl.git_dirty"  # "true" or "false"
+TAG_CODE_HASH = "minrl.code_hash"
+TAG_HARDWARE = "minrl.hardware"
+TAG_SYSTEM_TEXT = "minrl.system_text"  # what the model's chat template adds to each prompt by itself
+TAG_DETERMINISTIC = (
+    "minrl.deterministic"  # "held", "did not hold: <what>" or "not checked" (trainer.trial.determinism_check)
+)
+TAG_DIED = "minrl.died"  # how often the trial's process died without reporting an error, and another resumed it
+TAG_SUPERSEDED = "minrl.superseded"  # "true" on a run whose trial was run again with other code
+TAG_RECORD = "minrl.record"  # the trial directory that the run copies; a restarted trial has a new one
+TAG_PLANNED = "minrl.planned"  # "false" on a run that the edited sweep file no longer includes
+TAG_PARENT = "mlflow.parentRunId"
+TAG_POINT = "variant"  # groups charts: the variant with its axis values, under a readable name
+TAG_VIEW = "mlflow.sharedViewState."  # on the experiment, followed by a sweep's name: that sweep's view in MLflow
+
+
+_REFUSED = re.compile(r"[^A-Za-z0-9_. -]")
+_LONGEST = 100  # characters of a set's name; MLflow allows 250 for a whole key
+
+
+def val(split_set: str, name: str) -> str:
+    """``val/<set>/<name>``, e.g. ``val("all", average_at(4))`` or ``val("within_reach", "kl_k3")``.
+
+    Tasks choose the names of sets and difficulties. If MLflow would reject one, it is changed and gets a hash, so that
+    it stays unique.
+    """
+    return f"val/{accepted(split_set)}/{name}"
+
+
+def final(split_set: str, name: str) -> str:
+    """``final/<set>/<name>``: the same for the evaluation after training."""
+    return f"final/{accepted(split_set)}/{name}"
+
+
+def averaged(split_set: str, name: str) -> str:
+    """``averaged/<set>/<name>``: the same for the averaged weights."""
+    return f"averaged/{accepted(split_set)}/{name}"
+
+
+def accepted(name: str) -> str:
+    """The name as part of a key that MLflow accepts: unchanged if possible, else changed but unique."""
+    return name if _is_plain(name) else _marked(name)
+
+
+def own_set(name: str) -> str:
+    """The set in `val` for a set of a task.
+
+    ``all`` and ``level_<difficulty>`` are renamed, because these names have a fixed meaning.
+    """
+    return _marked(f"set_{name}") if name == VAL_ALL or name.startswith(LEVEL) else name
+
+
+def level(difficulty: str) -> str:
+    """The set in `val` for the problems of one difficulty."""
+    return f"{LEVEL}{difficulty}"
+
+
+def _is_plain(name: str) -> bool:
+    return name not in ("", ".", "..") and len(name) <= _LONGEST and not _REFUSED.search(name)
+
+
+def _marked(name: str) -> str:
+    return f"{_REFUSED.sub('_', name)[:_LONGEST]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
+
+
+def late(key: str, point: str) -> str:
+    """The key on a sweep's own run for the mean over seeds of a point's late means of the metric `key`."""
+    return f"late/{key}/{accepted(point)}"
+
+
+def score_of(part: str) -> str:
+    """The name for the mean of a part of the score, e.g. ``score_judge``."""
+    return f"{PART}{accepted(part)}"
+
+
+def parts_in(sample: Mapping[Any, Any]) -> dict[str, float]:
+    """The parts of a recorded sample's score, by name. Missing ones (None or NaN) are left out."""
+    named = {name.removeprefix(PART): value for name, value in sample.items() if str(name).startswith(PART)}
+    return {name: value for name, value in named.items() if value is not None and value == value}
+
+
+def reward(name: str) -> str:
+    return f"reward/{name}"
+
+
+AVERAGE_AT = "average_at_"  # followed by k
+
+
+def average_at(k: int) -> str:
+    """The key for the share of correct responses over k samples per problem."""
+    return f"{AVERAGE_AT}{k}"
+
+
+def pass_at(k: int) -> str:
+    """The key for the share of problems with a correct response among k (unbiased if there were more samples)."""
+    return f"pass_at_{k}"
+
+
+def pass_sizes(k: int) -> list[int]:
+    """The values of k for which an evaluation of k samples per problem logs `pass_at`: 2, 4, 8, ... and k."""
+    return sorted({k, *(2**power for power in range(1, k.bit_length()))})
+
+
+def actor(name: str) -> str:
+    """The key of a custom loss's metric."""
+    return f"actor/{accepted(name)}"
+
+
+def batch(name: str) -> str:
+    """The key of a custom advantage function's metric."""
+    return f"batch/{accepted(name)}"
+
+
+def timing(phase: str) -> str:
+    return f"{TIMING}/{phase}"
+
+
+def is_machine_metric(key: str) -> bool:
+    """Whether a metric measures time or the machine, and so differs between two equal trials."""
+    return key.startswith(MACHINE_SECTIONS)
+
+
+SINGLE = "single"  # the sweep name of all trials of `minrl train`

@@ -1,0 +1,93 @@
+"""Limits on files from outside, well above what people bring. docs/import.md lists them."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import accumulate
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError
+
+LINE_BYTES = 64 * 2**20  # a line of a log or a table
+NESTING = 100  # levels of lists and mappings
+SETTING_NESTING = 20  # levels of one setting; OmegaConf needs many calls for each
+UNPACKED_BYTES = 2 * 2**30  # an archive, a compressed file or a workbook
+VALUES = 200_000_000  # of one study
+EXPANSION = 1000  # values for each byte of a file; numbers that were measured need more space than that
+ANY_EXPANSION = 20_000_000  # values that a file of any size may hold
+
+_QUOTED = re.compile(r"""'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+"|\\.""", re.DOTALL)
+
+
+class LimitError(ConfigError):
+    """An input is beyond a limit. It is also a `ValueError`: code that skips invalid input must let it pass."""
+
+
+def parsed_json(text: str | bytes, parse_float: Callable[[str], Any] | None = None) -> Any:
+    """Like `json.loads`. Raises `LimitError` beyond `NESTING`, and `ValueError` if the text is not JSON."""
+    try:
+        found = json.loads(text, parse_float=parse_float)
+    except RecursionError:
+        raise too_deep() from None
+    brackets = text.count("{") + text.count("[") if isinstance(text, str) else text.count(b"{") + text.count(b"[")
+    if brackets > NESTING:
+        check_nesting(found)
+    return found
+
+
+def check_nesting(value: object) -> None:
+    """Raises `LimitError` if lists and mappings are nested beyond `NESTING`."""
+    level: list[Any] = [value] if isinstance(value, (dict, list)) else []
+    for _ in range(NESTING):
+        inside = (each.values() if isinstance(each, dict) else each for each in level)
+        level = [item for items in inside for item in items if isinstance(item, (dict, list))]
+        if not level:
+            return
+    raise too_deep()
+
+
+def check_setting(override: str) -> None:
+    """Raises `LimitError` if ``key=value`` is nested beyond `SETTING_NESTING`. Each dot of the key is a level."""
+    key, _, value = override.partition("=")
+    brackets = re.findall(r"[][{}()]", _QUOTED.sub("", value))
+    depths = accumulate(brackets, lambda depth, each: max(0, depth + (1 if each in "[{(" else -1)), initial=0)
+    if key.count(".") + max(depths) > SETTING_NESTING:
+        raise LimitError(f"override {override[:40] + '...'!r}: {too_deep(SETTING_NESTING)}")
+
+
+def too_deep(limit: int = NESTING) -> LimitError:
+    return LimitError(f"lists or mappings are nested deeper than the limit of {limit} levels: flatten them")
+
+
+def check_unpacked(size: int) -> None:
+    """Raises `LimitError` if this many bytes are beyond `UNPACKED_BYTES`."""
+    if size > UNPACKED_BYTES:
+        raise LimitError(f"it unpacks to more than the limit of {UNPACKED_BYTES / 2**30:g} GiB: split it into parts")
+
+
+def check_values(values: int, file_bytes: int) -> None:
+    """Raises `LimitError` for more than `VALUES`, and for a small file that expands to very many."""
+    if values > VALUES:
+        raise LimitError(f"it has {values:,} values, more than the limit of {VALUES:,}: split it into parts")
+    if values > max(ANY_EXPANSION, EXPANSION * file_bytes):
+        raise LimitError(
+            f"it expands to {values:,} values, more than the limit of {EXPANSION:,} for each byte of the file: "
+            "remove empty or repeated cells"
+        )
+
+
+def lines_of(file: Path) -> Iterator[bytes]:
+    """The lines of a file with their ends, one at a time. Raises `LimitError` at a line beyond `LINE_BYTES`."""
+    with open(file, "rb") as opened:
+        for number, line in enumerate(iter(partial(opened.readline, LINE_BYTES + 1), b""), 1):
+            if len(line) > LINE_BYTES:
+                raise LimitError(f"{file}: {too_long(number)}")
+            yield line
+
+
+def too_long(number: int) -> LimitError:
+    return LimitError(f"line {number} is longer than the limit of {LINE_BYTES // 2**20} MiB: shorten or remove it")

@@ -1,0 +1,101 @@
+"""Handles signals with which a user or a scheduler stops a run, and protects processes that must not receive them.
+
+Ctrl-C sends SIGINT. systemd, Slurm and `timeout` send SIGTERM, and a closed terminal sends SIGHUP. Slurm can send
+SIGUSR1 some time before the limit (``#SBATCH --signal``). Schedulers send signals to the process, to its group, or to
+all processes that it has started. So processes that a step needs until its end are started `signals_blocked`.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from types import FrameType
+
+BY_SCHEDULERS = (signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
+REQUESTS = (signal.SIGINT, *BY_SCHEDULERS)
+ONE_REQUEST_S = 1.0  # `timeout` signals the process and its group, so two signals within a second count as one
+
+
+class StopSignals:
+    """Stores the first request in `number` and calls `first`. A later request raises `KeyboardInterrupt`."""
+
+    def __init__(self, first: Callable[[], None] = lambda: None) -> None:
+        self.number: int | None = None
+        self._first = first
+        self._received_at = 0.0
+        self._before: dict[int, signal._HANDLER] = {}
+        self._terminals = [output for output in (1, 2) if os.isatty(output)]
+
+    @property
+    def exit_code(self) -> int | None:
+        """The exit code by the shell's convention: 130 after SIGINT, 143 after SIGTERM. None without a request."""
+        return None if self.number is None else 128 + self.number
+
+    def install(self) -> None:
+        """Handles the signals. Call it again after code that may have replaced a handler."""
+        for number in REQUESTS:
+            before = signal.getsignal(number)
+            if number == signal.SIGHUP and before == signal.SIG_IGN:  # by nohup, to outlive the terminal
+                continue
+            if before != self._on_signal:
+                signal.signal(number, self._on_signal)
+                self._before.setdefault(number, before)
+
+    def restore(self) -> None:
+        """Restores the handlers from before the first `install`."""
+        for number, handler in self._before.items():
+            signal.signal(number, handler)
+        self._before.clear()
+
+    def _on_signal(self, number: int, frame: FrameType | None) -> None:
+        now = time.monotonic()
+        if self.number is None:
+            self.number, self._received_at = number, now
+            if number == signal.SIGHUP:
+                self._leave_terminal()
+            self._first()
+        elif now - self._received_at > ONE_REQUEST_S:
+            raise KeyboardInterrupt
+
+    def _leave_terminal(self) -> None:
+        """Redirects output to /dev/null.
+
+        The terminal is gone, and the next printed line would raise and prevent a clean stop.
+        """
+        nowhere = os.open(os.devnull, os.O_WRONLY)
+        for output in self._terminals:
+            os.dup2(nowhere, output)
+        os.close(nowhere)
+
+
+def repeat_lost_interrupts() -> None:
+    """Sends a Ctrl-C again that arrived during a finalizer, because Python drops exceptions there."""
+    usual = sys.unraisablehook
+
+    def hook(lost: sys.UnraisableHookArgs) -> None:
+        if lost.exc_type is not KeyboardInterrupt:
+            usual(lost)
+            return
+        with suppress(RuntimeError):  # Python is ending and starts no thread, which is what the user wanted
+            threading.Timer(0.01, os.kill, (os.getpid(), signal.SIGINT)).start()
+
+    sys.unraisablehook = hook
+
+
+@contextmanager
+def signals_blocked() -> Iterator[None]:
+    """Processes that are started in the block, and their children, never receive a scheduler's stop signals.
+
+    This process receives them only after the block, so keep it short. The protected processes end by themselves or by
+    SIGKILL.
+    """
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, BY_SCHEDULERS)
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)

@@ -1,0 +1,40 @@
+"""Reads tables from CSV, Excel, JSON, Parquet and Arrow files. The content decides the format, not the file's name.
+
+`read_table` returns a pandas frame. `open_table` reads the rows of a large file one at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from decimal import Decimal
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.core.tables.kinds import open_table
+from minrl.core.tables.table import Table, name_key
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+__all__ = ["Table", "frame_of", "name_key", "open_table", "read_table"]
+
+
+def read_table(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
+    """All rows of a file in any of these formats. The index is each row's number in the file, from 1.
+
+    Cells of CSV files stay text (``007``, ``1-5``, ``NA``), and empty cells are missing. `expected` column names help
+    to find the header below a title, and the right sheet of a workbook. Raises a one-line `ConfigError` with the path
+    if the file is not a table.
+    """
+    return frame_of(open_table(path, expected))
+
+
+def frame_of(table: Table) -> pd.DataFrame:
+    """All rows of a table, as `read_table` returns them."""
+    import pandas as pd  # here, because commands import this module before they know whether they need a table
+
+    numbers, rows = [], []
+    for number, row in table.rows():
+        numbers.append(number)
+        rows.append([float(v) if isinstance(v := row.get(name), Decimal) else v for name in table.columns])
+    return pd.DataFrame(rows, index=numbers, columns=list(table.columns))

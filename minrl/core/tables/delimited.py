@@ -1,0 +1,70 @@
+"""Reads CSV and TSV files with any separator. pandas is imported when there is one to read."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from minrl.core.errors import ConfigError
+from minrl.core.limits import check_values
+from minrl.core.tables.grid import header_row, table_of
+from minrl.core.tables.table import Table, name_key
+
+SEPARATORS = (",", "\t", ";", "|")
+SAMPLE = 200  # rows that decide the separator
+
+_HINT = re.compile(r"\s*\"?sep=(.)\"?\s*(?:\r\n?|\n)")  # a first line for Excel only
+
+
+def read_delimited(text: str, expected: Sequence[str] = ()) -> Table:
+    """The table, with every cell as text. Raises `ConfigError` if the text is not a table."""
+    import pandas as pd
+
+    hint = _HINT.match(text)
+    separator = hint[1] if hint else separator_of(text, expected)
+    text = text[hint.end() :] if hint else text
+    try:
+        widths = Counter(map(len, _rows(text, separator)))
+        width = max(widths, default=0)
+        check_values(width * widths.total(), len(text))  # pandas fills all rows up to the widest
+        frame = pd.read_csv(
+            io.StringIO(text),
+            sep=separator,
+            header=None,
+            names=range(width),
+            index_col=False,
+            dtype=str,
+            keep_default_na=False,
+            skip_blank_lines=False,
+            skipinitialspace=True,
+        )
+    except pd.errors.EmptyDataError:
+        raise ConfigError("it has no rows") from None
+    except (csv.Error, pd.errors.ParserError) as error:
+        raise ConfigError(f"not a table: {str(error).strip()}") from error
+    return table_of(frame.to_numpy(dtype=object).tolist(), expected)
+
+
+def separator_of(text: str, expected: Sequence[str] = ()) -> str:
+    """The separator that fits best.
+
+    With it, the header has the most expected names, and the most rows have the same number of cells, more than one.
+    """
+
+    def fit(separator: str) -> tuple[int, int, int]:
+        rows = [row for row, _ in zip(_rows(text, separator), range(SAMPLE), strict=False) if any(row)]
+        widths = Counter(len(row) for row in rows if len(row) > 1)
+        width, times = widths.most_common(1)[0] if widths else (1, 0)
+        at = header_row(rows, expected)
+        named = {name_key(cell) for cell in rows[at]} if at is not None else set()
+        return sum(name_key(name) in named for name in expected), times, width
+
+    return max(SEPARATORS, key=fit)
+
+
+def _rows(text: str, separator: str) -> Iterator[list[str]]:
+    csv.field_size_limit(max(csv.field_size_limit(), len(text)))  # Python's limit is too small for long solutions
+    return csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True)

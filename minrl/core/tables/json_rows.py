@@ -1,0 +1,116 @@
+"""Reads JSON in all common forms: an object per line, an array, columns, or a list inside an object."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from decimal import Decimal
+from functools import partial
+from itertools import chain, islice
+from pathlib import Path
+from typing import Any
+
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LINE_BYTES, LimitError, parsed_json, too_long
+from minrl.core.tables.table import Row, Table
+
+WRAPPERS = ("data", "rows", "examples", "records", "items", "train", "test")  # keys of an object around the rows
+TOP = 100  # first rows, whose keys become the columns
+
+
+def read_lines(path: Path) -> Table:
+    """Reads an object per line, in UTF-8, without loading the whole file."""
+
+    def read() -> Iterator[tuple[int, Row]]:
+        with open(path, "rb") as file:
+            yield from _parsed_lines(iter(partial(file.readline, LINE_BYTES + 1), b""))
+
+    return _table(read)
+
+
+def read_json(text: str, is_lines: bool = False) -> Table:
+    """The table in a JSON text. `is_lines`: the file's name says that there is an object per line."""
+    first, _, rest = text.lstrip().partition("\n")
+    if first.startswith("{") and (is_lines or (first.rstrip().endswith("}") and rest.lstrip().startswith("{"))):
+        return _table(lambda: _parsed_lines(text.split("\n")))
+    try:
+        rows = rows_of(parsed(text))
+    except ValueError as error:
+        if isinstance(error, ConfigError):
+            raise
+        raise ConfigError(f"it is not JSON: {_why(error, text)}") from error
+    return _table(lambda: ((number, _object(row, number)) for number, row in enumerate(rows, 1)))
+
+
+def rows_of(found: Any) -> Sequence[Any]:
+    """The rows of a parsed file. One object is one row: MATH was released as a file for each problem."""
+    if isinstance(found, list):
+        return found
+    if not isinstance(found, dict) or not found:
+        raise ConfigError("it holds no rows: write a JSON object for each of them")
+    columns, data = found.get("columns"), found.get("data")
+    if isinstance(columns, list) and isinstance(data, list):  # pandas' orient="split"
+        return [dict(zip(columns, row, strict=False)) for row in data]
+    for key in WRAPPERS:
+        inside = found.get(key)
+        if isinstance(inside, list) and inside and all(isinstance(row, dict) for row in inside):
+            nested = [row.get("row") for row in inside]  # the hub's server sends rows like this
+            return nested if all(isinstance(row, dict) for row in nested) else inside
+    values = list(found.values())
+    if all(isinstance(value, list) for value in values) and len({len(value) for value in values}) == 1:
+        return [dict(zip(found, row, strict=True)) for row in zip(*values, strict=True)]
+    if all(isinstance(value, dict) and value for value in values):
+        if all(key.isdigit() for key in found):  # pandas' orient="index"
+            return values
+        if all(key.isdigit() for value in values for key in value):  # pandas' default: values by row number
+            return [{name: column.get(row) for name, column in found.items()} for row in values[0]]
+    return [found]
+
+
+def parsed(text: str) -> Any:
+    return parsed_json(text, parse_float=Decimal)  # a float would lose digits of long numbers
+
+
+def _table(read: Callable[[], Iterator[tuple[int, Row]]]) -> Table:
+    """A table whose columns are all keys of the first rows, because JSON omits missing values."""
+    top = [row for _, row in islice(read(), TOP)]
+    if not top:
+        raise ConfigError("it has no rows")
+    return Table(list(dict.fromkeys(chain.from_iterable(top))), lambda columns: read())
+
+
+def _parsed_lines(lines: Iterable[str | bytes]) -> Iterator[tuple[int, Row]]:
+    for number, line in enumerate(lines, 1):
+        if len(line) > LINE_BYTES:
+            raise too_long(number)
+        text = ""
+        try:
+            text = (line if isinstance(line, str) else _decoded(line)).strip()
+            row = parsed(text) if text else None
+        except LimitError as error:
+            raise LimitError(f"line {number}: {error}") from error
+        except ValueError as error:
+            raise ConfigError(f"line {number} is not JSON in UTF-8: {_why(error, text)}") from error
+        if text:
+            yield number, _object(row, number)
+
+
+def _decoded(line: bytes) -> str:
+    try:
+        return line.decode().removeprefix("\ufeff")
+    except UnicodeDecodeError:
+        return decoded(line)  # in Windows-1252, if possible
+
+
+def _object(row: object, number: int) -> Row:
+    if not isinstance(row, dict):
+        raise ConfigError(f"row {number} is a JSON {type(row).__name__}, not an object with the names of the columns")
+    return row
+
+
+def _why(error: Exception, text: str) -> str:
+    if isinstance(error, json.JSONDecodeError):
+        place = f"line {error.lineno}, character {error.colno}" if "\n" in text else f"character {error.pos}"
+        return f"{error.msg} ({place})"
+    return str(error)

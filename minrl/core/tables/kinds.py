@@ -1,0 +1,106 @@
+"""Recognises a file's format by its first bytes, because names are often wrong (``.json`` for an object per line)."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import re
+import zlib
+from codecs import BOM_UTF8
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LimitError
+from minrl.core.tables.sizes import check_text
+from minrl.core.tables.table import Row, Table
+
+START = 1 << 16  # bytes that show a file's format
+GZIP = b"\x1f\x8b"
+JSON = (".json", ".jsonl", ".ndjson")
+NOT_DATA = (
+    (rb"version https://git-lfs", "is a Git LFS pointer, not the file itself: run `git lfs pull` in its repository"),
+    (rb"(?i)\s*<(!doctype html|html|\?xml)", "is a web page or XML, not a table: download the file itself"),
+    (rb"%PDF", "is a PDF: save the table as CSV"),
+    (rb"\x28\xb5\x2f\xfd|BZh|\xfd7zXZ", "is compressed: unpack it first"),
+)
+
+_FENCE = re.compile(r"\A```\w*\s*\n|\n```\s*\Z")  # around a table copied from a chat
+
+
+def open_table(path: Path, expected: Sequence[str] = ()) -> Table:
+    """The table in a file. Raises a one-line `ConfigError` with the path if there is none."""
+    try:
+        with open(path, "rb") as file:
+            start = file.read(START)
+        found = _opened(path, start, expected)
+    except OSError as error:
+        raise ConfigError(f"{path} cannot be read: {error.strerror or error}") from error
+    except ConfigError as error:
+        raise _at(path, error) from error
+
+    def read(columns: Sequence[str]) -> Iterator[tuple[int, Row]]:
+        try:
+            yield from found.read(columns)
+        except ConfigError as error:
+            raise _at(path, error) from error
+
+    return replace(found, read=read)
+
+
+def _at(path: Path, error: ConfigError) -> ConfigError:
+    return (LimitError if isinstance(error, LimitError) else ConfigError)(f"{path}: {error}")
+
+
+def _opened(path: Path, start: bytes, expected: Sequence[str]) -> Table:
+    # The readers are imported here, because importing pyarrow and pandas takes longer than reading most files.
+    from minrl.core.tables import columnar, delimited, json_rows
+
+    if not start.strip():
+        raise ConfigError("it is empty")
+    for pattern, advice in NOT_DATA:
+        if re.match(pattern, start):
+            raise ConfigError(advice)
+    if start.startswith(b"PAR1") or path.suffix.lower() == ".parquet":
+        return columnar.read_parquet(path)
+    if start.startswith((b"ARROW1", b"\xff\xff\xff\xff")):
+        return columnar.read_arrow(path)
+    if start.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
+        return columnar.read_workbook(path, expected)
+    if _is_streamed(start):
+        return json_rows.read_lines(path)
+    is_packed = start.startswith(GZIP)
+    suffix = Path(path.stem if is_packed else path).suffix.lower()
+    text = _FENCE.sub("", re.sub(r"\r\n?", "\n", decoded(_content(path, is_packed, is_lines=suffix in JSON[1:]))))
+    if text.lstrip()[:1] in ("{", "[") or suffix in JSON:
+        return json_rows.read_json(text, is_lines=suffix in JSON[1:])
+    return delimited.read_delimited(text, expected)
+
+
+def _content(path: Path, is_packed: bool, is_lines: bool) -> bytes:
+    """The bytes of a text file. A first pass checks the limits, and keeps nothing in memory."""
+    if not is_packed:
+        with open(path, "rb") as file:
+            check_text(file, is_packed, is_lines)
+        return path.read_bytes()
+    try:
+        with gzip.open(path) as packed:
+            check_text(packed, is_packed, is_lines)
+            packed.seek(0)
+            return packed.read()
+    except (OSError, EOFError, zlib.error) as error:
+        raise ConfigError(f"it is compressed and cannot be unpacked ({error}): download it again") from error
+
+
+def _is_streamed(start: bytes) -> bool:
+    """Whether a file has an object per line in UTF-8, and so can be read without loading all of it."""
+    first, end, _ = start.removeprefix(BOM_UTF8).lstrip().partition(b"\n")
+    if not end or not first.startswith(b"{"):
+        return False
+    try:
+        json.loads(first)
+    except (ValueError, RecursionError):
+        return False
+    return True

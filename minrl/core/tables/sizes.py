@@ -1,0 +1,147 @@
+"""Checks files against `core.limits` before they are loaded. pyarrow is imported only for Parquet."""
+
+from __future__ import annotations
+
+import io
+import re
+import zipfile
+import zlib
+from collections.abc import Collection
+from functools import reduce
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any, NamedTuple
+
+from minrl.core import limits
+from minrl.core.errors import ConfigError
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+CHUNK = 2**20  # bytes that are read at a time
+POINT = 5  # cells of an archive that count as one value: run, metric, step, value and time
+_BLANK = b"\xef\xbb\xbf\xff\xfe\x00 \t\r\n"  # may stand before the first character, in any encoding
+# A cell of a sheet that has content. Empty ones, which only have a style, end with "/>".
+_CELL = re.compile(rb"""[<:]c\s[^<>]{0,200}?\br=["']([A-Z]{1,7})(\d{1,10})["'][^<>]{0,200}(?<!/)>""")
+_OVERLAP = 512  # bytes, so that no cell is lost between two chunks
+
+
+class ParquetSize(NamedTuple):
+    cells: int
+    text_bytes: int
+
+
+def check_text(file: io.BufferedIOBase, is_packed: bool, is_lines: bool) -> None:
+    """Raises `LimitError` for a long line, and if a compressed file unpacks to too much.
+
+    One JSON document may be on a single line of any length. is_lines: the file's name says that it is none.
+    """
+    chunk = file.read(CHUNK)
+    first = chunk.lstrip(_BLANK)[:1]
+    is_document = first == b"[" or (first == b"{" and not is_lines)
+    size, number, length = 0, 1, 0  # length: of the line that is not finished yet
+    while chunk and (is_packed or not is_document):
+        size += len(chunk)
+        if is_packed:
+            limits.check_unpacked(size)
+        if not is_document:
+            ends = [at for at in (chunk.find(b"\n"), chunk.find(b"\r")) if at >= 0]
+            length += min(ends, default=len(chunk))
+            if length > limits.LINE_BYTES:
+                raise limits.too_long(number)
+            if ends:
+                number += chunk.count(b"\n") or chunk.count(b"\r")
+                length = len(chunk) - 1 - max(chunk.rfind(b"\n"), chunk.rfind(b"\r"))
+        chunk = file.read(CHUNK)
+
+
+def open_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> IO[bytes]:
+    """Opens a file in a zip file. Raises `BadZipFile` for bzip2 and LZMA, which Python unpacks without a bound."""
+    if member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+        raise zipfile.BadZipFile("only the usual compression of zip files, deflate, is supported")
+    return archive.open(member)
+
+
+def check_workbook(path: Path) -> None:
+    """Raises `LimitError` if a workbook unpacks to too much, or if its sheets have too many cells.
+
+    The reader fills a sheet up to its last row and column, so one distant cell can make billions.
+    """
+    if not zipfile.is_zipfile(path):
+        return  # the old format is not compressed
+    try:
+        with zipfile.ZipFile(path) as archive:
+            limits.check_unpacked(sum(member.file_size for member in archive.infolist()))
+            cells = sum(_cells(archive, member) for member in archive.infolist())
+    except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, UnicodeDecodeError) as error:
+        raise ConfigError(f"cannot be read as an Excel file: {error}") from error
+    limits.check_values(cells, path.stat().st_size)
+
+
+def _cells(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> int:
+    """Rows times columns of a sheet; 0 for other members. Reading to the end also checks the stated size."""
+    rows, letters, rest = 0, {b""}, b""
+    with open_member(archive, member) as file:
+        while chunk := file.read(CHUNK):
+            found = _CELL.findall(rest + chunk)
+            letters.update(column for column, _ in found)
+            rows, rest = max([rows, *(int(row) for _, row in found)]), chunk[-_OVERLAP:]
+    last = max(letters, key=lambda column: (len(column), column))
+    return rows * reduce(lambda number, letter: 26 * number + letter - ord("A") + 1, last, 0)
+
+
+def check_parquet(path: Path, columns: Collection[str] | None = None) -> None:
+    """Raises `LimitError` if these columns, by default all, have too many values or too much text."""
+    size = parquet_size(path, columns)
+    limits.check_values(size.cells, path.stat().st_size)
+    limits.check_unpacked(size.text_bytes)
+
+
+def parquet_size(
+    source: Path | pa.BufferReader, columns: Collection[str] | None = None, keeps_dictionaries: bool = False
+) -> ParquetSize:
+    """The size of these columns after reading. The count of text stops soon after a limit.
+
+    keeps_dictionaries: the caller does not expand columns that were written as dictionaries.
+    """
+    import pyarrow as pa
+    import pyarrow.parquet as pq
+
+    file = pq.ParquetFile(source)
+    kept = {each.name for each in file.schema_arrow if keeps_dictionaries and pa.types.is_dictionary(each.type)}
+    cells = stored = most = 0
+    texts = set()
+    for place in range(file.metadata.num_columns):
+        column = file.schema.column(place)
+        if columns is not None and not any(f"{column.path}.".startswith(f"{name}.") for name in columns):
+            continue
+        for group in map(file.metadata.row_group, range(file.metadata.num_row_groups)):
+            chunk = group.column(place)
+            values = max(chunk.num_values, group.num_rows)
+            cells += values
+            if column.physical_type == "FIXED_LEN_BYTE_ARRAY":
+                stored += values * column.length
+            elif column.physical_type == "BYTE_ARRAY":
+                stored += chunk.total_uncompressed_size
+                if chunk.has_dictionary_page and column.path not in kept:  # it holds a repeated text only once
+                    most += values * chunk.total_uncompressed_size
+                    texts.add(column.path)
+    if most <= limits.UNPACKED_BYTES or stored > limits.UNPACKED_BYTES or cells > limits.VALUES * POINT:
+        return ParquetSize(cells, stored)
+    expanded = 0
+    for batch in pq.ParquetFile(source, read_dictionary=texts).iter_batches(columns=sorted(texts)):
+        expanded += sum(map(_text_bytes, batch.columns))
+        if expanded > limits.UNPACKED_BYTES:
+            break
+    return ParquetSize(cells, max(stored, expanded))
+
+
+def _text_bytes(array: Any) -> int:
+    """The bytes of all texts in an array whose texts are dictionaries."""
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    if pa.types.is_dictionary(array.type):
+        return int(pc.sum(pc.binary_length(array.dictionary).take(array.indices)).as_py() or 0)
+    if pa.types.is_struct(array.type):
+        return sum(map(_text_bytes, array.flatten()))
+    return _text_bytes(array.values) if pa.types.is_nested(array.type) else 0

@@ -1,0 +1,178 @@
+r"""Prints text from users, data and models without executing the control sequences in it.
+
+A problem's id, a note or an exception may contain sequences that clear the screen, write to the clipboard or reverse a
+line. `guarded` prints them escaped (``\x1b``), wherever in the program they come from. This includes
+colours: minrl's own are styles of `open_console`, and never part of a text. Imports without torch.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+import traceback
+from collections.abc import Callable, Iterable, Iterator, Sized
+from contextlib import contextmanager
+from functools import cache
+from types import TracebackType
+from typing import IO, TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from rich.console import Console, ConsoleOptions, RenderableType, RenderHook
+    from rich.file_proxy import FileProxy
+    from rich.segment import Segment
+    from rich.text import Text
+
+T = TypeVar("T")
+Progress = Callable[[int, int], None]  # arguments: how many are done, of how many
+
+_HIDDEN = r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
+_COLOURS = r"\x1b\[[\d;]*m"
+_REDRAWING = r"\r|\x1b\[\?25[lh]|\x1b\[\d*[AK]"
+_TQDM = r"\A\r|\A(?:\x1b\[A)+\Z"  # progress bars of downloads, which move the cursor in separate writes
+
+
+def escape_controls(text: str, but: str = "") -> str:
+    r"""`text` with control characters escaped as ``\x1b``. Sequences that match the regular expression `but` stay."""
+    return re.sub(f"({but or '(?!)'})|{_HIDDEN}", lambda found: found[1] or _named(found[0]), text)
+
+
+def escape_all(text: str, but: str = "") -> str:
+    """`text` with all unprintable characters escaped, including colours. Characters in `but` stay."""
+    return "".join(each if each.isprintable() or each in but else repr(each)[1:-1] for each in text)
+
+
+def _named(character: str) -> str:
+    return f"\\x{ord(character):02x}" if ord(character) < 256 else f"\\u{ord(character):04x}"
+
+
+def open_console(**options: Any) -> Console:
+    """Rich's console for everything that a command prints. It escapes the text, and then adds minrl's colours.
+
+    It reads no markup and no emoji codes, because a folder may be named ``runs [old]``, and a variant ``a:b:c``.
+    """
+    return _console_class()(markup=False, emoji=False, **options)
+
+
+@cache
+def _console_class() -> type[Console]:
+    from rich.console import Console  # here, because it takes time that `minrl --version` does not need
+    from rich.file_proxy import FileProxy
+
+    class EscapingConsole(Console):
+        """Escapes text before the layout, so that columns are as wide as what they show."""
+
+        def render_str(self, text: str, **options: Any) -> Text:
+            return super().render_str(escape_controls(text), **options)
+
+        def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+            _escape_texts(renderable)
+            for segment in super().render(renderable, options):
+                yield segment if segment.control else segment._replace(text=escape_controls(segment.text))
+
+        def push_render_hook(self, hook: RenderHook) -> None:
+            """A live display has just installed streams that would turn sequences into colours. It removes them."""
+            super().push_render_hook(hook)
+            if isinstance(sys.stdout, FileProxy):
+                sys.stdout = _Guarded(sys.stdout)
+            if isinstance(sys.stderr, FileProxy):
+                sys.stderr = _Guarded(sys.stderr, _TQDM)
+
+    return EscapingConsole
+
+
+def _escape_texts(renderable: object) -> None:
+    """Escapes a `Text`, or those in a table, in place. Styles stay on their characters."""
+    from rich.table import Table  # here, for the same reason
+    from rich.text import Span, Text
+
+    if isinstance(renderable, Table):
+        for column in renderable.columns:
+            for cell in (column.header, *column.cells, column.footer):
+                _escape_texts(cell)
+    elif isinstance(renderable, Text) and (escaped := escape_controls(plain := renderable.plain)) != plain:
+        spans = [
+            Span(len(escape_controls(plain[:start])), len(escape_controls(plain[:end])), style)
+            for start, end, style in renderable.spans
+        ]
+        renderable.plain, renderable.spans = escaped, spans
+
+
+@contextmanager
+def progress_bar(what: str) -> Iterator[Progress]:
+    """Shows what a command is doing, on the terminal of standard error, and removes it after the block.
+
+    Yields a function that reports how far it is. Elsewhere, such as in a pipe, nothing is shown. Print nothing within
+    the block.
+    """
+    from rich.progress import BarColumn, TextColumn, TimeElapsedColumn  # here, for the same reason
+    from rich.progress import Progress as Bar
+
+    console = open_console(stderr=True)
+    if not console.is_terminal:
+        yield lambda done, total: None
+        return
+    columns = TextColumn("{task.description}", markup=False), BarColumn(), TextColumn("{task.fields[far]}")
+    # Standard output may be a file, which must not lose its text to the terminal.
+    with Bar(*columns, TimeElapsedColumn(), console=console, transient=True, redirect_stdout=False) as bar:
+        task = bar.add_task(what, total=None, far="")
+        yield lambda done, total: bar.update(task, completed=done, total=total, far=f"{done:,} of {total:,}")
+
+
+def followed(items: Iterable[T], what: str, total: int | None = None) -> Iterator[T]:
+    """Yields the items, and shows the progress with `progress_bar`. `total` is their number if they have no length."""
+    number = len(items) if isinstance(items, Sized) else total
+    with progress_bar(what) as report:
+        for done, item in enumerate(items):
+            if number is not None:
+                report(done, number)
+            yield item
+
+
+class _Guarded:
+    """A stream that escapes text with `escape_controls`, and otherwise behaves like the one that it wraps."""
+
+    def __init__(self, stream: IO[str] | FileProxy, but: str = "") -> None:
+        self._stream, self._but = stream, but
+        self._encoding = getattr(stream, "encoding", None)
+
+    @property
+    def rich_proxied_file(self) -> _Guarded:
+        """The stream that rich's consoles write to instead of this one. Only it lets colours through."""
+        stream: Any = self._stream
+        while hasattr(stream, "rich_proxied_file"):
+            stream = stream._stream if isinstance(stream, _Guarded) else stream.rich_proxied_file
+        return _Guarded(stream, f"{_COLOURS}|{_REDRAWING}" if stream.isatty() else _COLOURS)
+
+    def write(self, text: str) -> int:
+        escaped = escape_controls(text, self._but)
+        if self._encoding == "ascii":
+            escaped = escaped.encode("ascii", "backslashreplace").decode()
+        self._stream.write(escaped)
+        return len(text)
+
+    def writelines(self, lines: Iterator[str]) -> None:
+        for line in lines:
+            self.write(line)
+
+    def __getattr__(self, name: str) -> Any:
+        if name == "buffer" and self._encoding in (None, "ascii"):  # `typer.echo` would write there, unescaped
+            raise AttributeError(name)
+        return getattr(self._stream, name)
+
+
+@contextmanager
+def guarded() -> Iterator[None]:
+    """Applies `escape_controls` to all that the block prints, and to the traceback of an error that ends it."""
+    streams = sys.stdout, sys.stderr
+    sys.stdout, sys.stderr = _Guarded(sys.stdout), _Guarded(sys.stderr, _TQDM)
+    try:
+        yield
+    except Exception:
+        sys.excepthook = _print_traceback  # Python prints it after this block has ended
+        raise
+    finally:
+        sys.stdout, sys.stderr = streams
+
+
+def _print_traceback(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+    sys.stderr.write(escape_controls("".join(traceback.format_exception(kind, error, trace))))

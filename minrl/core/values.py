@@ -1,0 +1,229 @@
+"""Reads YAML files of users, and writes each value as one text. Imports without torch.
+
+YAML is read with the core schema of version 1.2. PyYAML reads version 1.1, where ``1:30`` is 90, ``010`` is 8, ``no``
+is false and ``1e-6`` is text.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from decimal import Decimal
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from minrl.core.encodings import decoded, encodable
+from minrl.core.errors import ConfigError
+from minrl.core.limits import NESTING, LimitError, check_values, too_deep
+
+_WORDS = {"": None, "~": None, "null": None, "true": True, "false": False}  # also as Null and NULL
+_INT = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
+_FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
+_NOT_FINITE = re.compile(r"([-+]?)\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
+_ADVICE = {  # advice by PyYAML's message
+    "mapping values are not allowed": "put a text that holds a colon in quotes, and indent related lines equally",
+    "expected <block end>": "indent related lines equally",
+    "could not find expected ':'": "write `key: value`, with a space after the colon",
+    "cannot start any token": "indent with spaces, and put a text that begins with such a character in quotes",
+    "expected ',' or": "a comma or a closing bracket is missing",
+}
+_USUAL_NUMBER = re.compile(r"[-+]?((0|[1-9]\d*)(\.0*)?|0?\.\d+|[1-9]\d*\.\d*[1-9]|\d+(\.\d*)?[eE][-+]?\d{1,3})")
+_WHOLE = 1e21  # smaller floats without a fraction are written as integers
+
+
+class Unquoted(str):
+    """A value that a YAML file has without quotes, as it is written there: ``1e-6``, ``True``, ``grpo``."""
+
+
+def read_yaml(path: Path, as_text: bool = False) -> Any:
+    """The content of a file, with all keys as text. With `as_text`, values without quotes are `Unquoted`.
+
+    Raises `ConfigError` with file and line if it is not YAML, and for duplicate keys, of which YAML would keep the
+    last.
+    """
+    try:
+        return parse_yaml(decoded(path.read_bytes()), as_text)
+    except OSError as error:
+        raise ConfigError(f"{path} cannot be read: {error.strerror}") from error
+    except ConfigError as error:
+        raise ConfigError(f"{path}: {error}") from error
+
+
+def parse_yaml(text: str, as_text: bool = False) -> Any:
+    """The content of a YAML text. Like `read_yaml`, but an error names only the line."""
+    try:
+        return yaml.load(text, Loader=_TextLoader if as_text else _Loader)
+    except yaml.MarkedYAMLError as error:
+        line = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
+        problem = str(error.problem or error.context)
+        hint = next((f" ({advice})" for said, advice in _ADVICE.items() if said in problem), "")
+        raise ConfigError(f"not YAML: {line}{problem}{hint}") from error
+    except yaml.YAMLError as error:
+        raise ConfigError(f"not YAML: {str(error).splitlines()[0]}") from error
+    except ConfigError:
+        raise
+    except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError) as error:
+        # PyYAML raises these for an invalid value after !!int, !!bool or !!timestamp.
+        raise ConfigError(
+            "not YAML: a value is not of the kind that its tag (!!...) names: leave the tag out"
+        ) from error
+    except RecursionError:
+        raise too_deep() from None
+
+
+def scalar(text: str) -> str | int | float | bool | None:
+    """The value of a word without quotes: ``4``, ``1e-6``, ``true``, ``null``, or else the text itself."""
+    word = text.lower() if text in (text.lower(), text.upper(), text.capitalize()) else text
+    if word in _WORDS:
+        return _WORDS[word]
+    if _INT.fullmatch(text) and len(text) < 1000:  # Python rejects longer ones
+        return int(text, 0) if text[:2] in ("0o", "0x") else int(text)
+    if _FLOAT.fullmatch(text):
+        return float(text)
+    if _NOT_FINITE.fullmatch(text):
+        return float(text.replace(".", "").lower())
+    return text
+
+
+def written(value: object) -> str:
+    """The text of a value, as an override takes it: ``4`` for 4, 4.0 and "4.0", ``null`` for None and NaN.
+
+    Two values are equal if their texts are.
+    """
+    if isinstance(value, str) and value:  # an empty text stays a text and does not become null
+        value = scalar(value)
+    if value is None or isinstance(value, bool):
+        return {None: "null", True: "true", False: "false"}[value]
+    if isinstance(value, float):
+        if math.isnan(value):
+            return "null"
+        if value.is_integer() and abs(value) < _WHOLE:
+            return str(int(value))
+    return str(value)
+
+
+def only_spelling(text: str) -> bool:
+    """Whether `written` changes at most the spelling of a number, boolean or null.
+
+    That holds for ``1e-6``, ``1.0``, ``0.50`` and ``True``. It loses more of texts that may be versions or ids:
+    ``1.10``, ``0042``, ``0x1F``, ``12e4567``.
+    """
+    if written(text) == text or scalar(text) is None or isinstance(scalar(text), bool):
+        return True
+    return bool(_USUAL_NUMBER.fullmatch(text)) and Decimal(text) == Decimal(written(text))
+
+
+def kept_as_text(text: str) -> str:
+    """A value of an axis that `written` leaves alone: ``1.10`` gets quotes, so that it does not become 1.1."""
+    return text if written(text) == text else f"'{text}'"
+
+
+def kept_apart(texts: Collection[str]) -> dict[str, str]:
+    """`kept_as_text` for the texts that `written` would confuse with another, such as ``1.10`` with ``1.1``."""
+    alike = Counter(map(written, set(texts)))
+    return {text: kept_as_text(text) for text in texts if alike[written(text)] > 1 and not only_spelling(text)}
+
+
+def settings(values: Mapping[str, object]) -> list[str]:
+    """``["n=4", "lr_scale=0.3"]``: the values of a sweep's axes, with names as short as possible.
+
+    Different combinations of values always have different texts.
+    """
+    names = _shortened(values)
+    return [f"{names[key]}={_quoted(written(value))}" for key, value in values.items()]
+
+
+def plural(number: int, name: str) -> str:
+    """``1 trial``, ``8 trials``."""
+    return f"{number} {name}{'' if number == 1 else 's'}"
+
+
+def few(names: Sequence[str], most: int, mark: str = ", ") -> str:
+    """``a, b and 3 more``: the first `most` names, and the number of the others."""
+    others = len(names) - most
+    return mark.join(names[:most]) + (f" and {others} more" if others > 0 else "")
+
+
+def _quoted(text: str) -> str:
+    """The text in quotes if it could be taken for several settings."""
+    return json.dumps(text, ensure_ascii=False) if re.search('[,="]', text) else text
+
+
+def _shortened(names: Collection[str]) -> dict[str, str]:
+    """Each dotted name shortened to its last parts, as long as it stays unique: lr for optim.lr."""
+
+    def short(name: str) -> str:
+        parts = name.split(".")
+        tails = (".".join(parts[start:]) for start in range(len(parts) - 1, 0, -1))
+        return next((tail for tail in tails if sum(f".{other}".endswith(f".{tail}") for other in names) == 1), name)
+
+    return {name: short(name) for name in names}
+
+
+class _Loader(yaml.SafeLoader):
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        self._length, self._open = len(text), 0
+        self._sizes: dict[int, tuple[int, int]] = {}  # by the id of a finished list or mapping: levels, values
+
+    def compose_node(self, parent: Any, index: Any) -> yaml.Node | None:
+        """Checks the limits. An alias counts as all that it stands for, because a few aliases can make billions."""
+        line = self.peek_event().start_mark.line + 1  # type: ignore[no-untyped-call]
+        if self._open > NESTING:
+            raise LimitError(f"line {line}: {too_deep()}")
+        is_alias = self.check_event(yaml.AliasEvent)
+        self._open += 1
+        node = super().compose_node(parent, index)
+        self._open -= 1
+        if isinstance(node, yaml.CollectionNode) and id(node) not in self._sizes:
+            inside = chain.from_iterable(node.value) if isinstance(node, yaml.MappingNode) else node.value
+            sizes = [self._sizes.get(id(each), (0, 1)) for each in inside]
+            levels, values = 1 + max((each for each, _ in sizes), default=0), 1 + sum(each for _, each in sizes)
+            if is_alias or levels > NESTING:  # an alias of an unfinished node is inside of itself
+                raise LimitError(f"line {line}: {too_deep()}")
+            check_values(values, self._length)
+            self._sizes[id(node)] = levels, values
+        return node
+
+    def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> str:
+        if kind is yaml.ScalarNode and implicit[0]:  # without quotes
+            return "tag:yaml.org,2002:merge" if value == "<<" else _PLAIN
+        tag: str = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        return tag
+
+    def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
+        node = super().compose_mapping_node(anchor)
+        seen: set[str] = set()
+        for key, _ in node.value:
+            if not isinstance(key, yaml.ScalarNode):
+                raise ConfigError(f"line {key.start_mark.line + 1}: a key is a word, not a list or a mapping")
+            if not key.value.isprintable():
+                raise ConfigError(
+                    f"line {key.start_mark.line + 1}: {key.value!r} is not a valid key: remove invisible characters"
+                )
+            if key.value in seen:
+                raise ConfigError(f"line {key.start_mark.line + 1}: {key.value!r} is given twice: keep one")
+            seen.add(key.value)
+        return node
+
+    def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
+        self.flatten_mapping(node)
+        return {key.value: self.construct_object(value, deep=deep) for key, value in node.value}
+
+
+_PLAIN = "!plain"
+_Loader.add_constructor(_PLAIN, lambda loader, node: scalar(node.value))
+_Loader.add_constructor("tag:yaml.org,2002:str", lambda loader, node: encodable(node.value))
+
+
+class _TextLoader(_Loader):
+    pass
+
+
+_TextLoader.add_constructor(_PLAIN, lambda loader, node: Unquoted(node.value) if node.value else None)

@@ -1,0 +1,130 @@
+"""Trains the base models of a sweep, while Ray starts and the trials' processes load."""
+
+from __future__ import annotations
+
+import multiprocessing
+import signal
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+from types import TracebackType
+from typing import Self
+
+from minrl.core.errors import ConfigError
+from minrl.core.signals import REQUESTS
+from minrl.core.values import plural
+from minrl.trainer.config import TrialConfig, is_given
+from minrl.trainer.config.machine import available_cores
+
+POLL_S = 0.2
+
+
+class BaseTraining:
+    """Trains missing base models while the block runs, each in its own process. Leaving the block ends them.
+
+    They start in the order of the trials, as many at once as there are cores (one at a time on a GPU), so that the
+    first trials can run while other base models are trained. Trials do not train them: if two trials waited for one
+    base model and the first was stopped, the second would have to start from the beginning.
+    """
+
+    def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
+        missing = missing_bases(bases, bases_dir)
+        self._waiting = deque(missing.items())
+        self._at_a_time = max(1, min(map(_at_a_time, missing.values()), default=1))
+        self._bases_dir = bases_dir
+        self._running: dict[str, tuple[BaseProcess, Connection]] = {}
+        self._shares = dict.fromkeys(missing, 0.0)
+
+    def __enter__(self) -> Self:
+        self._begin()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
+        for process, _ in self._running.values():
+            process.kill()
+            process.join()
+
+    def progress(self) -> float | None:
+        """The share of completed steps over all base models, or None if all are finished. Also starts the next ones.
+
+        Raises `ConfigError` if a base model cannot be trained with its configuration, because its trials could not
+        start.
+        """
+        for name, (process, receiver) in list(self._running.items()):
+            while receiver.poll():
+                answer = _receive(receiver)
+                if isinstance(answer, float):
+                    self._shares[name] = answer
+                    continue
+                process.join()
+                del self._running[name]
+                if answer is not None:
+                    raise ConfigError(answer)
+                self._shares[name] = 1.0
+                break
+        self._begin()
+        return sum(self._shares.values()) / len(self._shares) if self._running else None
+
+    def _begin(self) -> None:
+        while self._waiting and len(self._running) < self._at_a_time:
+            name, config = self._waiting.popleft()
+            receiver, sender = multiprocessing.Pipe(duplex=False)
+            process = multiprocessing.get_context("spawn").Process(
+                target=_train_base, args=(name, config, self._bases_dir, sender)
+            )
+            process.start()
+            sender.close()
+            self._running[name] = (process, receiver)
+
+
+def _at_a_time(config: TrialConfig) -> int:
+    recipe = config.model.sft if is_given(config.model) else config.model.base
+    return 1 if config.resources.gpus > 0 else available_cores() // recipe.threads
+
+
+def missing_bases(bases: Mapping[str, TrialConfig], bases_dir: Path) -> dict[str, TrialConfig]:
+    """The base models that are not in `bases_dir` yet, by id."""
+    return {name: config for name, config in bases.items() if not (bases_dir / name).is_dir()}
+
+
+def describe_bases(bases: Mapping[str, TrialConfig], bases_dir: Path) -> str | None:
+    """``5 base models, 3 of them to train``; None if there are none, because trials start from given models."""
+    if not bases:
+        return None
+    missing = len(missing_bases(bases, bases_dir))
+    return f"{plural(len(bases), 'base model')}, {missing or 'none'} of them to train"
+
+
+def wait_for_base(folder: Path, stopped: Callable[[], bool]) -> bool:
+    """Waits in a trial's process until its base model exists. Returns False if `stopped` returns True first."""
+    while not folder.is_dir():
+        if stopped():
+            return False
+        time.sleep(POLL_S)
+    return True
+
+
+def _receive(receiver: Connection) -> float | str | None:
+    try:
+        answer: float | str | None = receiver.recv()
+    except EOFError:
+        return "the process that trains the base model died: see what it printed above"
+    return answer
+
+
+def _train_base(name: str, config: TrialConfig, bases_dir: Path, answer: Connection) -> None:
+    """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
+    for request in REQUESTS:  # the driver receives them too, and then ends this process
+        signal.signal(request, signal.SIG_IGN)
+    from minrl.trainer.bases.ensure import ensure_base  # only in this process, because the driver needs no torch
+
+    try:
+        ensure_base(config, bases_dir, lambda step, steps, loss: answer.send(step / steps), name)
+        answer.send(None)
+    except ConfigError as error:
+        answer.send(str(error))
+    except BrokenPipeError:  # the driver was killed, so nothing waits for this base model
+        return

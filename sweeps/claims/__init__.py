@@ -1,0 +1,1 @@
+"""Plans and extends sweeps so that they decide claims."""

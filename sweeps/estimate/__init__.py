@@ -1,0 +1,1 @@
+"""Estimates what a sweep needs: memory, disk, time and shares of GPUs."""

@@ -1,0 +1,1 @@
+"""Takes over finished trials: from archives, from other sweeps, and from earlier releases."""

@@ -1,0 +1,1 @@
+"""What machines share of a sweep, in a folder or in object storage."""

@@ -1,0 +1,145 @@
+"""Which workers a sweep has. Each has a folder in the sweep's folder, with its process and a heartbeat."""
+
+from __future__ import annotations
+
+import os
+import socket
+import threading
+import time
+from contextlib import suppress
+from enum import StrEnum
+from types import TracebackType
+from typing import Any, Self
+from uuid import uuid4
+
+from minrl.core.errors import MachineError
+from minrl.core.files import write_json
+from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
+from minrl.trainer.record.owner import HEARTBEAT_S, REMOTE_SILENCE_S, is_alive
+
+PROCESS = "process.json"  # its time is the worker's newest heartbeat
+LATE_S = 3 * HEARTBEAT_S  # a network file system may show a heartbeat a minute late
+UNHEARD_S = REMOTE_SILENCE_S - 2 * HEARTBEAT_S  # without an answer of the storage
+
+
+class Life(StrEnum):
+    """Whether a worker is there. silent: on another machine, from which no heartbeat was seen lately."""
+
+    alive = "alive"
+    silent = "silent"
+    gone = "gone"
+
+
+class Presence:
+    """This process as a worker of a sweep while the block runs. `folder` is on this machine."""
+
+    def __init__(self, shared: SharedFolder) -> None:
+        self.name = f"{socket.gethostname()}-{os.getpid()}-{uuid4().hex[:8]}"
+        self.folder = shared.path / WORKERS / self.name
+        self._shared, self._ended = shared, threading.Event()
+        self._unheard_since: float | None = None
+        self._thread = threading.Thread(target=self._beat, name="heartbeat of the worker", daemon=True)
+
+    def __enter__(self) -> Self:
+        process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time()}
+        self._shared.create(f"{_place(self.name)}/{PROCESS}", process)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        write_json(self.folder / PROCESS, process)  # also for commands that see only this machine's copy
+        self._thread.start()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
+        self._ended.set()
+        self._thread.join()
+        self._shared.remove(_place(self.name))
+
+    def dismissed(self) -> bool:
+        """Whether other workers have counted this one as gone."""
+        return not (self.folder / PROCESS).exists()
+
+    def unheard(self) -> bool:
+        """Whether other workers may soon count this one as gone, because its heartbeats do not reach them."""
+        since = self._unheard_since
+        return since is not None and time.monotonic() - since > UNHEARD_S
+
+    def _beat(self) -> None:
+        while not self._ended.wait(HEARTBEAT_S):
+            self._unheard_since = self._unheard_since or time.monotonic()
+            with suppress(MachineError, OSError):  # the next heartbeat may succeed
+                try:
+                    self._shared.touch(f"{_place(self.name)}/{PROCESS}")
+                except FileNotFoundError:
+                    self._shared.remove(_place(self.name))
+                    return
+                self._unheard_since = None
+
+
+class Others:
+    """Observes the workers of a sweep.
+
+    A worker on another machine counts as gone after `REMOTE_SILENCE_S` without a new heartbeat. The time is measured
+    here, because the clocks of two machines may differ by more than that. It starts again if this process could not
+    look for a while: the storage may have been unreachable for all workers.
+    """
+
+    def __init__(self, shared: SharedFolder) -> None:
+        self._shared = shared
+        # By worker: its newest heartbeat, when that was first seen here, and whether it followed another one. The first
+        # one that is seen may be hours old.
+        self._heard: dict[str, tuple[float, float, bool]] = {}
+        self._looked_at: dict[str, float] = {}
+
+    def life(self, worker: str) -> Life:
+        try:
+            process, beat = _seen(self._shared, worker)
+        except FileNotFoundError:
+            return Life.gone
+        if process["host"] == socket.gethostname():
+            return Life.alive if is_alive(process["pid"], process["since"]) else Life.gone
+        now = time.monotonic()
+        if worker not in self._heard or beat != self._heard[worker][0]:
+            self._heard[worker] = beat, now, worker in self._heard
+        elif now - self._looked_at[worker] > UNHEARD_S:
+            self._heard[worker] = beat, now, False
+        self._looked_at[worker] = now
+        _, seen_at, followed = self._heard[worker]
+        if now - seen_at >= REMOTE_SILENCE_S:
+            return Life.gone
+        return Life.alive if followed and now - seen_at < LATE_S else Life.silent
+
+    def dismiss(self, worker: str) -> None:
+        """Removes a worker that is gone. If it is still there after all, it notices this, and ends."""
+        self._shared.remove(_place(worker))
+
+
+def workers(shared: SharedFolder) -> list[str]:
+    """The workers that seem to be there, judged by one look. Others may find out more (`Others`)."""
+    return [worker for worker in shared.names(WORKERS) if _seems_alive(shared, worker)]
+
+
+def _seems_alive(shared: SharedFolder, worker: str) -> bool:
+    try:
+        process, beat = _seen(shared, worker)
+    except FileNotFoundError:
+        return False
+    if process["host"] == socket.gethostname():
+        return is_alive(process["pid"], process["since"])
+    return time.time() - beat < REMOTE_SILENCE_S
+
+
+def _seen(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:
+    """A worker's process, and the time of its newest heartbeat. Raises FileNotFoundError if the worker has ended."""
+    file = f"{_place(worker)}/{PROCESS}"
+    return shared.read(file), shared.changed_at(file)
+
+
+def stop_workers(shared: SharedFolder) -> int:
+    """Asks all workers to end after their current step. Returns their number."""
+    found = workers(shared)
+    for worker in found:
+        shared.stop(worker)
+    return len(found)
+
+
+def _place(worker: str) -> str:
+    return f"{WORKERS}/{worker}"

@@ -1,0 +1,215 @@
+"""The folder of a sweep as its workers share it: on a disk that all machines see, or in object storage.
+
+Workers coordinate through small JSON files, each in its own folder. Names are relative to the sweep's folder.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import shutil
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import Any
+from uuid import uuid4
+
+from minrl.core.errors import ConfigError, MachineError
+from minrl.core.files import read_json, write_json
+from minrl.sweeps.ledger import named_sweep
+from minrl.sweeps.plan import PLAN_FILE
+from minrl.sweeps.stopping import STOP_FILE
+from minrl.sweeps.storage.objects import Copy, Storage, changed_at
+from minrl.sweeps.storage.sync import EVERY_S, OWN, is_light
+
+WORKERS = ".workers"  # has a folder for each worker
+ROUNDING_S = 1.0  # of times in object storage
+
+log = logging.getLogger(__name__)
+
+
+class SharedFolder:
+    """A sweep's folder on a disk that all machines see. The disk may lack file locks."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    # --- how workers coordinate ---------------------------------------------------------------------------------------
+
+    def names(self, folder: str) -> list[str]:
+        """The subfolders of `folder`, sorted."""
+        return sorted(path.name for path in (self.path / folder).glob("[!.]*"))
+
+    def read(self, name: str) -> dict[str, Any]:
+        return read_json(self.path / name)
+
+    def changed_at(self, name: str) -> float:
+        """In seconds since the epoch, by the clock of the disk or the storage."""
+        return (self.path / name).stat().st_mtime
+
+    def write(self, name: str, content: Mapping[str, Any]) -> None:
+        write_json(self.path / name, content)
+
+    def create(self, name: str, content: Mapping[str, Any]) -> bool:
+        """Writes a file in a new folder. If several machines try this at the same time, only one gets True."""
+        folder = (self.path / name).parent
+        made = folder.with_name(f".{uuid4().hex}")
+        made.mkdir(parents=True)
+        try:
+            write_json(made / Path(name).name, content)
+            os.rename(made, folder)  # fails if the folder has files, also on disks without locks
+        except OSError:
+            if not folder.exists():
+                raise
+        finally:
+            shutil.rmtree(made, ignore_errors=True)
+        return self.read(name) == content
+
+    def touch(self, name: str) -> None:
+        """Makes a file look new. Raises FileNotFoundError if another machine has removed it."""
+        os.utime(self.path / name)
+
+    def remove(self, folder: str) -> None:
+        shutil.rmtree(self.path / folder, ignore_errors=True)
+
+    def stop(self, worker: str) -> None:
+        """Asks a worker to end after its current step."""
+        (self.path / WORKERS / worker / STOP_FILE).write_text("stop\n")  # in place, see `stop_requested`
+
+    # --- the records of trials ----------------------------------------------------------------------------------------
+
+    def refresh(self) -> None:
+        """Makes what other machines have written visible in `path`.
+
+        An NFS client then looks at the folder again. New files may otherwise be missing for a minute.
+        """
+        with NamedTemporaryFile(dir=self.path, prefix="."):
+            pass
+
+    @contextmanager
+    def followed(self) -> Iterator[None]:
+        """Keeps `path` up to date while the block runs."""
+        yield
+
+    @contextmanager
+    def changing(self, trial: Path, whole: bool = False) -> Iterator[None]:
+        """Shares what the block changes in the folder of a trial that no other machine trains.
+
+        whole: the block also needs checkpoints and models.
+        """
+        yield
+
+    def publish(self, file: Path) -> None:
+        """Shares a file in `path` that this process has written."""
+
+
+class StoredFolder(SharedFolder):
+    """A sweep's folder in object storage. `path` is a copy on this machine, without checkpoints and models."""
+
+    def __init__(self, path: Path, storage: Storage) -> None:
+        super().__init__(path)
+        self._storage, self._copy = storage, Copy(storage, path.name, path, but=OWN)
+        self._turn = threading.RLock()  # one transfer at a time
+
+    def names(self, folder: str) -> list[str]:
+        return sorted({name.partition("/")[0] for name in self._storage.listed(f"{self.path.name}/{folder}")})
+
+    def read(self, name: str) -> dict[str, Any]:
+        content: dict[str, Any] = json.loads(self._storage.read(self._place(name)))
+        return content
+
+    def changed_at(self, name: str) -> float:
+        folder, _, file = self._place(name).rpartition("/")
+        found = self._storage.listed(folder)
+        if file not in found:
+            raise FileNotFoundError(name)
+        return changed_at(found[file])
+
+    def write(self, name: str, content: Mapping[str, Any]) -> None:
+        self._storage.write(self._place(name), json.dumps(content).encode())
+
+    def create(self, name: str, content: Mapping[str, Any]) -> bool:
+        self._storage.create(self._place(name), json.dumps(content).encode())
+        return self.read(name) == content  # the answer to a successful request may have been lost
+
+    def touch(self, name: str) -> None:
+        self.write(name, self.read(name))
+
+    def remove(self, folder: str) -> None:
+        for name in self._storage.listed(self._place(folder)):
+            self._storage.remove(self._place(f"{folder}/{name}"))
+        super().remove(folder)
+
+    def stop(self, worker: str) -> None:
+        self._storage.write(self._place(f"{WORKERS}/{worker}/{STOP_FILE}"), b"stop\n")
+
+    def fetch(self) -> None:
+        """Fetches the records of all trials, before the first `refresh`.
+
+        Raises `ConfigError` if a trial has continued here without the storage, which has older files or none.
+        """
+        there = self._storage.listed(self.path.name)
+        for file in self.path.glob("*/status.json"):
+            found = there.get(f"{file.parent.name}/{file.name}")
+            if found is None or file.stat().st_mtime > changed_at(found) + ROUNDING_S:
+                raise ConfigError(f"{file.parent} is newer than in {self._storage.uri}: choose another --runs-dir")
+        self.refresh()
+
+    def refresh(self) -> None:
+        with self._turn:
+            self._copy.pull(is_light)
+        for worker in super().names(WORKERS):  # of this machine
+            stop_file = f"{WORKERS}/{worker}/{STOP_FILE}"
+            with suppress(FileNotFoundError):
+                self._storage.fetch(self._place(stop_file), self.path / stop_file)
+
+    @contextmanager
+    def followed(self) -> Iterator[None]:
+        ended = threading.Event()
+
+        def follow() -> None:
+            while not ended.wait(EVERY_S):
+                try:
+                    self.refresh()
+                except (MachineError, OSError) as error:  # the disk may be full for a moment
+                    log.warning("%s", error)
+
+        thread = threading.Thread(target=follow, name="fetches records of trials", daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            thread.join()
+            self.refresh()
+
+    @contextmanager
+    def changing(self, trial: Path, whole: bool = False) -> Iterator[None]:
+        with self._turn:
+            copy = Copy(self._storage, self._place(trial.name), trial)
+            copy.pull(lambda name: whole or is_light(name))
+            yield
+            copy.push()
+            self.refresh()
+
+    def publish(self, file: Path) -> None:
+        self._storage.send(file, self._place(file.relative_to(self.path).as_posix()))
+
+    def _place(self, name: str) -> str:
+        return f"{self.path.name}/{name}"
+
+
+def find_shared(sweep: str, runs_dir: Path, uri: str | None) -> SharedFolder:
+    """The folder of an existing sweep; with `uri`, of one in object storage, whose records are then in `runs_dir`."""
+    if uri is None:
+        return SharedFolder(runs_dir / named_sweep(sweep, runs_dir))
+    storage = Storage(uri)
+    with storage.marker():
+        if not storage.exists(f"{sweep}/{PLAN_FILE}"):
+            raise ConfigError(f"no sweep {sweep!r} in {uri}")
+    shared = StoredFolder(runs_dir / sweep, storage)
+    shared.fetch()
+    return shared

@@ -1,0 +1,93 @@
+"""Synchronises the driver's runs folder with object storage: sends plans and base models, and fetches results."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Iterable
+from pathlib import Path
+from types import TracebackType
+from typing import Self
+
+from minrl.core.errors import MachineError
+from minrl.sweeps.stopping import STOP_FILE, stop_requested
+from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.sweeps.storage.trial import BASES, STOP_OBJECT, fetch_base, has_base, send_base
+from minrl.trainer.record.directory import POLICIES
+from minrl.trainer.record.stop_request import STOP
+
+log = logging.getLogger(__name__)
+
+EVERY_S = 2.0
+HEAVY = ("checkpoints", "policy", POLICIES, "output", "abandoned")  # folders that are fetched only at the end
+OWN = ("figures",)  # subfolders that are not synchronised, because only the driver's machine uses them
+
+
+class StorageSync:
+    """Synchronises a sweep's folder with storage while the block runs. Call `bring` first to get earlier results."""
+
+    def __init__(self, storage: Storage, sweep_dir: Path) -> None:
+        self._storage, self._sweep_dir = storage, sweep_dir
+        self._copy = Copy(storage, sweep_dir.name, sweep_dir, but=OWN)
+        self._bases: set[str] = set()
+        self._stopped: set[str] = set()  # trials whose stop request is already in the storage
+        self._ended = threading.Event()
+        self._thread = threading.Thread(target=self._follow, daemon=True)
+
+    def bring(self) -> None:
+        """Fetches results of earlier submissions, for example from another machine or after the driver was killed.
+
+        Files that are newer here stay unchanged: their trials have continued without the storage.
+        """
+        self._copy.pull(over_newer=False)
+
+    def begin(self, bases: Iterable[str]) -> Self:
+        """Prepares trials that start from these base models. Existing ones are fetched."""
+        self._bases = {name for name in bases if not self._brought(name)}
+        return self
+
+    def __enter__(self) -> Self:
+        self._storage.remove(f"{self._sweep_dir.name}/{STOP_OBJECT}")
+        self._copy.push()
+        self._copy.settle()
+        self._thread.start()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
+        self._ended.set()
+        self._thread.join()
+        self._copy.pull()
+
+    def _brought(self, name: str) -> bool:
+        bases_dir = self._sweep_dir.parent / BASES
+        return fetch_base(self._storage, name, bases_dir) and has_base(self._storage, name)
+
+    def _follow(self) -> None:
+        asked = False
+        while not self._ended.wait(EVERY_S):
+            try:
+                if not asked and stop_requested(self._sweep_dir / STOP_FILE):
+                    self._storage.write(f"{self._sweep_dir.name}/{STOP_OBJECT}", b"")
+                    asked = True
+                self._send_requests()
+                self._send_bases()
+                self._copy.pull(is_light)
+            except (MachineError, OSError) as error:  # also for a full disk, because a stop request must still be sent
+                log.warning("%s", error)
+
+    def _send_requests(self) -> None:
+        """Copies requests to stop a trial to the storage, where the trial's node looks for them."""
+        for file in self._sweep_dir.glob(f"*/{STOP}"):
+            if (trial := file.parent.name) not in self._stopped:
+                self._storage.send(file, f"{self._sweep_dir.name}/{trial}/{STOP}")
+                self._stopped.add(trial)
+
+    def _send_bases(self) -> None:
+        for name in [name for name in self._bases if (self._sweep_dir.parent / BASES / name).is_dir()]:
+            send_base(self._storage, name, self._sweep_dir.parent / BASES)
+            self._bases.remove(name)
+
+
+def is_light(name: str) -> bool:
+    """Whether a file is a record of a trial, not a checkpoint or a model."""
+    return not {*HEAVY} & {*name.split("/")}

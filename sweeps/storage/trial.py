@@ -1,0 +1,138 @@
+"""The folder that a trial writes to: the shared runs folder, or its node's disk, which is synchronised with storage."""
+
+from __future__ import annotations
+
+import glob
+import hashlib
+import os
+import shutil
+import socket
+import tempfile
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from minrl.core.files import atomic_folder
+from minrl.sweeps.bases import wait_for_base
+from minrl.sweeps.stopping import stop_requested
+from minrl.sweeps.storage.objects import Copy, Storage, Uploader
+from minrl.trainer.record.log import LOG_FILE
+from minrl.trainer.record.owner import HEARTBEAT_S, is_alive, wait_until_left
+from minrl.trainer.record.stop_request import STOP
+
+SCRATCH = "MINRL_SCRATCH"  # sets a folder on a node's fast disk; by default the system's temporary folder
+BASES = ".bases"
+READY = ".ready"  # appended to a base model's name when all of its files are in storage
+STOP_OBJECT = "stop"  # within the sweep's folder
+ASKED_S = 1.0  # interval for checking whether to stop, and whether a base model is ready
+
+
+class TrialStorage:
+    """The folders of a trial and of base models, on a disk that all nodes and the driver share."""
+
+    def __init__(self, path: Path, bases_dir: Path, stop_file: Path) -> None:
+        self.path, self.bases_dir, self._stop_file = path, bases_dir, stop_file
+
+    def stopped(self) -> bool:
+        return stop_requested(self._stop_file)
+
+    def prepare(self, base: str | None) -> bool:
+        """Waits until the trial can start here; False if it has to stop first. `base` is a base model to wait for."""
+        if base is not None and not wait_for_base(self.bases_dir / base, self.stopped):
+            return False
+        return wait_until_left(self.path, self.stopped)
+
+    def keep(self) -> None:
+        """Saves what the trial has written so far, so that it survives the node."""
+
+    def leave(self) -> None:
+        """Call this when the trial writes nothing more."""
+
+
+class SyncedTrialStorage(TrialStorage):
+    """Both folders on the node's own disk, synchronised with `storage`. There the trial's folder is called `name`."""
+
+    def __init__(self, storage: Storage, name: str, stop_file: Path) -> None:
+        place = Path(os.environ.get(SCRATCH, tempfile.gettempdir()), f"minrl-{os.getuid()}")
+        place /= hashlib.sha256(storage.uri.encode()).hexdigest()[:12]
+        _clear(place)
+        super().__init__(place / f"{socket.gethostname()}:{os.getpid()}" / name, place / BASES, stop_file)
+        self._storage, self._name = storage, name
+        self._stop_name = f"{name.partition('/')[0]}/{STOP_OBJECT}"
+        self._copy = Copy(storage, name, self.path)
+        self._stopped, self._asked_at = False, -ASKED_S
+        self._keeper: Uploader | None = None
+        with suppress(FileNotFoundError):
+            storage.fetch(f"{name}/{LOG_FILE}", self.path / LOG_FILE)  # new lines are appended to it
+
+    def stopped(self) -> bool:
+        if super().stopped():  # by a process on this machine
+            return True
+        if not self._stopped and time.monotonic() >= self._asked_at + ASKED_S:
+            self._stopped, self._asked_at = self._storage.exists(self._stop_name), time.monotonic()
+            if self._keeper is not None and not (self.path / STOP).exists():
+                with suppress(FileNotFoundError):  # no user has stopped this trial
+                    self._storage.fetch(f"{self._name}/{STOP}", self.path / STOP)
+        return self._stopped
+
+    def prepare(self, base: str | None) -> bool:
+        while base is not None and not fetch_base(self._storage, base, self.bases_dir):
+            if self.stopped():
+                return False
+            time.sleep(ASKED_S)
+        self._copy.pull(_but_the_log)  # includes the last heartbeat of the trial's previous owner
+        if not wait_until_left(self.path, self.stopped):
+            return False
+        self._copy.pull(_but_the_log)  # what the previous owner may have written since
+        # A step may take longer than the time after which an owner counts as dead.
+        self._keeper = Uploader(self._copy, HEARTBEAT_S)
+        return True
+
+    def keep(self) -> None:
+        if self._keeper is not None:  # otherwise the trial has not started here
+            self._keeper.ask()
+
+    def leave(self) -> None:
+        if self._keeper is not None:
+            keeper, self._keeper = self._keeper, None
+            keeper.end()
+            shutil.rmtree(self.path, ignore_errors=True)
+
+
+def _clear(place: Path) -> None:
+    """Removes folders of killed processes on this machine."""
+    for folder in place.glob(f"{glob.escape(socket.gethostname())}:*"):
+        if not is_alive(int(folder.name.rpartition(":")[2])):
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+def _but_the_log(name: str) -> bool:
+    return name != LOG_FILE
+
+
+def has_base(storage: Storage, name: str) -> bool:
+    """Whether all files of a base model are in storage."""
+    return storage.exists(f"{BASES}/{name}{READY}")
+
+
+def fetch_base(storage: Storage, name: str, bases_dir: Path) -> bool:
+    """Whether the base model is in `bases_dir`, or was in `storage` and has been fetched."""
+    folder = bases_dir / name
+    if folder.is_dir():
+        return True
+    if not has_base(storage, name):
+        return False
+    try:
+        with atomic_folder(folder) as half:
+            Copy(storage, f"{BASES}/{name}", half).pull()
+    except OSError:
+        if not folder.is_dir():  # another trial on this node was faster
+            raise
+    return True
+
+
+def send_base(storage: Storage, name: str, bases_dir: Path) -> None:
+    """Sends a base model to storage if it is not there yet."""
+    if not has_base(storage, name):
+        Copy(storage, f"{BASES}/{name}", bases_dir / name).push()
+        storage.write(f"{BASES}/{name}{READY}", b"")

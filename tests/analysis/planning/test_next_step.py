@@ -1,0 +1,169 @@
+"""The size of a study that finds the relevant difference, and the steps that come before any such plan."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import numpy as np
+import pandas as pd
+import pytest
+from rich.console import Console
+
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from minrl.analysis.claims.chances import next_step
+from minrl.analysis.claims.sentences import corrected_p, sentence
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.analysis.compare.pairs import Differences
+from minrl.analysis.compare.width import Width, Widths
+from minrl.analysis.judging.judge import judge
+from minrl.analysis.measures.cost import cost_of
+from minrl.analysis.measures.evaluation_time import SAMPLING
+from minrl.analysis.planning.next_step import _noise, _plans, detectable, with_next_steps
+from minrl.analysis.report.terminal import overview
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.slices import of_seeds
+from minrl.analysis.statistics.components import Components
+from minrl.analysis.statistics.power import power_t, units_expected
+from minrl.core import keys
+from tests.analysis.conftest import SCORE
+
+if TYPE_CHECKING:
+    from tests.analysis.conftest import Planted
+
+
+@pytest.fixture
+def runs(planted: Planted) -> Runs:
+    """Six seeds whose spread is too large to decide: a trial takes 57 seconds, and is evaluated again a day later."""
+    made = planted({"grpo": {}, "mine": {SCORE: 0.005}}, range(6), noise=0.02, sweep="ours")
+    place = {run: number for number, run in enumerate(made.runs["run_id"])}
+    seconds = made.metrics["run_id"].map(place) * 60 + made.metrics["step"] * 3
+    times = pd.Timestamp(0, tz="UTC") + pd.to_timedelta(seconds, unit="s")
+    later = made.metrics["key"].eq(SCORE) & made.metrics["step"].eq(20)
+    times = times.mask(later, times + pd.Timedelta(days=1))
+    return replace(made, metrics=made.metrics.assign(timestamp=times), plan={"file": "ours.yaml", "variants": {}})
+
+
+def decided(runs: Runs, endpoint: str = "end_score") -> ClaimVerdict:
+    tests = (Comparison(endpoint, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01),)
+    catalogue = Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "They are equal.", tests),))
+    [verdict] = with_next_steps(judge([runs], catalogue), [runs], catalogue)
+    return verdict
+
+
+@pytest.fixture
+def noisy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nine tenths of the variance of every interval are noise, of 4 responses to each problem."""
+
+    def of(self: Widths, endpoint: str, pairs: Differences, about: object = None) -> Width:
+        variance = float(np.var(pairs.values, ddof=1)) / len(pairs.values)
+        return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96)
+
+    monkeypatch.setattr(Widths, "of", of)
+
+
+def test_a_claim_that_needs_many_seeds_gets_no_command(runs: Runs) -> None:
+    verdict = decided(runs)
+    assert verdict.needed is not None
+    assert verdict.needed[0] > 40
+    assert (verdict.more_seeds, verdict.needed_if_reevaluated) == (None, None)
+    assert "already excluded" in next_step(verdict)
+    assert str(verdict.needed[0]) not in next_step(verdict)
+
+
+@pytest.mark.usefixtures("noisy")
+def test_fewer_seeds_are_enough_with_a_better_evaluation(runs: Runs) -> None:
+    """60 of 64 parts of the noise go."""
+    verdict = decided(runs)
+    sd = float(verdict.findings[0].pairs.values.std(ddof=1))
+    assert verdict.needed_if_reevaluated == units_expected(0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64)
+    assert "90% of the variance is evaluation noise" in next_step(verdict)
+    found = detectable(verdict, runs, cost_of(runs), 64, 10)
+    assert power_t(found, sd * (0.1 + 0.9 * 4 / 64) ** 0.5, 10, 0.025) == pytest.approx(0.8)
+
+
+@pytest.mark.usefixtures("noisy")
+@pytest.mark.parametrize(("seconds", "responses"), [(0.01, 256), (0.2, 64), (2.0, 16), (1000.0, 0)])
+def test_the_cheapest_plan_depends_on_how_long_an_evaluation_takes(seconds: float, responses: int, runs: Runs) -> None:
+    """seconds: in which one trial draws 4 responses to each problem after training, in half of the logged time."""
+    times = runs.metrics[runs.metrics["key"] == SCORE].assign(key=keys.timing("evaluate"), value=seconds / SAMPLING)
+    settings = runs.runs.assign(**{"evaluation.k": 4, "heldout": 96})
+    timed = replace(runs, metrics=pd.concat([runs.metrics, times]), runs=settings)
+    cost = cost_of(timed)
+    assert (cost.training, cost.response) == pytest.approx((2 * 57, 2 * seconds / 4))
+    verdict = decided(timed)
+    best = min(_plans(verdict, timed, cost))
+    assert best.responses == responses
+    assert verdict.needed_if_reevaluated == (best.units if responses else None)
+
+
+@pytest.mark.usefixtures("noisy")
+def test_new_seeds_lack_the_responses_that_old_ones_got_later(runs: Runs) -> None:
+    """Trials of this sweep give 1 response to each problem. The tested ones were evaluated again, with 4."""
+    final = runs.metrics[runs.metrics["key"] == SCORE].assign(key="final/all/average_at_4")
+    later = replace(
+        runs, metrics=pd.concat([runs.metrics, final]), runs=runs.runs.assign(**{"evaluation.final_k": 1}), source=""
+    )
+    verdict = decided(later)
+    [finding] = verdict.findings
+    assert finding.comparison.endpoint == "final_score"
+    assert finding.measured is not None
+    found = _noise(finding, later, 0, 0)
+    assert (found.variance, found.left) == pytest.approx((0.9 * float(finding.measured.found.sd) ** 2, 4))
+
+
+def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With 64 responses to 192 problems, not 4 to 96, 1/32 of the responses' variance is left, 1/2 of the problems'."""
+    variance = 1e-4
+    parts = Components(0.6 * variance, 0.3 * variance, 0.1 * variance, 0.0)
+    monkeypatch.setattr(Widths, "of", lambda *_: Width(parts, 4, 96))
+    settings = {"heldout": 96, "task.params.heldout_problems": 192, "evaluation.k": 4}
+    verdict = decided(replace(runs, runs=runs.runs.assign(**settings)))
+    found = _noise(verdict.findings[0], runs, 64, 192)
+    assert (found.variance, found.left) == pytest.approx((0.9 * variance * 6, (0.6 / 32 + 0.3 / 2) / 0.9))
+
+
+@pytest.mark.usefixtures("noisy")
+def test_a_claims_file_that_names_the_late_accuracy_gains_nothing_from_it(runs: Runs) -> None:
+    verdict = decided(runs, "score")
+    assert verdict.needed_if_reevaluated is None
+    assert "reevaluate" not in next_step(verdict)
+
+
+def test_two_seeds_are_no_spread_to_plan_from(runs: Runs) -> None:
+    few = replace(runs, runs=runs.runs[runs.runs["seed"] < 2])
+    verdict = decided(few)
+    assert verdict.needed is None
+    assert verdict.more_seeds == "`minrl sweep ours.yaml --add-seeds 2-5` for about 8 min"
+    console = Console(width=200, record=True)
+    console.print(overview([verdict], 80))
+    printed = console.export_text()
+    assert "for a first test:\n  minrl sweep ours.yaml --add-seeds 2-5" in printed
+    assert "1 claim: 1 undecided" in printed
+
+
+def test_a_claim_with_too_few_runs_for_a_test_has_no_p(runs: Runs) -> None:
+    few = replace(runs, runs=runs.runs[runs.runs["seed"] < 2])
+    assert corrected_p(decided(few)) == "-"
+    assert corrected_p(decided(runs)) != "-"
+
+
+def with_planned_seeds(runs, seeds, variant="mine"):
+    """The runs, in a sweep that also plans these seeds of one variant."""
+    begun = runs.runs[["variant", "seed", "trial_id"]].to_dict("records")
+    left = [{"variant": variant, "seed": seed, "trial_id": f"left-{seed}"} for seed in seeds]
+    trials = [{**trial, "axes": {}, "steps": 20} for trial in (*begun, *left)]
+    return replace(runs, plan={**runs.plan, "trials": trials})
+
+
+@pytest.mark.parametrize("done", [2, 6])
+def test_an_unfinished_sweep_is_finished_before_seeds_are_added(runs, done):
+    verdict = decided(with_planned_seeds(of_seeds(runs, range(done)), range(done, 10)))
+    assert verdict.outlook is None
+    assert sentence(verdict).endswith("Finish the planned trials first: `minrl sweep ours.yaml`.")
+    assert "add seeds" not in sentence(verdict)
+
+
+def test_trials_that_the_claim_does_not_use_need_not_be_finished(runs):
+    assert decided(with_planned_seeds(runs, range(6), variant="other")).outlook
+    assert decided(of_seeds(with_planned_seeds(runs, []), range(2, 6))).outlook

@@ -1,0 +1,78 @@
+"""Locks, on a file system that has them and on one that has none, such as Lustre mounted with ``noflock``."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import tempfile
+from pathlib import Path
+from typing import IO
+
+import pytest
+
+from minrl.core.locks import lock, locked
+from minrl.sweeps.repair.leftovers import SweepRunningError, joined
+from minrl.sweeps.repair.leftovers import locked as sweep_locked
+from minrl.trainer.bases.kept import made_once
+from minrl.trainer.record.owner import owned
+
+
+@pytest.fixture(params=["flock", "noflock"])
+def shared(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A folder with locks, and one in which `flock` fails as on Lustre. Other folders of the machine have locks."""
+    folder, here = tmp_path / "shared", tmp_path / "tmp"
+    folder.mkdir()
+    here.mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(here))
+    if request.param == "noflock":
+        flock = fcntl.flock
+
+        def of_lustre(file: int | IO[str], operation: int) -> None:
+            number = file if isinstance(file, int) else file.fileno()
+            if Path(os.readlink(f"/proc/self/fd/{number}")).is_relative_to(folder):
+                raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+            flock(number, operation)
+
+        monkeypatch.setattr(fcntl, "flock", of_lustre)
+    return folder
+
+
+def test_a_lock_excludes_others_until_the_block_ends(shared: Path) -> None:
+    with locked(shared / "new" / "lock"):
+        with pytest.raises(BlockingIOError), locked(shared / "new" / "lock", wait=False):
+            pass
+        with locked(shared / "other", wait=False):
+            pass
+    with locked(shared / "new" / "lock", wait=False) as file:
+        assert Path(file.name) == shared / "new" / "lock"
+
+
+def test_a_file_system_without_locks_is_reported(shared: Path, request: pytest.FixtureRequest) -> None:
+    with open(shared / "lock", "w") as file:
+        assert lock(file, wait=True) == ("noflock" not in request.node.name)
+
+
+def test_a_sweep_is_submitted_once_at_a_time(shared: Path) -> None:
+    with sweep_locked(shared / "sweep"):
+        assert (shared / "sweep" / ".lock").read_text().split()[0] == str(os.getpid())
+        with pytest.raises(SweepRunningError), sweep_locked(shared / "sweep"):
+            pass
+    with sweep_locked(shared / "sweep"):
+        pass
+
+
+def test_workers_share_a_sweep_but_not_with_a_driver(shared: Path) -> None:
+    sweep, cannot_join = shared / "sweep", pytest.raises(SweepRunningError, match="which workers cannot join")
+    with joined(sweep), joined(sweep), pytest.raises(SweepRunningError), sweep_locked(sweep):
+        pass
+    with sweep_locked(sweep), cannot_join, joined(sweep):
+        pass
+
+
+def test_a_base_model_is_made_and_a_trial_owned(shared: Path) -> None:
+    made = made_once(shared / "base", "base model", lambda folder: (folder / "x").touch())
+    assert (made / "x").exists()
+    with owned(shared / "trial"):
+        (shared / "trial" / "x").touch()
+    assert (shared / "trial" / "x").exists()

@@ -1,0 +1,242 @@
+"""A folder and its copy in storage: a folder of this machine's, and in the long layer a server that speaks S3."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+from fsspec.implementations.local import LocalFileSystem
+
+from minrl.core.errors import ConfigError, MachineError
+from minrl.sweeps.stopping import STOP_FILE
+from minrl.sweeps.storage import objects as module
+from minrl.sweeps.storage import trial as trial_storage
+from minrl.sweeps.storage.objects import Copy, Storage, Uploader
+from minrl.sweeps.storage.sync import StorageSync
+from minrl.trainer.record.stop_request import request_stop, requested_stop
+from tests.sweeps.object_store import BUCKET, Store, object_store
+
+
+@pytest.fixture(scope="module")
+def store() -> Iterator[Store]:
+    """A server that speaks S3."""
+    with object_store() as store:
+        yield store
+
+
+@pytest.fixture
+def in_store(store: Store, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Storage:
+    """A place in it that no other test has."""
+    for name, value in store.surroundings.items():
+        monkeypatch.setenv(name, value)
+    return Storage(f"{BUCKET}/{tmp_path.name}/mine")
+
+
+@pytest.fixture(params=["a folder", pytest.param("S3", marks=pytest.mark.long)])
+def storage(request: pytest.FixtureRequest, tmp_path: Path) -> Storage:
+    if request.param == "a folder":
+        return Storage(f"file://{tmp_path}/storage")
+    found: Storage = request.getfixturevalue("in_store")
+    return found
+
+
+def write(folder: Path, **files: str) -> None:
+    for name, text in files.items():
+        file = folder / name.replace("__", "/")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+
+
+def contents(folder: Path) -> dict[str, str]:
+    return {file.relative_to(folder).as_posix(): file.read_text() for file in folder.rglob("*") if file.is_file()}
+
+
+def contents_there(storage: Storage, name: str, folder: Path) -> dict[str, str]:
+    Copy(storage, name, folder).pull()
+    return contents(folder)
+
+
+def test_a_folder_goes_on_elsewhere_as_it_was_left(storage: Storage, tmp_path: Path) -> None:
+    here, there = Copy(storage, "s/t", tmp_path / "a"), Copy(storage, "s/t", tmp_path / "b")
+    write(tmp_path / "a", one="1", checkpoints__step_1__x="old", checkpoints__step_2__x="new")
+    here.push()
+    there.pull()
+    assert contents(tmp_path / "b") == contents(tmp_path / "a")
+    (tmp_path / "a" / "checkpoints" / "step_1" / "x").unlink()
+    write(tmp_path / "a", one="2", two="é")
+    here.push()
+    there.pull()
+    assert contents(tmp_path / "b") == {"one": "2", "two": "é", "checkpoints/step_2/x": "new"}
+    write(tmp_path / "b", one="3")
+    there.push()
+    third = Copy(storage, "s/t", tmp_path / "c")
+    third.pull(lambda name: not name.startswith("checkpoints"))
+    assert contents(tmp_path / "c") == {"one": "3", "two": "é"}
+    assert storage.listed("s/t").keys() == {"one", "two", "checkpoints/step_2/x"}
+
+
+def test_a_request_to_stop_one_trial_reaches_its_node(
+    storage: Storage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(trial_storage.SCRATCH, str(tmp_path / "node"))
+    monkeypatch.setattr(trial_storage, "ASKED_S", 0.0)
+    trial = trial_storage.SyncedTrialStorage(storage, "mine/grpo-seed0", tmp_path / STOP_FILE)
+    assert trial.prepare(None)
+    assert (trial.stopped(), requested_stop(trial.path)) == (False, None)
+    request_stop(tmp_path / "mine" / "grpo-seed0", "empty answers")
+    StorageSync(storage, tmp_path / "mine")._send_requests()
+    assert (trial.stopped(), requested_stop(trial.path)) == (False, "empty answers"), "the sweep continues"
+    trial.leave()
+
+
+def test_only_what_has_changed_is_sent_or_fetched(
+    storage: Storage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    moved: list[str] = []
+    for way in ("send", "fetch"):
+        real = getattr(Storage, way)
+
+        def told(self: Storage, *arguments: Path | str, real: object = real) -> None:
+            moved.append(next(each for each in arguments if isinstance(each, str)))
+            real(self, *arguments)  # type: ignore[operator]
+
+        monkeypatch.setattr(Storage, way, told)
+    here, there = Copy(storage, "t", tmp_path / "a"), Copy(storage, "t", tmp_path / "b")
+    write(tmp_path / "a", **{"trial.json": "1", "status.json": "1", "samples__x": "1", "metrics.jsonl": "1"})
+    here.push()
+    assert moved == ["t/metrics.jsonl", "t/samples/x", "t/status.json", "t/trial.json"], "a part of them is a record"
+    here.settle()
+    moved.clear()
+    here.push()
+    here.pull()
+    assert moved == []
+    there.pull()
+    write(tmp_path / "a", **{"status.json": "2"})
+    moved.clear()
+    here.push()
+    there.pull()
+    assert moved == ["t/status.json"] * 2
+
+
+def test_what_went_on_here_without_the_storage_stays(storage: Storage, tmp_path: Path) -> None:
+    here = Copy(storage, "t", tmp_path / "a")
+    write(tmp_path / "a", one="old", two="old")
+    here.push()
+    write(tmp_path / "a", one="new")
+    tomorrow = time.time() + 86400
+    os.utime(tmp_path / "a" / "one", (tomorrow, tomorrow))
+    other = Copy(storage, "t", tmp_path / "a")  # of a later process, which has seen neither
+    other.pull(over_newer=False)
+    assert contents(tmp_path / "a") == {"one": "new", "two": "old"}
+    other.push()
+    assert contents_there(storage, "t", tmp_path / "b") == {"one": "new", "two": "old"}
+
+
+# What gcsfs, s3fs, adlfs and a local folder return about a file of 2026-01-01, 12:00 UTC.
+NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
+DETAILS = {
+    "gs": {"updated": "2026-01-01T12:00:00.000Z", "mtime": NOON, "etag": "1"},
+    "s3": {"LastModified": NOON, "ETag": "1"},
+    "abfs": {"last_modified": NOON, "etag": "1"},
+    "file": {"mtime": NOON.timestamp()},
+}
+
+
+@pytest.mark.parametrize("service", DETAILS)
+def test_a_file_that_changed_here_later_than_there_stays(
+    service: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    storage = Storage(f"file://{tmp_path}/storage")
+    storage.write("t/newer", b"old")
+    storage.write("t/older", b"new")
+    monkeypatch.setattr(Storage, "listed", lambda *_: dict.fromkeys(("newer", "older"), DETAILS[service]))
+    write(tmp_path / "a", newer="new", older="old")
+    for name, hours in (("newer", 1), ("older", -1)):
+        os.utime(tmp_path / "a" / name, (NOON.timestamp() + 3600 * hours,) * 2)
+    Copy(storage, "t", tmp_path / "a").pull(over_newer=False)
+    assert contents(tmp_path / "a") == {"newer": "new", "older": "new"}
+    assert (tmp_path / "a" / "older").stat().st_mtime == NOON.timestamp()
+
+
+def test_denied_access_shows_the_text_of_the_service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def deny(*_: object) -> None:
+        raise PermissionError("The provided token has expired.")  # as s3fs raises it: no number and no file
+
+    monkeypatch.setattr(LocalFileSystem, "pipe_file", deny)
+    with pytest.raises(MachineError, match=r"denied access \(The provided token has expired\.\)"):
+        Storage(f"file://{tmp_path}/storage").write("x", b"1")
+
+
+def test_a_folder_is_sent_while_it_is_written_to(storage: Storage, tmp_path: Path) -> None:
+    keeper = Uploader(Copy(storage, "t", tmp_path / "a"), every_s=30)
+    for step in range(20):
+        write(tmp_path / "a", **{"metrics.jsonl": "x" * step, f"checkpoints/step_{step}": "x"})
+        keeper.ask()
+        time.sleep(0.01)
+        (tmp_path / "a" / "checkpoints" / f"step_{step}").unlink()
+    write(tmp_path / "a", last="1")
+    keeper.end()
+    assert storage.listed("t").keys() == {"metrics.jsonl", "last"}
+
+
+def test_files_of_its_own_stay_where_they_are(storage: Storage, tmp_path: Path) -> None:
+    write(tmp_path / "a", figures__x="1", _lock="1", y="1")
+    (tmp_path / "a" / "_lock").rename(tmp_path / "a" / ".lock")
+    Copy(storage, "t", tmp_path / "a", but={"figures"}).push()
+    assert storage.listed("t").keys() == {"y"}
+
+
+@pytest.mark.long
+def test_a_server_that_comes_back_has_lost_nobody(
+    store: Store, in_store: Storage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tries: list[float] = []
+
+    def come_back(seconds: float) -> None:
+        """Takes the place of waiting between two tries."""
+        tries.append(seconds)
+        if len(tries) == 2:
+            store.toggle()
+
+    monkeypatch.setattr(module.time, "sleep", come_back)
+    store.toggle()
+    in_store.write("x", b"1")
+    assert len(tries) == 2
+    assert in_store.exists("x")
+    monkeypatch.setattr(module, "PATIENCE_S", 0)
+    store.toggle()
+    try:
+        with pytest.raises(MachineError, match="the storage has not answered"):
+            in_store.exists("x")
+    finally:
+        store.toggle()
+
+
+@pytest.mark.long
+def test_of_several_machines_one_creates_an_object(in_store: Storage) -> None:
+    in_store.check_exclusive()
+    assert [in_store.create("x", content) for content in (b"1", b"2")] == [True, False]
+    assert in_store.read("x") == b"1"
+
+
+def test_a_storage_whose_package_is_not_there_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "adlfs", None)
+    with pytest.raises(ConfigError, match=r"--storage abfs://x/y needs adlfs: .*install adlfs"):
+        Storage("abfs://x/y").marker().__enter__()
+
+
+@pytest.mark.long
+def test_an_address_that_cannot_be_written_to_is_refused_in_a_line(in_store: Storage, tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    for uri in ("s3://no-such-bucket/x", "nonsense://x", f"file://{tmp_path}/file/x"):
+        with pytest.raises(ConfigError, match=f"--storage {uri} cannot be written to") as error, Storage(uri).marker():
+            pass
+        assert "\n" not in str(error.value)
+    with in_store.marker() as address:
+        assert address.startswith(f"{in_store.uri}/.minrl-seen")
+    assert not Storage(BUCKET).listed(tmp_path.name)

@@ -1,0 +1,133 @@
+"""The average of the weights: its value, that training does not notice it, and that it survives every kind of end."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from itertools import islice
+from pathlib import Path
+
+import pytest
+import torch
+from safetensors.torch import load_file
+from torch import Tensor
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.evaluation.policy import evaluate_policy
+from minrl.trainer.evaluation.size import Size
+from minrl.trainer.record.directory import AVERAGED_POLICY, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.record.reevaluation import all_lines, final_metrics
+from minrl.trainer.record.stop_request import request_stop
+from minrl.trainer.record.sums import changed
+from minrl.trainer.run import run_trial
+from tests.conftest import Minrl
+
+Train = Callable[..., TrialRecord]
+AVERAGING = ("evaluation.final_k=4", "evaluation.average_power=2", "trainer.keep_policy_every=1")
+
+
+@pytest.fixture(scope="module")
+def train(tiny_config: Callable[..., TrialConfig], bases_dir: Path) -> Train:
+    """Runs a trial of three steps in `path`, or interrupts it after step `until`."""
+
+    def run(path: Path, *overrides: str, until: int | None = None) -> TrialRecord:
+        config = tiny_config(*AVERAGING, *overrides)
+        trial = run_trial(config, TrialIdentity("sweep", "grpo", 0, trial_id(config)), path, bases_dir, tracking=None)
+        list(islice(trial, None if until is None else until + 1))
+        trial.close()
+        return TrialRecord(path)
+
+    return run
+
+
+@pytest.fixture(scope="module")
+def undisturbed(train: Train, tmp_path_factory: pytest.TempPathFactory) -> TrialRecord:
+    return train(tmp_path_factory.mktemp("undisturbed") / "trial")
+
+
+def weights(record: TrialRecord, folder: str, file: str = "model.safetensors") -> dict[str, Tensor]:
+    return load_file(record.path / folder / file)
+
+
+def results(record: TrialRecord) -> list[dict[str, float]]:
+    return [{k: v for k, v in line.metrics.items() if not keys.is_machine_metric(k)} for line in all_lines(record)]
+
+
+def assert_average(record: TrialRecord, shares: dict[str, float], file: str = "model.safetensors") -> None:
+    """The averaged policy is the sum of these folders' weights times their shares, and not the last policy."""
+    found, last = weights(record, AVERAGED_POLICY, file), weights(record, "policy", file)
+    parts = [(share, weights(record, folder, file)) for folder, share in shares.items()]
+    for name, weight in found.items():
+        torch.testing.assert_close(weight, sum(share * each[name] for share, each in parts), rtol=0, atol=1e-6)
+    assert max((found[name] - last[name]).abs().max() for name in found) > 1e-4
+
+
+OF_THREE = {"policies/step_1": 1 / 9, "policies/step_2": 3 / 9, "policy": 5 / 9}  # (t^2 - (t - 1)^2) / 3^2
+
+
+def test_the_steps_have_shares_by_the_power(undisturbed: TrialRecord) -> None:
+    assert_average(undisturbed, OF_THREE)
+    assert final_metrics(undisturbed)[keys.AVERAGE_POWER] == 2
+    assert changed(undisturbed.path) == []
+
+
+def test_training_and_the_last_policy_do_not_change(train: Train, undisturbed: TrialRecord, tmp_path: Path) -> None:
+    plain = train(tmp_path, "evaluation.average_power=null")
+    *steps, final = results(undisturbed)
+    assert results(plain) == [*steps, {key: value for key, value in final.items() if key.startswith("final/")}]
+    assert plain.identity() == undisturbed.identity()
+    torch.testing.assert_close(weights(plain, "policy"), weights(undisturbed, "policy"), rtol=0, atol=0)
+    assert not (tmp_path / AVERAGED_POLICY).exists()
+
+
+@pytest.mark.parametrize("finished", [False, True], ids=["interrupted", "finished with fewer steps"])
+def test_a_resumed_trial_has_the_same_average(
+    train: Train, undisturbed: TrialRecord, tmp_path: Path, finished: bool
+) -> None:
+    first = train(tmp_path, "trainer.steps=2") if finished else train(tmp_path, until=2)
+    assert first.checkpoint_step() == 2
+    resumed = train(tmp_path)
+    assert results(resumed) == results(undisturbed)
+    torch.testing.assert_close(weights(resumed, AVERAGED_POLICY), weights(undisturbed, AVERAGED_POLICY), rtol=0, atol=0)
+    assert [file.name for file in resumed.final_files()] == ["step_3.parquet"] * 2
+
+
+def test_a_stopped_trial_averages_the_steps_that_it_took(train: Train, tmp_path: Path) -> None:
+    train(tmp_path, until=1)
+    request_stop(tmp_path, "enough")
+    stopped = train(tmp_path, "trainer.checkpoint_every=5")
+    assert all_lines(stopped)[-1].step == 1
+    torch.testing.assert_close(weights(stopped, AVERAGED_POLICY), weights(stopped, "policy"), rtol=0, atol=0)
+    found = final_metrics(stopped)
+    assert found["averaged/all/average_at_4"] == found["final/all/average_at_4"]
+
+
+@pytest.mark.parametrize("before", ["null", "8"])
+def test_a_checkpoint_without_this_average_gives_none(
+    train: Train, tmp_path: Path, caplog: pytest.LogCaptureFixture, before: str
+) -> None:
+    train(tmp_path, "trainer.steps=2", f"evaluation.average_power={before}")
+    with caplog.at_level(logging.WARNING):
+        resumed = train(tmp_path)
+    assert "evaluation.average_power=2" in caplog.text
+    assert {key.partition("/")[0] for key in final_metrics(resumed)} == {"final", keys.TIMING}
+    assert not (tmp_path / AVERAGED_POLICY).exists()
+
+
+@pytest.mark.long
+def test_with_lora_the_adapters_are_averaged_and_merged_later(train: Train, minrl: Minrl, tmp_path: Path) -> None:
+    pytest.importorskip("peft")
+    record = train(tmp_path / "trial", "model.lora_rank=2", "model.lora_merge=false", "optim.lr=0.01")
+    assert_average(record, OF_THREE, "adapter/adapter_model.safetensors")
+    at_once = results(record)
+    assert minrl("model", "merge", "trial").returncode == 0
+    evaluate_policy(record.path, Size(4), tmp_path)
+    assert results(record) == at_once
+
+
+def test_a_power_below_1_is_rejected(tiny_config: Callable[..., TrialConfig]) -> None:
+    with pytest.raises(ConfigError, match=r"evaluation\.average_power=0\.25"):
+        tiny_config("evaluation.average_power=0.25")

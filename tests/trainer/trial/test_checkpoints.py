@@ -1,0 +1,109 @@
+"""Checkpoints are written while training continues, and policies are kept on request."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+from collections.abc import Callable, Generator
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import pytest
+import torch
+
+from minrl.core import keys
+from minrl.core.errors import MachineError
+from minrl.trainer import run
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.loop import train_step
+from minrl.trainer.record.checkpoint import save_checkpoint
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.run import run_trial
+from minrl.trainer.trial import checkpoints
+
+Compose = Callable[..., TrialConfig]
+EVERY_STEP = ("algorithm=grpo", "trainer.steps=4", "trainer.checkpoint_every=1", "evaluation.every=4")
+
+
+def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[Status, None, None]:
+    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+    return run_trial(config, identity, path, bases_dir, tracking=None)
+
+
+def weights(policy: Path) -> bytes:
+    return (policy / "model.safetensors").read_bytes()
+
+
+def numbers(record: TrialRecord) -> list[dict[str, float]]:
+    lines = record.metric_lines()
+    return [{k: value for k, value in line.metrics.items() if not keys.is_machine_metric(k)} for line in lines]
+
+
+def test_training_continues_while_a_checkpoint_is_written(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A process that is killed meanwhile leaves the checkpoint before, and the trial resumes to the same bits."""
+    written = Event()
+
+    def slowly(folder: Path, progress: Any, state: dict[str, Any], write_parts: None) -> None:
+        if progress.step == 2:
+            assert written.wait(60)
+        save_checkpoint(folder, progress, state)
+
+    monkeypatch.setattr(checkpoints, "save_checkpoint", slowly)
+    config, alive, killed = tiny_config(*EVERY_STEP), TrialRecord(tmp_path / "alive"), TrialRecord(tmp_path / "killed")
+    trial = start(config, alive.path, bases_dir)
+    assert [next(trial).step for _ in range(3)] == [0, 1, 2]
+    assert alive.checkpoint_step() == 1, "that of step 2 is being written"
+    shutil.copytree(alive.path, killed.path)
+    written.set()
+    assert [status.step for status in trial] == [3, 4]
+    assert alive.checkpoint_step() == 4
+    assert [status.step for status in start(config, killed.path, bases_dir)] == [2, 3, 4]
+    assert numbers(killed) == numbers(alive)
+    assert weights(killed.path / "policy") == weights(alive.path / "policy")
+
+
+def test_a_checkpoint_that_cannot_be_written_fails_the_trial(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(*_: object) -> None:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setattr(checkpoints, "save_checkpoint", full)
+    with pytest.raises(OSError, match="No space left"):
+        list(start(tiny_config(*EVERY_STEP), tmp_path / "trial", bases_dir))
+    status = TrialRecord(tmp_path / "trial").status()
+    assert status is not None
+    assert (status.state, status.step) == (State.failed, 2)
+    assert "No space left" in str(status.reason)
+
+
+def test_a_trial_that_lacked_memory_resumes_with_smaller_micro_batches(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def step(*arguments: Any) -> Any:
+        if arguments[0] == 3:
+            torch.empty(2**50)
+        return train_step(*arguments)
+
+    monkeypatch.setattr(run, "train_step", step)
+    with pytest.raises(MachineError, match="out of memory: add engine"):
+        list(start(tiny_config(*EVERY_STEP), tmp_path / "trial", bases_dir))
+    monkeypatch.undo()
+    smaller = tiny_config(*EVERY_STEP, "engine.micro_batch_tokens=512")
+    assert [status.step for status in start(smaller, tmp_path / "trial", bases_dir)] == [3, 4]
+
+
+def test_policies_are_kept_as_they_were_after_their_step(tmp_path: Path, tiny_config: Compose, bases_dir: Path) -> None:
+    trial = tmp_path / "trial"
+    list(start(tiny_config(*EVERY_STEP, "trainer.keep_policy_every=2"), trial, bases_dir))
+    list(start(tiny_config(*EVERY_STEP, "trainer.steps=2"), tmp_path / "short", bases_dir))
+    [kept] = (trial / "policies").iterdir()
+    assert kept.name == "step_2"
+    assert weights(kept) == weights(tmp_path / "short" / "policy") != weights(trial / "policy")
+    assert {file.name for file in kept.iterdir()} == {file.name for file in (trial / "policy").iterdir()}
+    assert "policies/step_2/model.safetensors" in (trial / "SHA256SUMS").read_text()

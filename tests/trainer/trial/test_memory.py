@@ -1,0 +1,32 @@
+"""The memory that a trial on a GPU reports, on a machine that only seems to have one."""
+
+from __future__ import annotations
+
+import pytest
+import torch
+
+from minrl.core import keys
+from minrl.trainer.config.compose import compose
+from minrl.trainer.trial import memory
+
+
+def test_the_peak_on_a_gpu_is_what_its_driver_saw_in_use(monkeypatch: pytest.MonkeyPatch) -> None:
+    """torch's own peak counts what vLLM has given back while it sleeps."""
+    total = 80 * 2**30
+    free = iter([50, 20, 40, 60])
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
+    monkeypatch.setattr(torch.cuda, "mem_get_info", lambda: (next(free) * 2**30, total))
+    config = compose(["resources.gpus=1"])
+    memory.start_afresh(config)
+    assert [memory.peak(config)[keys.PERF_PEAK_MEMORY] for _ in range(3)] == [30, 60, 60]
+    memory.start_afresh(config)
+    assert memory.peak(config) == {keys.PERF_PEAK_MEMORY: 20}
+
+
+def test_an_error_for_lack_of_memory_names_a_setting_and_others_stay() -> None:
+    config = compose(["algorithm=grpo", "engine.micro_batch_tokens=2048"])
+    with pytest.raises(RuntimeError) as raised:
+        torch.empty(2**50)
+    for error in (raised.value, MemoryError(), torch.OutOfMemoryError("CUDA out of memory")):
+        assert "out of memory: add engine.micro_batch_tokens=1024 and" in str(memory.shortage(error, config))
+    assert memory.shortage(RuntimeError("shapes differ"), config) is None

@@ -1,0 +1,94 @@
+"""Rounds of disturbed runs, and a table of how they ended.
+
+    python -m tools.chaos [KIND ...] [--rounds 540] [--seed 0] [--workers 2] [--page docs/reliability.md]
+
+In each round one run is disturbed (`tools.chaos.kinds`); then the same command is given again. It must end, with the
+metrics, the weights and the points in MLflow of an undisturbed run, to the same bits, and `minrl doctor` must find
+nothing. What the command cannot know by itself `minrl doctor --fix` has to mend. A failed round's folder is kept.
+Nothing is touched but what the rounds start themselves. `--page` puts the table between the marks of that page.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor, as_completed
+from itertools import count, cycle, islice
+from pathlib import Path
+
+from benchmarks.machine import this_machine
+from tests.command import SERVER
+from tools.chaos.kinds import KINDS, available
+from tools.chaos.rounds import ENDS, WRONG, one_round, prepare
+
+BEGIN, FINISH = "<!-- make chaos writes from here -->", "<!-- to here -->"
+OWN_MOUNTS = "MINRL_CHAOS_MOUNTS"
+
+
+def table(ended: Counter[tuple[str, str]], kinds: Sequence[str]) -> str:
+    lines = ["| What is done to a run | rounds | " + " | ".join(ENDS) + " |", "|---|---:|" + "---:|" * len(ENDS)]
+    for kind in kinds:
+        counts = [ended[kind, end] for end in ENDS]
+        lines.append(f"| {KINDS[kind].told} | {sum(counts)} | {' | '.join(map(str, counts))} |")
+    sums = [sum(ended[kind, end] for kind in kinds) for end in ENDS]
+    return "\n".join([*lines, f"| **together** | {sum(sums)} | {' | '.join(map(str, sums))} |"])
+
+
+def write_table(page: Path, told: str) -> None:
+    before, _, rest = page.read_text().partition(BEGIN)
+    after = rest.partition(FINISH)[2]
+    page.write_text(f"{before}{BEGIN}\n\n{told}\n\n{FINISH}{after}")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("kinds", nargs="*", metavar="KIND", help=", ".join(KINDS))
+    parser.add_argument("--rounds", type=int, default=540)
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--workers", type=int, default=2)
+    parser.add_argument("--page", type=Path)
+    given = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    kinds = [kind for kind in given.kinds or KINDS if available(kind)]
+    shares = [kind for kind in kinds for _ in range(KINDS[kind].weight)]
+    folder = Path(tempfile.mkdtemp(prefix="minrl-chaos-"))
+    prepared = {command: prepare(folder, command) for command in {KINDS[kind].command for kind in kinds}}
+    ended: Counter[tuple[str, str]] = Counter()
+    turns = {kind: count() for kind in kinds}
+    with ProcessPoolExecutor(given.workers, mp_context=SERVER) as pool:
+        rounds = [
+            pool.submit(one_round, prepared[KINDS[kind].command], kind, next(turns[kind]), given.seed, folder)
+            for kind in islice(cycle(shares), given.rounds)
+        ]
+        try:
+            for number, each in enumerate(as_completed(rounds), 1):
+                done = each.result()
+                ended[done.kind, done.end] += 1
+                print(f"{number}/{given.rounds} {done.kind}: {done.end}, {done.seconds:.0f} s {done.why}", flush=True)
+        except KeyboardInterrupt:
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)  # `timeout` sends two
+            pool.shutdown(cancel_futures=True)
+    told = table(ended, kinds)
+    print(told)
+    if given.page:
+        write_table(given.page, f"{this_machine().told()}\n\n{told}")
+    if any(end == WRONG for _, end in ended):
+        return 1
+    shutil.rmtree(folder)
+    return 0
+
+
+if __name__ == "__main__":
+    if OWN_MOUNTS not in os.environ and shutil.which("unshare"):
+        allowed = subprocess.run(["unshare", "-rm", "true"], capture_output=True, check=False).returncode == 0
+        if allowed:
+            os.environ[OWN_MOUNTS] = "1"
+            os.execvp("unshare", ["unshare", "-rm", sys.executable, "-m", "tools.chaos", *sys.argv[1:]])
+    sys.exit(main())

@@ -1,0 +1,70 @@
+"""Cuts a small sample out of a folder with `runs/`, as an archive for the tests beside this file.
+
+    python tools/cut_runs.py FOLDER SAMPLE.tar.xz SWEEP/TRIAL...
+
+The sample has the named trials with their newest checkpoints, their runs and artifacts in MLflow, the plans of all
+sweeps, and the base models. FOLDER stays as it is.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+import sys
+import tarfile
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+OF_A_RUN = ("metrics", "latest_metrics", "params", "tags")  # tables by run_uuid
+
+
+def cut(folder: Path, archive: Path, kept: set[str]) -> None:
+    with tempfile.TemporaryDirectory() as temporary:
+        sample = Path(temporary) / "sample"
+        shutil.copytree(folder, sample)
+        runs = sample / "runs"
+        for status in runs.glob("*/*/status.json"):
+            trial = status.parent
+            if str(trial.relative_to(runs)) not in kept:
+                shutil.rmtree(trial)
+            else:
+                checkpoints = sorted(trial.glob("checkpoints/step_*"), key=lambda path: int(path.name.split("_")[1]))
+                for older in checkpoints[:-1]:
+                    shutil.rmtree(older)
+        there = _cut_store(runs / "mlflow.db", {(trial.split("/")[0], trial.rpartition("-")[2]) for trial in kept})
+        for artifacts in (runs / "mlartifacts").iterdir():
+            if artifacts.name not in there:
+                shutil.rmtree(artifacts)
+        with tarfile.open(archive, "w:xz", preset=9) as written:
+            written.add(sample, ".", filter=_anybodys)
+
+
+def _cut_store(file: Path, trials: set[tuple[str, str]]) -> set[str]:
+    """Leaves the runs of these trials (sweep, first 8 digits of the id) and those of their sweeps; returns run ids."""
+    with closing(sqlite3.connect(file)) as store, store:
+        tags = store.execute("SELECT run_uuid, key, value FROM tags WHERE key LIKE 'minrl.%'").fetchall()
+        of_run: dict[str, dict[str, str]] = {}
+        for run, key, value in tags:
+            of_run.setdefault(run, {})[key] = value
+        kept = {
+            run
+            for run, found in of_run.items()
+            if found["minrl.kind"] == "sweep" or (found["minrl.sweep"], found["minrl.trial_id"][:8]) in trials
+        }
+        places = ", ".join("?" * len(kept))
+        for table in (*OF_A_RUN, "runs"):
+            store.execute(f"DELETE FROM {table} WHERE run_uuid NOT IN ({places})", sorted(kept))
+    with closing(sqlite3.connect(file)) as store:
+        store.execute("VACUUM")
+    return kept
+
+
+def _anybodys(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    member.uid = member.gid = 0
+    member.uname = member.gname = ""
+    return member
+
+
+if __name__ == "__main__":
+    cut(Path(sys.argv[1]), Path(sys.argv[2]), set(sys.argv[3:]))

@@ -1,0 +1,103 @@
+"""Rewrites what docs/ generate: references from the code's own texts, and tables that commands print.
+
+`make docs` runs it. A test fails while a page differs from what this would write.
+
+- ``<!-- generated: NAME -->`` begins what `REFERENCES` writes under that name.
+- A table stands under the `minrl compare` command that prints it.
+- A page that `minrl literature` writes names that command.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import re
+import shlex
+import sys
+import tempfile
+from collections.abc import Callable
+from itertools import dropwhile, takewhile
+from pathlib import Path
+
+import minrl
+from tools.documented import algorithms, commands, endpoints, environments, metrics, real_model, settings, sweep_files
+
+ROOT = Path(__file__).parents[2]
+DOCS = ROOT / "docs"
+REFERENCES: dict[str, Callable[[], str]] = {
+    "algorithms": algorithms.reference,
+    "commands": commands.reference,
+    "endpoints": endpoints.reference,
+    "data sets of reasoning-gym": environments.reference,
+    "metrics": metrics.reference,
+    "parity with TRL": real_model.parity,
+    "seeds needed": real_model.needed,
+    "spread between seeds": real_model.spread,
+    "settings": settings.reference,
+    "presets": settings.presets_reference,
+    "sweep file": sweep_files.keys,
+    "sweeps": sweep_files.built_in,
+}
+_REFERENCE = re.compile(r"(<!-- generated: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
+_TABLE = re.compile(r"(```bash\n(minrl compare .* --markdown)\n```\n\n)(?:\|.*\n)*\n?")
+_PAGE = re.compile(r"`(minrl literature [^`]+)` writes this page")
+_FIRST = "\nRuns of "  # of what the command writes; the page's own words stand above
+
+
+def pages(*kinds: re.Pattern[str]) -> list[Path]:
+    """Those with anything of these kinds."""
+    return [page for page in sorted(DOCS.glob("*.md")) if any(kind.search(page.read_text()) for kind in kinds)]
+
+
+def with_references(text: str) -> str:
+    """The text of a page with today's references."""
+    return _REFERENCE.sub(lambda found: f"{found[1]}\n{REFERENCES[found[2]]().strip()}\n\n{found[3]}", text)
+
+
+def with_results(text: str) -> str:
+    """The text of a page with what its commands print, from the project's root."""
+    text = _TABLE.sub(lambda found: f"{found[1]}{_table(found[2])}\n", text)
+    written = _PAGE.search(text)
+    return text if written is None else f"{text.partition(_FIRST)[0]}{_FIRST}{_page(written[1]).partition(_FIRST)[2]}"
+
+
+def reference_pages() -> list[Path]:
+    return pages(_REFERENCE)
+
+
+def result_pages() -> list[Path]:
+    return pages(_TABLE, _PAGE)
+
+
+def _table(command: str) -> str:
+    """The first table that it prints."""
+    lines = dropwhile(lambda line: not line.startswith("|"), _printed(command).splitlines())
+    return "".join(f"{line}\n" for line in takewhile(lambda line: line.startswith("|"), lines))
+
+
+def _page(command: str) -> str:
+    with tempfile.TemporaryDirectory() as folder:
+        _printed(f"{command} --out {folder}")
+        return (Path(folder) / "literature.md").read_text()
+
+
+def _printed(command: str) -> str:
+    output = io.StringIO()
+    given, sys.argv = sys.argv, shlex.split(command)
+    try:
+        with contextlib.redirect_stdout(output):
+            minrl.main()
+    except SystemExit as ended:
+        if ended.code:  # or a page would lose its table
+            raise RuntimeError(f"{command} failed") from None
+    finally:
+        sys.argv = given
+    return output.getvalue()
+
+
+if __name__ == "__main__":
+    for page in reference_pages():
+        page.write_text(with_references(page.read_text()))
+    if "--references" not in sys.argv:  # results take a minute
+        for page in result_pages():
+            page.write_text(with_results(page.read_text()))

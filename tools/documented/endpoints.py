@@ -1,0 +1,14 @@
+"""What claims can be tested on."""
+
+from __future__ import annotations
+
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
+from tools.documented.texts import table
+
+
+def reference() -> str:
+    known = {**ENDPOINTS, **PAIR_ENDPOINTS}
+    return table(
+        ("Endpoint", "Measures", "Unit"), [(f"`{name}`", each.words, each.unit) for name, each in known.items()]
+    )

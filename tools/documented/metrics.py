@@ -1,0 +1,37 @@
+"""Every metric, by section."""
+
+from __future__ import annotations
+
+from minrl.core import keys
+from minrl.trainer.config.metrics import BY_VERDICT
+from tools.documented.texts import table, texts
+
+HEAD = ("Metric", "Meaning")
+PARTS = {"/mean": "Mean", "/p10": "10th percentile", "/p90": "90th percentile"}
+
+
+def reference() -> str:
+    parts = []
+    for section, about in keys.SECTIONS.items():
+        title = {"val": "Held-out evaluation", "final": "Evaluation after training", keys.TIMING: "timing_s"}.get(
+            section, section
+        )
+        parts.append(f"## {title}\n\n{about}\n\n{table(HEAD, _rows(section))}")
+    return "\n\n".join(parts)
+
+
+def _rows(section: str) -> list[tuple[str, ...]]:
+    if section == "val":
+        return [(f"`val/<set>/{name}`", text) for name, text in keys.HELDOUT.items()]
+    if section == "final":
+        return [(f"`final/<set>/{name}`", text) for name, text in keys.FINAL.items()]
+    if section == keys.TIMING:
+        return [(f"`{keys.timing(phase)}`", text) for phase, text in keys.PHASES.items()]
+    known = texts("minrl/core/keys.py")
+    named = [(name, value) for name, value in vars(keys).items() if name.isupper() and isinstance(value, str)]
+    return [
+        (f"`{value}{part}`", known[name].format(told))
+        for name, value in named
+        if value.startswith(f"{section}/")
+        for part, told in (PARTS.items() if value in BY_VERDICT else [("", "")])
+    ]

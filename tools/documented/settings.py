@@ -1,0 +1,84 @@
+"""Every setting of a trial, and every preset but the algorithms'."""
+
+from __future__ import annotations
+
+import enum
+import inspect
+from collections.abc import Iterator
+from dataclasses import fields, is_dataclass
+from typing import Any, get_args, get_type_hints
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import OPERATIONAL
+from minrl.trainer.config.preset_files import GROUPS, PRESETS_DIR, presets
+from tools.documented.texts import ROOT, first_comment, linked, table, texts
+
+HEAD = ("Setting", "Default", "Meaning")
+
+
+def reference() -> str:
+    """A table for each section, the settings that stand alone first."""
+    parts = [table(HEAD, list(_rows(TrialConfig, "")))]
+    for name, section in _sections(TrialConfig, ""):
+        about = inspect.cleandoc(section.__doc__ or "")
+        parts.append(f"## {name}\n\n{about}\n\n{table(HEAD, list(_rows(section, f'{name}.')))}")
+    return "\n\n".join(parts)
+
+
+def presets_reference() -> str:
+    """Tables of the groups, for an algorithm is more than a line."""
+    parts = []
+    for group in GROUPS:
+        if group != "algorithm":
+            rows = [
+                (f"`{group}={name}`", linked(first_comment(PRESETS_DIR / group / f"{name}.yaml")))
+                for name in presets(group)
+            ]
+            parts.append(table(("Preset", "Content"), rows))
+    return "\n\n".join(parts)
+
+
+def names() -> list[str]:
+    """Of every setting, dotted."""
+    sections = [("", TrialConfig), *((f"{name}.", section) for name, section in _sections(TrialConfig, ""))]
+    return [f"{prefix}{item}" for prefix, section in sections for item in _own(section)]
+
+
+def _sections(schema: Any, prefix: str) -> Iterator[tuple[str, Any]]:
+    hints = get_type_hints(schema)
+    for item in fields(schema):
+        if is_dataclass(hints[item.name]):
+            yield f"{prefix}{item.name}", hints[item.name]
+            yield from _sections(hints[item.name], f"{prefix}{item.name}.")
+
+
+def _own(schema: Any) -> list[str]:
+    hints = get_type_hints(schema)
+    return [item.name for item in fields(schema) if not is_dataclass(hints[item.name])]
+
+
+def _rows(schema: Any, prefix: str) -> Iterator[tuple[str, ...]]:
+    hints, default = get_type_hints(schema), schema()
+    metadata = {item.name: item.metadata for item in fields(schema)}
+    source = str(inspect.getsourcefile(schema)).removeprefix(f"{ROOT}/")
+    for name in _own(schema):
+        text = texts(source)[f"{schema.__name__}.{name}"]
+        if metadata[name] == OPERATIONAL:
+            text += " †"
+        yield f"`{prefix}{name}`", f"`{_written(getattr(default, name))}`", text + _choices(hints[name])
+
+
+def _choices(kind: Any) -> str:
+    """The values that a setting takes, each with its meaning."""
+    for each in (kind, *get_args(kind)):
+        if isinstance(each, type) and issubclass(each, enum.Enum):
+            known = texts("trainer/config/choices.py")
+            return "".join(f"<br>`{choice.value}`: {known[f'{each.__name__}.{choice.name}']}" for choice in each)
+    return ""
+
+
+def _written(value: Any) -> str:
+    """As YAML has it."""
+    if value is None or isinstance(value, bool):
+        return {None: "null", True: "true", False: "false"}[value]
+    return str(value)

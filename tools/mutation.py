@@ -1,0 +1,283 @@
+"""Changes one operator, constant, argument or statement of the numbers' code at a time: do its tests fail?
+
+    python -m tools.mutation [--sample 400] [--seed 0] [MODULE[:LINE] ...]
+
+Prints each change that no test notices, and a table by module. The sample is the same for a seed while the sources stay
+as they are; without MODULE it is drawn from all of `TESTS`. Some changes cannot be noticed: `EQUIVALENT` gives the
+reason for each, and they count neither as killed nor as survived.
+
+Left out: annotations, decorators, texts, assertions and `strict=` of zip, which no run of correct code shows.
+
+Each change is tried in a fork of a process that has torch and all other libraries loaded, and in the imported module
+alone: no file changes. mutmut 3 leaves out properties and code outside functions, and its forks load torch again.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ast
+import copy
+import gc
+import os
+import random
+import resource
+import sys
+import tempfile
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from importlib.machinery import SourceFileLoader
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from hypothesis import Phase, settings
+
+os.environ["OMP_NUM_THREADS"] = "1"  # before torch is imported: a fork has none of the threads that it would start
+settings.register_profile("mutation", derandomize=True, database=None, phases=(Phase.explicit, Phase.generate))
+settings.load_profile("mutation")
+
+ROOT = Path(__file__).parent.parent
+EQUIVALENT = ROOT / "tools/mutation_equivalent.yaml"
+OURS = {"conftest", "minrl", "tests"}
+KEPT = (
+    "minrl.trainer.config",
+    "minrl.core.errors",
+    "minrl.core.files",
+    "minrl.core.keys",
+    "minrl.core.seeds",
+    "minrl.core.values",
+)
+MARKS = "not (long or vllm or deepspeed or postgres or chaos or gpu or fetch or machines or upstream)"
+ALGORITHM, ENGINES = "tests/trainer/algorithm/test_", "tests/trainer/engines/test_"
+MEASURES, STATISTICS, CLAIMS, JUDGING = (
+    f"tests/analysis/{name}/test_" for name in ("measures", "statistics", "claims", "judging")
+)
+TESTS = {  # module: files of its tests, the nearest first
+    "trainer/loop.py": ["tests/trainer/test_loop.py"],
+    "trainer/step/measure.py": ["tests/trainer/step/test_measure.py"],
+    "trainer/step/collect.py": ["tests/trainer/test_loop.py"],
+    "trainer/algorithm/advantage.py": [
+        f"{ALGORITHM}{name}.py" for name in ("advantage", "preference", "custom", "kl_reward")
+    ],
+    "trainer/algorithm/batch.py": [f"{ALGORITHM}batch.py"],
+    "trainer/algorithm/critic.py": [f"{ALGORITHM}critic.py"],
+    "trainer/algorithm/loss.py": [
+        f"{ALGORITHM}loss.py",
+        f"{ALGORITHM}preference.py",
+        f"{ENGINES}tis.py",
+        f"{ENGINES}custom_loss.py",
+    ],
+    "trainer/algorithm/preference.py": [f"{ALGORITHM}preference.py"],
+    "trainer/algorithm/zero_variance.py": [f"{ALGORITHM}zero_variance.py"],
+    "trainer/engines/passes.py": [
+        *(f"{ENGINES}{name}.py" for name in ("passes", "tis", "custom_loss", "lora", "torch_engine")),
+        f"{ALGORITHM}preference.py",
+    ],
+    "analysis/measures/endpoints.py": [f"{MEASURES}endpoints.py", f"{MEASURES}saturation.py"],
+    "analysis/measures/histories.py": [f"{MEASURES}endpoints.py"],
+    "analysis/statistics/estimators.py": [f"{STATISTICS}estimators.py"],
+    "analysis/statistics/holm.py": [f"{STATISTICS}holm.py"],
+    "analysis/statistics/looks.py": [f"{STATISTICS}looks.py"],
+    "analysis/statistics/means.py": [f"{STATISTICS}means.py", f"{CLAIMS}decision.py", f"{JUDGING}judge.py"],
+    "analysis/statistics/power.py": [f"{STATISTICS}power.py"],
+    "analysis/claims/decision.py": [f"{CLAIMS}decision.py", f"{JUDGING}judge.py"],
+    "analysis/judging/judge.py": [
+        f"{JUDGING}judge.py",
+        f"{JUDGING}sensitivity.py",
+        f"{CLAIMS}budgets.py",
+        "tests/analysis/planning/test_advice.py",
+    ],
+}
+SWAPPED = {
+    **{ast.Lt: ast.LtE, ast.LtE: ast.Lt, ast.Gt: ast.GtE, ast.GtE: ast.Gt, ast.Eq: ast.NotEq, ast.NotEq: ast.Eq},
+    **{ast.Is: ast.IsNot, ast.IsNot: ast.Is, ast.In: ast.NotIn, ast.NotIn: ast.In, ast.And: ast.Or, ast.Or: ast.And},
+    **{ast.Add: ast.Sub, ast.Sub: ast.Add, ast.Mult: ast.Div, ast.Div: ast.Mult, ast.FloorDiv: ast.Div},
+    **{ast.Mod: ast.Mult, ast.Pow: ast.Mult, ast.BitAnd: ast.BitOr, ast.BitOr: ast.BitAnd},
+}
+NAMES = {"min": "max", "max": "min", "minimum": "maximum", "maximum": "minimum", "any": "all", "all": "any"}
+SMALL = (ast.Constant, ast.Name, ast.Attribute, ast.UnaryOp)  # shown with what they stand in
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """The `number`-th change of a module; `text` is ``function: before -> after``."""
+
+    module: str
+    number: int
+    line: int
+    text: str
+
+
+def changes(node: Any) -> Iterator[ast.AST]:
+    """What may stand in the place of `node`."""
+    match node:
+        case ast.Compare():
+            for i, op in enumerate(node.ops):
+                yield _with(node, ops=[*node.ops[:i], SWAPPED[type(op)](), *node.ops[i + 1 :]])
+        case ast.BinOp() | ast.BoolOp() | ast.AugAssign() if type(node.op) in SWAPPED:
+            yield _with(node, op=SWAPPED[type(node.op)]())
+        case ast.UnaryOp(op=ast.Not() | ast.USub()):
+            yield node.operand
+        case ast.Constant(value=bool()):
+            yield ast.Constant(not node.value)
+        case ast.Constant(value=int() | float()):
+            yield ast.Constant(node.value + 1)
+        case ast.Name() if node.id in NAMES:
+            yield _with(node, id=NAMES[node.id])
+        case ast.Attribute() if node.attr in NAMES:
+            yield _with(node, attr=NAMES[node.attr])
+        case ast.Call():
+            for keyword in node.keywords:
+                if keyword.arg != "strict":
+                    yield _with(node, keywords=[each for each in node.keywords if each is not keyword])
+        case ast.Return(value=ast.expr() as value) if ast.unparse(value) != "None":
+            yield ast.Return(ast.Constant(None))
+        case ast.If(test=ast.Name("TYPE_CHECKING")):
+            return
+        case ast.If() | ast.IfExp() if not isinstance(node.test, ast.Compare | ast.UnaryOp):
+            yield _with(node, test=ast.UnaryOp(ast.Not(), node.test))
+    if isinstance(node, ast.AugAssign | ast.Raise | ast.Continue | ast.Break) or _acts(node):
+        yield ast.Pass()
+
+
+def _acts(node: Any) -> bool:
+    """Whether it is a statement that is there for its effect: a call, or an assignment into something."""
+    if isinstance(node, ast.Assign):
+        return all(isinstance(target, ast.Attribute | ast.Subscript) for target in node.targets)
+    return isinstance(node, ast.Expr) and not isinstance(node.value, ast.Constant)
+
+
+def _with(node: ast.AST, **fields: Any) -> ast.AST:
+    changed = copy.copy(node)
+    vars(changed).update(fields)
+    return changed
+
+
+def mutate(tree: ast.Module, module: str) -> Iterator[Mutant]:
+    """Every change, one after the other: `tree` holds it until the next one is asked for."""
+    number = 0
+
+    def visit(node: ast.AST, function: str, shown: ast.AST | None) -> Iterator[Mutant]:
+        nonlocal number
+        if isinstance(node, ast.FunctionDef | ast.ClassDef):
+            function = f"{function}.{node.name}".removeprefix(".")
+        for name, value in ast.iter_fields(node):
+            if name in ("annotation", "returns", "decorator_list"):
+                continue
+            holder, places = (value, range(len(value))) if isinstance(value, list) else (vars(node), [name])
+            for place in places:
+                child = holder[place]
+                if not isinstance(child, ast.AST) or isinstance(child, ast.Assert | ast.JoinedStr):
+                    continue
+                if isinstance(child, ast.keyword) and child.arg == "strict":
+                    continue
+                context = shown if isinstance(child, SMALL) and shown is not None else None
+                for changed in changes(child):
+                    before = ast.unparse(context or child)
+                    holder[place] = ast.fix_missing_locations(ast.copy_location(changed, child))
+                    after = ast.unparse(context or changed)
+                    line = getattr(child, "lineno", 0)
+                    yield Mutant(module, number, line, f"{function or 'module'}: {_difference(before, after)}")
+                    holder[place] = child
+                    number += 1
+                whole = isinstance(child, ast.expr | ast.Assign | ast.Return) and not isinstance(child, ast.UnaryOp)
+                yield from visit(child, function, child if whole else shown)
+
+    yield from visit(tree, "", None)
+
+
+def _difference(before: str, after: str, around: int = 30) -> str:
+    """Both on one line each, without what they share further away."""
+    least = min(len(before), len(after))
+    start = next((i for i in range(least) if before[i] != after[i]), least)
+    end = next((i for i in range(least - start) if before[-1 - i] != after[-1 - i]), least - start)
+    first, last = before.rfind(" ", 0, max(0, start - around)) + 1, max(0, end - around)
+    return " -> ".join(" ".join(text[first : len(text) - last].split()) for text in (before, after))
+
+
+def run(module: str, folder: Path) -> int:
+    """pytest's exit code on the tests of a module: 0 where all pass, 1 where one fails, 2 where it has no import."""
+    options = ["-xq", "--tb=no", "--assert=plain", "-m", MARKS, "-p", "no:cacheprovider", "--basetemp", f"{folder}/tmp"]
+    return next((code for file in TESTS[module] if (code := int(pytest.main([*options, file])))), 0)
+
+
+def forget() -> None:
+    """Has the next import read the project's modules anew, but for those that none of `TESTS` is imported by."""
+    for name in [*sys.modules]:
+        if name.partition(".")[0] in OURS and not name.startswith(KEPT):
+            del sys.modules[name]
+
+
+def attempt(mutant: Mutant, seconds: float, folder: Path) -> str:
+    """What the tests of a changed module, run in a fork, come to: "survived", "killed", "import" or "time"."""
+    if not (child := os.fork()):
+        try:
+            resource.setrlimit(resource.RLIMIT_CPU, (int(seconds), int(seconds)))
+            tree = ast.parse(Path(mutant.module).read_text())
+            next(each for each in mutate(tree, mutant.module) if each.number == mutant.number)
+            name, code = (
+                "minrl." + mutant.module.removesuffix(".py").replace("/", "."),
+                compile(tree, mutant.module, "exec"),
+            )
+            unchanged = SourceFileLoader.get_code
+            SourceFileLoader.get_code = lambda self, asked: code if asked == name else unchanged(self, asked)  # type: ignore
+            forget()
+            os._exit(run(mutant.module, folder))
+        finally:
+            os._exit(70)
+    _, status = os.waitpid(child, 0)
+    if os.WIFSIGNALED(status):
+        return "time"
+    return {0: "survived", 1: "killed"}.get(os.WEXITSTATUS(status), "import")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+    parser.add_argument("--sample", type=int, default=400)
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("modules", nargs="*", metavar="MODULE[:LINE]")
+    asked = parser.parse_args()
+    begun = time.monotonic()
+    every = [mutant for module in TESTS for mutant in mutate(ast.parse(Path(module).read_text()), module)]
+    wanted = [m for m in every if not asked.modules or {m.module, f"{m.module}:{m.line}"} & {*asked.modules}]
+    chosen = sorted(random.Random(asked.seed).sample(wanted, min(asked.sample, len(wanted))), key=every.index)
+    reasons = yaml.safe_load(EQUIVALENT.read_text())  # module: reason: changes
+    known = {(module, text) for module, each in reasons.items() for texts in each.values() for text in texts}
+
+    out = os.fdopen(os.dup(1), "w", buffering=1)  # pytest's own output goes nowhere
+    os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+    counts: dict[str, Counter[str]] = defaultdict(Counter)
+    with tempfile.TemporaryDirectory() as name:
+        for module, mutants in groupby(chosen, lambda mutant: mutant.module):
+            start = time.process_time()
+            if run(module, Path(name)):  # here, so that forks find torch, other libraries and presets loaded
+                sys.exit(f"without any change a test of {module} fails: python -m pytest {' '.join(TESTS[module])}")
+            limit = 5 + 2 * (time.process_time() - start)
+            forget()
+            gc.freeze()
+            for mutant in mutants:
+                result = attempt(mutant, limit, Path(name))
+                if result == "survived" and (module, mutant.text) in known:
+                    result = "equivalent"
+                counts[module][result] += 1
+                if result in ("survived", "time"):
+                    print(f"{result}: {module}:{mutant.line}: {mutant.text}", file=out)
+
+    counts["all"] = sum(counts.values(), Counter())
+    columns = ("killed", "import", "time", "equivalent", "survived")
+    print(
+        f"\n{'module':36}{'mutants':>9}" + "".join(f"{name:>12}" for name in columns) + f"{'killed, %':>11}", file=out
+    )
+    for module, found in counts.items():
+        share = 1 - found["survived"] / max(1, found.total() - found["equivalent"])
+        row = "".join(f"{found[name]:12}" for name in columns)
+        print(f"{module:36}{found.total():9}{row}{100 * share:11.1f}", file=out)
+    print(f"{len(chosen)} of {len(wanted)} changes, seed {asked.seed}, {time.monotonic() - begun:.0f} s", file=out)
+
+
+if __name__ == "__main__":
+    main()

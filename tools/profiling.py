@@ -1,0 +1,116 @@
+"""Where the time of the tests goes: by test, by fixture, by process that a test starts, by import.
+
+    python -m pytest -p tools.profiling ...    # adds a table at the end, and writes .pytest_cache/profile.json
+
+Works with several processes (`-n 2`): each sends what it measured to the one that prints.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections import defaultdict
+from collections.abc import Generator
+from pathlib import Path
+from time import perf_counter  # by its name: some tests replace the clocks of `time`
+from typing import Any
+
+import pytest
+
+from tests.command import Command
+
+SHOWN = 25  # rows of each table
+PACKAGES = ("torch", "transformers", "mlflow", "ray.tune", "pandas", "plotly", "minrl.trainer.run", "minrl.cli.sweep")
+
+Times = dict[str, list[float]]  # name: seconds, once for each time it happened
+
+
+class Profile:
+    """What one pytest process measured, and, in the one that prints, what all did."""
+
+    def __init__(self) -> None:
+        self.measured: dict[str, Times] = {part: defaultdict(list) for part in ("tests", "fixtures", "processes")}
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, Any, Any]:
+        with Timed(self.measured["tests"], item.nodeid):
+            return (yield)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[Any]) -> Generator[None, Any, Any]:
+        with Timed(self.measured["fixtures"], f"{fixturedef.baseid}::{fixturedef.argname}"):
+            return (yield)
+
+    def pytest_sessionstart(self) -> None:
+        """Notes how long each process lives that a test starts and waits for."""
+        self._follow(subprocess.Popen)
+        self._follow(Command)
+
+    def _follow(self, kind: Any) -> None:
+        start, wait = kind.__init__, kind.wait
+        times = self.measured["processes"]
+
+        def started(process: Any, command: Any, *rest: Any, **options: Any) -> None:
+            process.profile = (_named(command), perf_counter())
+            start(process, command, *rest, **options)
+
+        def waited(process: Any, *rest: Any, **options: Any) -> int:
+            code: int = wait(process, *rest, **options)
+            if noted := process.__dict__.pop("profile", None):
+                times[noted[0]].append(perf_counter() - noted[1])
+            return code
+
+        kind.__init__, kind.wait = started, waited
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if hasattr(session.config, "workeroutput"):
+            session.config.workeroutput["profile"] = json.dumps(self.measured)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_testnodedown(self, node: Any) -> None:
+        for part, times in json.loads(node.workeroutput.get("profile", "{}")).items():
+            for name, seconds in times.items():
+                self.measured[part][name] += seconds
+
+    def pytest_terminal_summary(self, terminalreporter: Any, config: pytest.Config) -> None:
+        self.measured["imports"] = {name: [_import_seconds(name)] for name in PACKAGES}
+        files: Times = defaultdict(list)
+        for name, seconds in self.measured["tests"].items():
+            files[name.partition("::")[0]] += seconds
+        for part, times in {"files": files, **self.measured}.items():
+            total = sum(map(sum, times.values()))
+            terminalreporter.section(f"{part}: {total:.0f} s", sep="-")
+            for name, seconds in sorted(times.items(), key=lambda row: -sum(row[1]))[:SHOWN]:
+                terminalreporter.write_line(f"{sum(seconds):8.2f} s {len(seconds):5} x  {name}")
+        file = Path(config.rootpath, ".pytest_cache", "profile.json")
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(json.dumps(self.measured, indent=1))
+
+
+class Timed:
+    def __init__(self, times: Times, name: str) -> None:
+        self.times, self.name = times, name
+
+    def __enter__(self) -> None:
+        self.began = perf_counter()
+
+    def __exit__(self, *_: object) -> None:
+        self.times[self.name].append(perf_counter() - self.began)
+
+
+def _named(command: Any) -> str:
+    words = [command] if isinstance(command, (str, bytes, os.PathLike)) else list(command)
+    return " ".join([os.path.basename(os.fsdecode(words[0])), *map(str, words[1:4])])[:90]
+
+
+def _import_seconds(package: str) -> float:
+    """In a new interpreter, with its files already read once."""
+    began = perf_counter()
+    subprocess.run([sys.executable, "-c", f"import {package}"], check=True, capture_output=True)
+    return perf_counter() - began
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(Profile(), "minrl-profile")

@@ -1,0 +1,1 @@
+"""Shows a trial in the terminal: its progress, and its estimated needs."""

@@ -1,0 +1,112 @@
+"""Tables on the terminal: a base model's accuracy, and the estimated needs of a trial."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from rich.table import Table
+
+from minrl.trainer.forecast.estimate import RESERVED_GIB, TrialEstimate
+from minrl.trainer.forecast.memory import GIB
+
+HEADINGS = {"all_wrong_frac": "all wrong", "mixed_frac": "mixed", "all_correct_frac": "all correct"}
+
+_REUSED = "reuses the memory of updates"
+_PARTS = {  # parts of a trial's memory, with remarks
+    "process": "Python and libraries",
+    "checkpoint": "a copy, while it is written",
+    "average": "of the weights, over the steps",
+    "weights": "",
+    "optimizer": "",
+    "reference": "",
+    "copy": "of the weights, for sampling",
+    "gradients": "",
+    "activations": "",
+    "logits": "of one chunk, with the head's gradient",
+    "casts": "of the weights, to bfloat16",
+    "scoring": _REUSED,
+    "generator": "",
+}
+
+_WRITTEN = {  # parts of what a trial writes, with remarks
+    "checkpoints": "two during training",
+    "policies": "",
+    "samples": "",
+    "metrics": "with MLflow's copy",
+}
+
+
+def base_table(report: Mapping[str, Any]) -> Table:
+    """The table of a base model's report.json, with one row per difficulty."""
+    rows = {name: row for name, row in report.items() if isinstance(row, Mapping)}
+    return _table(f"base model of {report['parameters']:,} parameters", rows)
+
+
+def estimate_table(needs: TrialEstimate, title: str) -> Table:
+    """Memory of the fullest GPU (or of the process), and the work and time of a step.
+
+    Parts that are zero are left out.
+    """
+    memory, work, seconds = needs.memory, needs.work, needs.seconds
+    table = Table("", "estimate", "", title=title, title_justify="left")
+    reserved = f"of one {needs.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
+    where = reserved if needs.accelerator else "of the process"
+    table.add_row("parameters", count(needs.parameters))
+    source = "of the task's problems" if needs.prompt_known else "as rollout.max_prompt_length and the model allow"
+    table.add_row("longest prompt", f"{needs.prompt_tokens:,} tokens", source)
+    table.add_row("memory", size(memory.peak), where)
+    for name, remark in _PARTS.items():
+        if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
+            lent = _REUSED if name == "generator" and memory.lent else remark
+            table.add_row(f"  {name}", size(getattr(memory, name)), lent)
+    if not memory.process:
+        offloaded = "a copy of a checkpoint" + (", the averaged weights" if memory.average else "")
+        offloaded += ", and what is offloaded" if memory.host else ""
+        of_all = f"{offloaded}, all ranks" if needs.ranks > 1 else offloaded
+        table.add_row("host memory", size(memory.host + memory.average + memory.checkpoint * needs.ranks), of_all)
+    disk = needs.disk
+    table.add_row("disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards")
+    for name, remark in _WRITTEN.items():
+        table.add_row(f"  {name}", size(getattr(disk, name)), remark)
+    mean = f"assumed: {needs.lengths.response:,.0f} tokens each, prompts {needs.lengths.prompt:,.0f}"
+    table.add_row("a step's responses", f"{work.responses:,}", mean)
+    for name in ("sample", "score", "update"):
+        operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"
+        table.add_row(f"  {name}", operations, _seconds(getattr(seconds, name)) if seconds else "")
+    if seconds:
+        ranks = f"on {needs.ranks} x {needs.accelerator}"
+        table.add_row("a step's time", _seconds(seconds.step), ranks)
+        table.add_row("an evaluation", _seconds(seconds.evaluation), ranks)
+        if seconds.final:
+            table.add_row("the final evaluation", _seconds(seconds.final), ranks)
+        table.add_row("checkpoints and policies", _seconds(seconds.saving), "time that training waits")
+    return table
+
+
+def size(count: float) -> str:
+    """A number of bytes for people."""
+    return f"{count / GIB:,.1f} GiB" if count >= GIB else f"{count / 2**20:,.1f} MiB"
+
+
+def _seconds(value: float) -> str:
+    return f"{value:,.0f} s" if value >= 10 else f"{value:.2g} s"
+
+
+def count(value: float) -> str:
+    """The number with a prefix: ``3.2 P``, ``1.024 k``, ``12 ``. A unit can follow."""
+    for unit, size in (("P", 1e15), ("T", 1e12), ("G", 1e9), ("M", 1e6), ("k", 1e3)):
+        if value >= size:
+            return f"{value / size:,.4g} {unit}"
+    return f"{value:,.0f} "
+
+
+def _table(title: str, rows: Mapping[str, Mapping[str, float]]) -> Table:
+    table = Table(title=title, title_justify="left")
+    table.add_column("difficulty")
+    columns = list(next(iter(rows.values())))
+    for column in columns:
+        table.add_column(HEADINGS.get(column, column.replace("_at_", "@")), justify="right")
+    for name, row in rows.items():
+        table.add_row(name, *(f"{row[key]:.0f}" if key == "problems" else f"{row[key]:.3f}" for key in columns))
+    return table

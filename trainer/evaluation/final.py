@@ -1,0 +1,61 @@
+"""Stores the final evaluation of a trial with the trial: its metrics, and which problems were solved."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from minrl.core import keys
+from minrl.core.seeds import derive
+from minrl.trainer.evaluation.measures import parted
+from minrl.trainer.evaluation.size import Size
+from minrl.trainer.record.directory import MetricLine, TrialRecord
+from minrl.trainer.record.reevaluation import write
+from minrl.trainer.rollout import Group
+from minrl.trainer.tasks.accuracy import accuracy, mean_scores, pass_curve
+
+
+@dataclass(frozen=True)
+class Averaged:
+    """The verified groups of the averaged weights, and the power with which these were averaged."""
+
+    groups: Sequence[Group]
+    power: float
+
+
+def final_seed(seed: int) -> int:
+    """The seed for a trial's final evaluation. Variants share random numbers, and different seeds are independent."""
+    return derive(seed, "reevaluate")
+
+
+def keep_final(
+    record: TrialRecord,
+    step: int,
+    groups: Sequence[Group],
+    size: Size,
+    seconds: float,
+    averaged: Averaged | None = None,
+) -> MetricLine:
+    """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics."""
+    metrics = final_metrics(groups, size.k) | {keys.timing("final"): seconds}
+    if averaged is not None:
+        metrics |= final_metrics(averaged.groups, size.k, keys.averaged) | {keys.AVERAGE_POWER: averaged.power}
+    line = MetricLine(step, time.time_ns() // 1_000_000, metrics)
+    write(record, line, size.plain(), groups, () if averaged is None else averaged.groups)
+    return line
+
+
+def final_metrics(groups: Sequence[Group], k: int, named: Callable[[str, str], str] = keys.final) -> dict[str, float]:
+    """The metrics of verified groups of k responses, by set and by difficulty. `named` makes their keys."""
+    parts = parted(groups)
+    sets = {keys.VAL_ALL: range(len(groups)), **{keys.own_set(name): rows for name, rows in parts["sets"].items()}}
+    metrics = {named(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
+    for name, rows in sets.items():
+        members = [groups[row] for row in rows]
+        values = accuracy(members, k) | pass_curve(members, k) | mean_scores(members)
+        metrics |= {named(name, key): value for key, value in values.items()}
+    for difficulty, rows in parts["difficulties"].items():
+        average = accuracy([groups[row] for row in rows], k)[keys.average_at(k)]
+        metrics[named(keys.level(difficulty), keys.average_at(k))] = average
+    return metrics

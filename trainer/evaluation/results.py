@@ -1,0 +1,137 @@
+"""Writes an evaluation: responses.parquet with one row per response, and summary.json. Both appear, or neither."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from minrl.core import keys
+from minrl.core.files import atomic_folder, local_path, write_json
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.config.sampling import evaluation_sampling
+from minrl.trainer.evaluation.measures import LEVEL
+from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
+from minrl.trainer.evaluation.subject import Subject
+from minrl.trainer.policy.prompts import frame_of
+from minrl.trainer.record.environment import environment
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks.prepared import read_manifest
+
+RESPONSES, SUMMARY = "responses.parquet", "summary.json"
+SCHEMA = pa.schema(
+    [
+        *((name, pa.string()) for name in ("model", "problem_id", "set", "difficulty")),
+        ("sample_index", pa.int32()),
+        *((name, pa.string()) for name in ("system", "prompt", "response", "reference", "verdict")),
+        ("score", pa.float32()),
+        ("prompt_tokens", pa.int32()),
+        ("tokens", pa.int32()),
+        ("finish_reason", pa.string()),
+    ]
+)
+
+
+def write_results(out: Path, plan: EvaluationPlan, found: EvaluationResult) -> None:
+    """Writes both files, which appear together."""
+    with atomic_folder(out) as temporary:
+        rows = list(_rows(plan, found))
+        table = pa.table({name: [row[name] for row in rows] for name in SCHEMA.names}, schema=SCHEMA)
+        for name in dict.fromkeys(name for row in rows for name in row["parts"]):
+            table = table.append_column(
+                keys.PART + name, pa.array([row["parts"].get(name) for row in rows], pa.float32())
+            )
+        pq.write_table(table, temporary / RESPONSES, compression="zstd")
+        write_json(temporary / SUMMARY, summary(plan, found))
+
+
+def summary(plan: EvaluationPlan, found: EvaluationResult) -> dict[str, Any]:
+    """The settings, models and measures of an evaluation. Undefined values are null."""
+    asked, config = plan.asked, plan.config
+    return {
+        "kind": "minrl evaluation",
+        "models": [
+            {**_model(subject, plan.problems[0]), "measures": _plain(measures)}
+            for subject, measures in zip(plan.subjects, found.measures, strict=True)
+        ],
+        "comparison": None if found.comparison is None else _plain(found.comparison),
+        "level": LEVEL,
+        "k": asked.k,
+        "seed": asked.seed,
+        **asdict(evaluation_sampling(config)),
+        "max_response_length": plan.limit,
+        "max_response_length_from": plan.length_from,
+        "problems": {"evaluated": len(plan.problems), "available": plan.available, "sha256": _problems_hash(plan)},
+        "task": asdict(config.task),
+        "prepared": dict(_prepared(config.task.params)),
+        "trained_on": list(plan.trained_on),
+        "rollout": to_dict(config)["rollout"],
+        "environment": environment(),
+    }
+
+
+def _rows(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[dict[str, Any]]:
+    for subject, groups in zip(plan.subjects, found.groups, strict=True):
+        for group in groups:
+            problem = group.problem
+            scores = group.scores or [None] * len(group.rollouts)
+            parts: Sequence[Mapping[str, float]] = group.parts or [{}] * len(group.rollouts)
+            for rollout, verdict, score, named in zip(group.rollouts, group.verdicts, scores, parts, strict=True):
+                yield {
+                    "model": subject.name,
+                    "problem_id": problem.id,
+                    "set": problem.split_set,
+                    "difficulty": problem.difficulty,
+                    "sample_index": rollout.sample_index,
+                    "system": problem.system,
+                    "prompt": problem.prompt,
+                    "response": rollout.response,
+                    "reference": problem.answer,
+                    "verdict": str(verdict),
+                    "score": score,
+                    "parts": named,
+                    "prompt_tokens": len(rollout.prompt_ids),
+                    "tokens": len(rollout.response_ids),
+                    "finish_reason": rollout.finish_reason,
+                }
+
+
+def _model(subject: Subject, problem: Problem) -> dict[str, Any]:
+    return {
+        "name": subject.name,
+        "place": str(Path(subject.place).resolve()) if Path(subject.place).is_dir() else subject.place,
+        "identity": subject.identity,
+        "trial": None if subject.trial is None else asdict(subject.trial.identity()),
+        "prompt_frame": frame_of(subject.tokenizer, problem),
+    }
+
+
+def _problems_hash(plan: EvaluationPlan) -> str:
+    """A hash of ids, prompts and answers. If it is equal for two evaluations, they used the same problems."""
+    texts = (text for each in plan.problems for text in (each.id, each.system or "", each.prompt, each.answer))
+    return hashlib.sha256("\x1f".join(texts).encode(errors="replace")).hexdigest()
+
+
+def _prepared(params: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """The held-out sets in a task's parameters, each with the hash in its manifest if it has one."""
+    heldout = params.get("eval") or {}
+    if isinstance(heldout, str):
+        return
+    for place in heldout.values() if isinstance(heldout, Mapping) else heldout:
+        manifest = read_manifest(local_path(str(place), "data"))
+        if manifest is not None and "sha256" in manifest:
+            yield str(place), str(manifest["sha256"])
+
+
+def _plain(by: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+    """Measures for JSON, whose keys must be text."""
+    return {kind: {name: _texts(asdict(value)) for name, value in named.items()} for kind, named in by.items()}
+
+
+def _texts(content: Any) -> Any:
+    return {str(key): _texts(value) for key, value in content.items()} if isinstance(content, dict) else content

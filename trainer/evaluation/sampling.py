@@ -1,0 +1,120 @@
+"""Samples and grades a model's responses to problems, in chunks, and reports progress."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+import torch
+
+from minrl.core.seeds import derive
+from minrl.trainer.config import RolloutConfig, TrialConfig
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.generators import Sampler
+from minrl.trainer.generators.build import build_generator
+from minrl.trainer.generators.evaluating import evaluating
+from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.packing import pack
+from minrl.trainer.rollout import Group, Problem, Rollout
+from minrl.trainer.tasks import Task
+from minrl.trainer.tasks.verify import verify
+
+PROBLEMS = 128  # problems per chunk if responses are sampled independently; each chunk waits for its longest response
+
+
+@dataclass(frozen=True)
+class SamplingProgress:
+    """The progress of an evaluation.
+
+    `done` of `total` problems are finished. `doing` is the current phase ("sampling", "checking"), and `accuracy` is
+    that of the finished problems.
+    """
+
+    done: int
+    total: int
+    doing: str
+    accuracy: float | None
+
+
+OnProgress = Callable[[SamplingProgress], None]
+
+
+def respond(
+    place: str,
+    config: TrialConfig,
+    task: Task,
+    problems: Sequence[Problem],
+    prompts: Sequence[int],
+    k: int,
+    seed: int,
+    on_standing: OnProgress,
+) -> list[Group]:
+    """k graded responses to each problem, in order. `prompts` are the lengths of the prompts in tokens.
+
+    With `generate`, chunks are the batches that `rollout.max_tokens_in_flight` allows, each with its own seed. So a
+    response depends on the other problems in its chunk, as in training. With the other samplers each response has its
+    own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
+    """
+    generator = build_generator(_sized(config, len(problems), k), place, None, pick_device(config), max(prompts))
+    sampler, judged = evaluating(generator, config), dict[int, Group]()
+
+    def tell(doing: str) -> None:
+        right = sum(group.num_correct for group in judged.values())
+        on_standing(SamplingProgress(len(judged), len(problems), doing, right / (k * len(judged)) if judged else None))
+
+    try:
+        by_batch = isinstance(generator, TransformersGenerator)
+        for number, rows in enumerate(_chunks(prompts, k, config.rollout, by_batch)):
+            tell("sampling")
+            at_once = _at_once([prompts[row] for row in rows], k, config.rollout) if by_batch else k
+            own = derive(seed, "evaluate", number if by_batch else 0)
+            sampled = _sample(sampler, [problems[row] for row in rows], k, at_once, own)
+            tell("checking")
+            judged.update(zip(rows, verify(task, sampled, config.task), strict=True))
+        tell("done")
+    finally:
+        generator.close()
+        del generator
+        gc.collect()
+        if torch.cuda.is_available():  # torch's cache would otherwise keep memory that a second model's vLLM needs
+            torch.cuda.empty_cache()
+    return [judged[row] for row in range(len(problems))]
+
+
+def _sized(config: TrialConfig, problems: int, k: int) -> TrialConfig:
+    """`config` for a trial that holds no more tokens at once than this evaluation: no steps, and one chunk for vLLM.
+
+    vLLM's sleep mode is off, because nothing is trained. After sleeping, it would keep memory that a second model
+    needs.
+    """
+    evaluation = replace(config.evaluation, problems=min(problems, PROBLEMS), k=k)
+    return replace(config, rollout=replace(config.rollout, prompts_per_step=1, n=1, sleep=False), evaluation=evaluation)
+
+
+def _chunks(prompts: Sequence[int], k: int, config: RolloutConfig, by_batch: bool) -> Iterator[list[int]]:
+    """The row numbers of problems that are sampled together."""
+    if not by_batch:
+        yield from ([*range(len(prompts))[i : i + PROBLEMS]] for i in range(0, len(prompts), PROBLEMS))
+        return
+    room = [k * (prompt + config.max_response_length) for prompt in prompts]
+    yield from map(sorted, pack(room, config.max_tokens_in_flight))
+
+
+def _at_once(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:
+    """Responses per problem in one call. Fewer than k if those to a single problem exceed the limit on tokens."""
+    if len(prompts) > 1:
+        return k
+    return max(1, config.max_tokens_in_flight // (prompts[0] + config.max_response_length))
+
+
+def _sample(sampler: Sampler, problems: Sequence[Problem], k: int, at_once: int, seed: int) -> list[list[Rollout]]:
+    """Samples k responses per problem, `at_once` per call."""
+    if at_once >= k:
+        return sampler.sample(problems, k, seed)
+    sampled: list[list[Rollout]] = [[] for _ in problems]
+    for first in range(0, k, at_once):
+        part = sampler.sample(problems, min(at_once, k - first), derive(seed, "part", first))
+        for row, rollouts in enumerate(part):
+            sampled[row] += [replace(each, sample_index=first + each.sample_index) for each in rollouts]
+    return sampled

@@ -1,0 +1,126 @@
+"""Chooses the task of an evaluation and the response length. Imports without torch."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.trainer.config import TaskConfig, TrialConfig
+from minrl.trainer.config.compose import compose, compose_on, key_of
+from minrl.trainer.config.effect import UNREAD_BY_EVALUATE, note_unread, unread_in
+from minrl.trainer.config.validate import sampling_errors, validate
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.tasks import module_of
+from minrl.trainer.tasks.permission import check_code
+from minrl.trainer.tasks.prepared import PROBLEMS
+
+LONGEST = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
+MATH = "trainer.tasks.math"  # the module of the task that reads prepared sets
+
+
+def configure(
+    overrides: Sequence[str], trial: TrialRecord | None, data: Sequence[str], allowed_code: Sequence[str] = ()
+) -> TrialConfig:
+    """The configuration of a trial, or of the scale tiny, changed by `overrides` and with the prepared sets `data`.
+
+    A task with prepared sets needs only its held-out ones here. Raises `ConfigError` for contradictory settings. Also
+    raises it for a task whose code is named only in the trial's record, and not in `overrides` or `allowed_code`
+    (`check_recorded`).
+    """
+    note_unread(overrides, UNREAD_BY_EVALUATE)
+    if data:
+        _refuse_beside_data(overrides)
+        if trial is None or not _is_math(trial.config().task):
+            overrides = ["task=math", *overrides]
+    config = compose(overrides) if trial is None else compose_on(trial.config(), overrides)
+    if trial is not None:
+        check_recorded(config.task, overrides, allowed_code)
+    if _is_math(config.task):
+        config = replace(config, task=_heldout_only(config.task, data))
+    validate(config)
+    note_unread(overrides, {key: said for key, said in unread_in(config).items() if not key.startswith("model")})
+    return config
+
+
+def with_sampling(
+    config: TrialConfig, k: int, temperature: float | None = None, top_p: float | None = None
+) -> TrialConfig:
+    """`config` with these settings for its evaluations, unless they are None. Raises `ConfigError` for invalid ones."""
+    own = config.evaluation
+    evaluation = replace(
+        own,
+        temperature=own.temperature if temperature is None else temperature,
+        top_p=own.top_p if top_p is None else top_p,
+    )
+    for error in sampling_errors(evaluation, k, "--temperature", "--top-p", "--k 1"):
+        raise ConfigError(error)
+    return replace(config, evaluation=evaluation)
+
+
+def check_recorded(task: TaskConfig, overrides: Sequence[str], allowed_code: Sequence[str]) -> None:
+    """Raises `ConfigError` if a task from a trial's record would run code that the user has not allowed (`check_code`).
+
+    The record may come from anybody. The command line comes from the user, and so does a task's name in `overrides`.
+    """
+    named = [each.partition("=")[2].strip("'\"") for each in overrides if key_of(each) == "task.name"]
+    check_code(task, [*allowed_code, *(name.partition(":")[0] for name in named if ":" in name)])
+
+
+def names_threads(overrides: Sequence[str]) -> bool:
+    """Whether `overrides` set the number of threads. Otherwise torch chooses it."""
+    return any(key_of(each) == "engine.threads" for each in overrides)
+
+
+def names_length(overrides: Sequence[str]) -> bool:
+    """Whether `overrides` set the length of responses, directly or by a scale."""
+    return any(key_of(each) in ("scale", "rollout.max_response_length") for each in overrides)
+
+
+def positions_limit(prompts: Sequence[int], positions: int | None) -> int:
+    """The response length that the longest prompt leaves in the model's `positions`, in tokens, at most `LONGEST`."""
+    return LONGEST if positions is None else min(LONGEST, positions - max(prompts))
+
+
+def check_length(limit: int, ids: Sequence[str], prompts: Sequence[int], positions: int | None, model: str) -> None:
+    """Raises `ConfigError` if prompt and response exceed the model's positions."""
+    longest = max(range(len(prompts)), key=prompts.__getitem__)
+    if positions is None or prompts[longest] + limit <= positions:
+        return
+    left = positions - prompts[longest]
+    told = f"the prompt of problem {ids[longest]} has {prompts[longest]} tokens, and {model} {positions} positions"
+    if left < 1:
+        raise ConfigError(f"{told}: leave long ones out (`minrl data prepare` with --max-prompt-tokens)")
+    raise ConfigError(f"{told}, too few for {limit} more: write --max-response-length {left} at most")
+
+
+def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
+    """The task with held-out sets only.
+
+    It requires a training set, but an evaluation reads none, and it may be gone.
+    """
+    places = [local_path(path, "--data").resolve() for path in data]
+    names = [place.parent.name if place.name == PROBLEMS else place.name for place in places]
+    sets = dict(zip(names, data, strict=True))
+    if len(sets) < len(data):
+        raise ConfigError("--data: two folders have the same name, so their results would be mixed up: rename one")
+    heldout: Any = sets or task.params.get("eval") or {}
+    held = list(heldout.values() if isinstance(heldout, Mapping) else heldout)
+    if not held:
+        raise ConfigError("no held-out set is named: add --data FOLDER, made with `minrl data prepare`")
+    return replace(task, params={**task.params, "train": held[0], "eval": heldout})
+
+
+def _is_math(task: TaskConfig) -> bool:
+    return module_of(task.name) == MATH
+
+
+def _refuse_beside_data(overrides: Sequence[str]) -> None:
+    for override in overrides:
+        key = key_of(override)
+        if key in ("task", "task.name") and not override.endswith("=math"):
+            raise ConfigError(f"--data holds problems of the task math: leave out {override}, or --data")
+        if key.startswith(("task.params.eval", "task.params.train")):
+            raise ConfigError(f"--data names the held-out sets: leave out {override}, or --data")

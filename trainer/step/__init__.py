@@ -1,0 +1,1 @@
+"""The parts of one training step: sampling, checking and measuring responses."""

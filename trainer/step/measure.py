@@ -1,0 +1,147 @@
+"""Metrics of a step's samples before any filter: rollout/*, reward/*, group/*, response_length/*, verify/*, critic/*.
+
+They cover all samples, because each variant trains on another selection. For the same policy, the entropy over correct
+responses is a fraction of that over all. So metrics over the kept samples would differ between variants even without
+training.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+import torch
+
+from minrl.core import keys
+from minrl.trainer.algorithm.advantage import Credit
+from minrl.trainer.algorithm.critic import explained_variance
+from minrl.trainer.algorithm.loss import kl_terms
+from minrl.trainer.config.choices import KlLossType
+from minrl.trainer.record.samples import SampleRow
+from minrl.trainer.rollout import Group, Scores, Verdict
+from minrl.trainer.tasks.accuracy import mean_scores
+
+Pieces = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
+
+
+@dataclass(frozen=True, slots=True)
+class Divergence:
+    """Means over all tokens of the scored responses, in nats."""
+
+    entropy: float
+    kl_k1: float
+    kl_k3: float
+
+
+def divergence(scores: Scores, rows: Sequence[int] | None = None) -> Divergence:
+    """Entropy of the policy and its divergence from the base model, over all responses or those in `rows`."""
+    chosen = range(len(scores.logprobs)) if rows is None else rows
+    logprobs, entropies, references = (
+        torch.cat([values[row] for row in chosen]).double()
+        for values in (scores.logprobs, scores.entropies, scores.ref_logprobs)
+    )
+    return Divergence(
+        entropy=entropies.mean().item(),
+        kl_k1=kl_terms(logprobs, references, KlLossType.k1).mean().item(),
+        kl_k3=kl_terms(logprobs, references, KlLossType.k3).mean().item(),
+    )
+
+
+def measure(
+    groups: Sequence[Group], credits: Sequence[Credit], scores: Scores, max_response_length: int
+) -> Mapping[str, float]:
+    """The metrics of one step's samples."""
+    rollouts = [rollout for group in groups for rollout in group.rollouts]
+    verdicts = [verdict for group in groups for verdict in group.verdicts]
+    lengths = [len(rollout.response_ids) for rollout in rollouts]
+    diverged = divergence(scores)
+    variance = None if scores.values is None else explained_variance(credits, scores.values)
+    lost = [penalty for credit in credits for penalty in credit.penalties]
+    right = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
+    worth = [*_advantages(credits)]
+    wrong = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct]
+    return {
+        **({} if variance is None else {keys.CRITIC_EXPLAINED_VARIANCE: variance}),
+        **{keys.reward(name): score for name, score in mean_scores(groups).items()},
+        keys.ROLLOUT_ENTROPY: diverged.entropy,
+        keys.ROLLOUT_KL_K1: diverged.kl_k1,
+        keys.ROLLOUT_KL_K3: diverged.kl_k3,
+        keys.REWARD_MEAN: _mean([reward for credit in credits for reward in credit.rewards]),
+        **({keys.REWARD_KL_PENALTY: _mean(lost)} if lost else {}),
+        keys.REWARD_ACCURACY: _mean([verdict is Verdict.correct for verdict in verdicts]),
+        keys.GROUP_ALL_CORRECT: _mean([group.all_correct for group in groups]),
+        keys.GROUP_ALL_WRONG: _mean([group.all_wrong for group in groups]),
+        keys.GROUP_MIXED: _mean([group.mixed for group in groups]),
+        keys.VERIFY_UNPARSABLE: _mean([verdict is Verdict.unparsable for verdict in verdicts]),
+        keys.VERIFY_TIMEOUT: _mean([verdict is Verdict.timed_out for verdict in verdicts]),
+        keys.RESPONSE_LENGTH_MEAN: _mean(lengths),
+        keys.RESPONSE_LENGTH_MAX: float(max(lengths)),
+        keys.RESPONSE_LENGTH_CLIP_RATIO: _mean([rollout.finish_reason == "length" for rollout in rollouts]),
+        **_spread(keys.RESPONSE_LENGTH_CORRECT, right),
+        **_spread(keys.RESPONSE_LENGTH_WRONG, wrong),
+        keys.BATCH_KEPT: _mean([kept for credit in credits for kept in credit.kept]),
+        **({keys.BATCH_ADVANTAGE_MAX: max(worth), keys.BATCH_ADVANTAGE_MIN: min(worth)} if worth else {}),
+        **_custom(credits),
+    }
+
+
+def _custom(credits: Sequence[Credit]) -> dict[str, float]:
+    """The mean over groups of a custom advantage function's metrics. Groups without a metric do not count for it."""
+    names = dict.fromkeys(name for credit in credits for name in credit.metrics)
+    return {keys.batch(name): _mean([c.metrics[name] for c in credits if name in c.metrics]) for name in names}
+
+
+def _advantages(credits: Sequence[Credit]) -> Iterator[float]:
+    """The advantages in the update. For a response with one per token, these are the largest and the smallest."""
+    for credit in credits:
+        for place, kept in enumerate(credit.kept):
+            if kept:
+                own = credit.tokens[place].advantages.aminmax() if credit.tokens else [credit.advantages[place]]
+                yield from map(float, own)
+
+
+def sample_rows(
+    step: int, groups: Sequence[Group], credits: Sequence[Credit], scores: Scores, pieces: Pieces
+) -> list[SampleRow]:
+    """One row per response of `groups`.
+
+    `scores` begin with theirs, group by group. `pieces` turns token ids into texts.
+    """
+    rows: list[SampleRow] = []
+    for group, credit in zip(groups, credits, strict=True):
+        for i, rollout in enumerate(group.rollouts):
+            rows.append(
+                SampleRow(
+                    step=step,
+                    problem_id=group.problem.id,
+                    sample_index=rollout.sample_index,
+                    prompt=group.problem.prompt,
+                    response=rollout.response,
+                    answer=group.problem.answer,
+                    verdict=group.verdicts[i],
+                    score=None if group.scores is None else group.scores[i],
+                    reward=credit.rewards[i],
+                    advantage=credit.advantages[i] if credit.kept[i] else None,
+                    kept=credit.kept[i],
+                    token_ids=rollout.response_ids,
+                    logprobs=tuple(scores.logprobs[len(rows)].tolist()),
+                    entropies=tuple(scores.entropies[len(rows)].tolist()),
+                    ref_logprobs=tuple(scores.ref_logprobs[len(rows)].tolist()),
+                    finish_reason=rollout.finish_reason,
+                    pieces=pieces(rollout.response_ids),
+                    parts=group.parts[i] if group.parts else {},
+                )
+            )
+    return rows
+
+
+def _spread(key: str, lengths: Sequence[int]) -> dict[str, float]:
+    """Mean, 10th and 90th percentile of lengths. Empty without any response."""
+    if not lengths:
+        return {}
+    low, high = torch.tensor(lengths).double().quantile(torch.tensor([0.1, 0.9]).double()).tolist()
+    return {f"{key}/mean": _mean(lengths), f"{key}/p10": low, f"{key}/p90": high}
+
+
+def _mean(values: Sequence[float]) -> float:
+    return sum(values) / len(values)

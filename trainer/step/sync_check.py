@@ -1,0 +1,56 @@
+"""Checks that the generator and the engine have the same policy.
+
+Both calculate the log-probability of each sampled token. The engine scores all samples anyway, so the comparison costs
+nothing. (If the generator's values replace the engine's, the engine scores a few samples only for this check.) Weights
+that were not copied, or a tied head that was left out, raise no error anywhere else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import torch
+
+from minrl.core import keys
+from minrl.core.errors import DivergedError
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.rollout import Rollout, Scores
+
+TOLERANCE = 1e-4  # nats; two float32 implementations differ by about 1e-6
+FLOOR_FACTOR = 5.0  # bfloat16 adds rounding, which the untrained base model shows
+FLOOR_LIMIT = 0.1  # more than rounding: vLLM has another model, or computes it differently
+
+
+class SyncError(RuntimeError):
+    """The generator does not sample from the policy that is trained."""
+
+
+def check_sync(rollouts: Sequence[Rollout], scores: Scores, progress: TrialProgress) -> dict[str, float]:
+    """Compares both log-probabilities on samples drawn since the last weight transfer and scored before any update.
+
+    Returns the sync/* metrics, or nothing for a generator without log-probabilities. The mean difference on the first
+    samples, from the untrained base model, is stored as the floor. Later means must not exceed max(1e-4, 5 floors).
+    Raises `SyncError` if they do, and `DivergedError` if the policy's log-probabilities are not finite, which also
+    happens with finite weights that are too large.
+    """
+    if not torch.cat(list(scores.logprobs)).isfinite().all():
+        raise DivergedError("the policy's log-probabilities are not finite")
+    differences = [
+        (torch.tensor(rollout.logprobs) - logprobs).abs()
+        for row, (rollout, logprobs) in enumerate(zip(rollouts, scores.logprobs, strict=True))
+        if rollout.logprobs is not None and row not in scores.told
+    ]
+    if not differences:
+        return {}
+    tokens = torch.cat(differences).double()
+    mean, largest = tokens.mean().item(), tokens.max().item()
+    first = progress.sync_floor is None
+    if progress.sync_floor is None:
+        progress.sync_floor = mean
+    bound = FLOOR_LIMIT if first else max(TOLERANCE, FLOOR_FACTOR * progress.sync_floor)
+    if not mean <= bound:  # also true for NaN
+        raise SyncError(
+            f"the generator's log-probabilities differ from the engine's by {mean:.2g} a token (bound {bound:.2g}): "
+            + ("it computes another model than the engine" if first else "it does not sample from the trained weights")
+        )
+    return {keys.SYNC_LOGPROB_DIFF_MEAN: mean, keys.SYNC_LOGPROB_DIFF_MAX: largest}

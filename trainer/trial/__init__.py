@@ -1,0 +1,1 @@
+"""What surrounds the steps of a trial: checks before it, evaluations, checkpoints, and its end."""

@@ -1,0 +1,78 @@
+"""Saves a running trial: checkpoints in the background, and policies in Hugging Face format."""
+
+from __future__ import annotations
+
+import logging
+import shutil
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.core.files import as_made_here, atomic_folder
+from minrl.trainer.parts import Parts
+from minrl.trainer.policy.saving import copy_settings
+from minrl.trainer.record.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
+from minrl.trainer.record.directory import POLICIES, TrialRecord
+from minrl.trainer.step.collect import refresh_interval
+from minrl.trainer.trial.averaging import WeightAverage
+
+log = logging.getLogger(__name__)
+
+
+class Saver:
+    """Saves the state of `parts`, and the `average` of its weights, to the trial's folder.
+
+    A checkpoint is copied to the host's memory, and a thread writes the copy while training continues. The next one
+    waits for it. If the process dies meanwhile, the trial resumes from the checkpoint before.
+    """
+
+    def __init__(self, parts: Parts, record: TrialRecord, base: Path, average: WeightAverage) -> None:
+        self._parts, self._config, self._base, self._average = parts, parts.config, base, average
+        self._path, self._folder = record.path, record.path / "checkpoints"
+        self._thread = ThreadPoolExecutor(1, "checkpoint")  # it ends with this object
+        self._writing: Future[None] | None = None
+
+    def after_step(self, progress: TrialProgress) -> None:
+        """Saves what is due after a step that is not the last."""
+        step, trainer = progress.step, self._config.trainer
+        if self._is_due(step, trainer.checkpoint_every):
+            self.checkpoint(progress)
+        if trainer.keep_policy_every and step and step % trainer.keep_policy_every == 0:
+            self.policy(self._path / POLICIES / f"step_{step}")
+
+    def checkpoint(self, progress: TrialProgress) -> None:
+        """Starts to save a checkpoint, except between two refreshes, because waiting samples would be lost."""
+        self.wait()
+        if progress.step % refresh_interval(self._config) or has_checkpoint(self._folder, progress.step):
+            return
+        state, write_parts = self._parts.engine.snapshot(self._path)
+        state |= self._average.state()
+        self._writing = self._thread.submit(save_checkpoint, self._folder, replace(progress), state, write_parts)
+
+    def wait(self) -> None:
+        """Returns when the last checkpoint is written. Raises the error of writing it, but only once."""
+        writing, self._writing = self._writing, None
+        if writing is not None:
+            writing.result()
+
+    def give_up(self) -> None:
+        """`wait` for a trial that ends with another error, which matters more."""
+        try:
+            self.wait()
+        except (OSError, RuntimeError) as error:  # torch raises the second if it cannot close the file
+            log.warning("%s: the last checkpoint could not be written: %s", self._path.name, error)
+
+    def policy(self, folder: Path) -> None:
+        """Saves the policy in Hugging Face format, with the tokenizer and the generation settings of its base."""
+        for left in folder.parent.glob(f".{folder.name}*.tmp"):  # left by a process that was killed
+            shutil.rmtree(left)
+        with atomic_folder(folder) as temporary:
+            self._parts.engine.save_policy(temporary, self._config.model.lora_merge)
+            copy_settings(self._base, temporary)
+            as_made_here(temporary)
+            shutil.rmtree(folder, ignore_errors=True)
+
+    def _is_due(self, step: int, every: int) -> bool:
+        """Whether a checkpoint is due after `step`. Samples that were drawn ahead must all have been used."""
+        apart = refresh_interval(self._config)
+        return step > 0 and step % apart == 0 and step // every > (step - apart) // every

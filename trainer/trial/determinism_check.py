@@ -1,0 +1,84 @@
+"""Checks what `trainer.deterministic` promises: takes the first step twice and compares the results, bit for bit.
+
+On a CPU they are equal with a fixed number of threads. On a GPU, torch sums in a random order of threads unless it is
+asked for deterministic kernels (`trainer.config.device.ask_for_same_bits`), and some operations have none.
+"""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+import math
+import time
+from dataclasses import dataclass, replace
+from typing import Any
+
+import torch
+
+from minrl.core import keys
+from minrl.core.errors import DivergedError
+from minrl.trainer.loop import train_step
+from minrl.trainer.parts import Parts
+from minrl.trainer.record.checkpoint import TrialProgress
+
+NOT_CHECKED = "not checked"  # recorded for a trial that did not ask for the check
+
+
+@dataclass(frozen=True, slots=True)
+class DeterminismCheck:
+    """The result of the check.
+
+    `differs` names what was different the second time, metrics first. Empty if nothing was.
+    """
+
+    differs: tuple[str, ...]
+    seconds: float  # duration of the check
+
+    def __str__(self) -> str:
+        if not self.differs:
+            return "held"
+        return f"did not hold: {', '.join(self.differs[:3])}" + (" and more" if len(self.differs) > 3 else "")
+
+
+def check_determinism(parts: Parts) -> DeterminismCheck:
+    """Takes the first step twice from the current state of `parts`, and then restores that state."""
+    start = time.perf_counter()
+    rollout = replace(parts.config.rollout, refresh_every=1)  # one step's samples are enough
+    parts = replace(parts, config=replace(parts.config, rollout=rollout), ahead={})
+    before = parts.engine.state()
+    try:
+        first, second = (_take(parts, before) for _ in range(2))
+    finally:
+        _put_back(parts, before)
+    differs = [name for name in first if not _same(first[name], second.get(name))]
+    differs += [name for name in second if name not in first]
+    return DeterminismCheck(tuple(differs), time.perf_counter() - start)
+
+
+def _take(parts: Parts, before: dict[str, Any]) -> dict[str, float | str]:
+    """The step's metrics, without those of time and machine, and a digest of the updated weights."""
+    _put_back(parts, before)
+    try:
+        metrics = train_step(1, parts, TrialProgress(), lambda phase: None)
+    except DivergedError as error:  # the trial will report it
+        return {"error": str(error)}
+    told: dict[str, float | str] = {key: value for key, value in metrics.items() if not keys.is_machine_metric(key)}
+    return {**told, "the weights": _digest(parts)}
+
+
+def _put_back(parts: Parts, before: dict[str, Any]) -> None:
+    parts.engine.load_state(copy.deepcopy(before))
+    parts.generator.load_weights(parts.engine.weights())
+
+
+def _digest(parts: Parts) -> str:
+    found = hashlib.sha256()
+    for name, weight in parts.engine.weights():
+        found.update(name.encode())
+        found.update(weight.detach().cpu().contiguous().view(-1).view(torch.uint8).numpy().tobytes())
+    return found.hexdigest()
+
+
+def _same(one: float | str, other: float | str | None) -> bool:
+    both_nan = isinstance(one, float) and isinstance(other, float) and math.isnan(one) and math.isnan(other)
+    return one == other or both_nan

@@ -1,0 +1,65 @@
+"""Measures and frees the memory of a process that runs several trials, one after the other."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import gc
+import re
+from pathlib import Path
+
+import torch
+
+from minrl.core import keys
+from minrl.core.errors import MachineError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.device import on_gpu
+
+_used: list[int] = []  # bytes of the GPU: the maximum since `start_afresh`
+
+
+def start_afresh(config: TrialConfig) -> None:
+    """Frees what an earlier trial has left, and restarts the measurement of the peak. Call it before a trial."""
+    gc.collect()
+    give_back()
+    _used.clear()
+    if on_gpu(config):
+        return
+    with contextlib.suppress(OSError):  # not supported everywhere; then the peak is that of the whole process
+        Path("/proc/self/clear_refs").write_text("5")
+
+
+def give_back() -> None:
+    """Returns freed memory to the system.
+
+    The C library keeps freed tensors of up to 32 MB, in pieces between those in use. After a trial with 135 M
+    parameters, this was two gigabytes, which the next trial did not reuse.
+    """
+    with contextlib.suppress(OSError, AttributeError):  # only GNU's C library has this function
+        ctypes.CDLL(None).malloc_trim(0)
+
+
+def shortage(error: Exception, config: TrialConfig) -> MachineError | None:
+    """Says what to do if memory has run out, which every device reports with another `error`. Otherwise None."""
+    if not isinstance(error, MemoryError | torch.OutOfMemoryError) and "can't allocate memory" not in str(error):
+        return None
+    fewer = max(config.engine.micro_batch_tokens // 2, 1)
+    return MachineError(
+        f"out of memory: add engine.micro_batch_tokens={fewer} and run the same command again to resume. "
+        "docs/troubleshooting.md lists more settings that save memory"
+    )
+
+
+def peak(config: TrialConfig) -> dict[str, float]:
+    """The peak memory since `start_afresh`: of the GPU if there is one, else of this process.
+
+    The GPU is measured after each step, while torch still holds what the step has used. torch's own peak would include
+    memory that vLLM has released in its sleep mode, and could exceed the GPU's.
+    """
+    if on_gpu(config):
+        free, total = torch.cuda.mem_get_info()
+        _used[:] = [max([total - free, *_used])]
+        return {keys.PERF_PEAK_MEMORY: _used[0] / 2**30}
+    # getrusage would include the memory of the process that started this one, and never resets.
+    [kibibytes] = re.findall(r"^VmHWM:\s+(\d+) kB$", Path("/proc/self/status").read_text(), re.MULTILINE)
+    return {keys.PERF_PEAK_MEMORY: int(kibibytes) / 2**20}

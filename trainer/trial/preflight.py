@@ -1,0 +1,192 @@
+"""Checks that run before a trial writes anything.
+
+Imports torch only for a trial that asks for a GPU or starts on this machine.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.advantage import NO_SCORES
+from minrl.trainer.config import ModelConfig, TrialConfig, is_given
+from minrl.trainer.config.choices import GeneratorBackend, Reward
+from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.hub import cached_folder
+from minrl.trainer.config.machine import check_gpus, check_installed, check_model, check_peft, check_wandb, model_folder
+from minrl.trainer.config.names import Names, names_of
+from minrl.trainer.generators.vllm_limits import check_architecture, check_heads, check_sleep
+from minrl.trainer.policy.folder import architectures, check_ends, check_head, head_size, positions
+from minrl.trainer.policy.lengths import Fitting, PromptRoom, fit_prompts, prompt_room
+from minrl.trainer.policy.prompts import check_framing
+from minrl.trainer.tasks import GradingTask, Task, load_task
+from minrl.trainer.tasks.sample import evaluated_in_training
+
+log = logging.getLogger(__name__)
+
+
+def check_response(config: TrialConfig) -> None:
+    """Raises `ConfigError` for a model that cannot generate text, never ends it, or has no positions for a prompt."""
+    folder = _files(config.model)
+    if folder is not None:
+        check_head(folder)
+        check_ends(folder)
+    if folder is not None or not is_given(config.model):
+        _room(config, folder)
+
+
+def check_generator(config: TrialConfig) -> None:
+    """Raises `ConfigError` for a model or a setting that vLLM does not support, before a base is trained for it."""
+    if config.rollout.backend is not GeneratorBackend.vllm:
+        return
+    on_cpu = config.resources.gpus <= 0
+    check_sleep(config.rollout.sleep, on_cpu)
+    folder = _files(config.model)
+    if folder is not None:
+        size = head_size(folder)
+        if size is not None:
+            check_heads(size, on_cpu, of_toy=False)
+        check_architecture(architectures(folder))
+    elif not is_given(config.model):
+        check_heads(config.model.hidden_size // config.model.num_heads, on_cpu, of_toy=True)
+
+
+def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
+    """Raises `ConfigError` for a task that cannot be trained on.
+
+    This covers an unknown task or parameter, a reward that the task does not give, and prompts that do not fit the
+    model's chat template. Checks only held-out problems, and not their lengths: the machine that trains tokenizes all
+    problems.
+
+    passed: remembers what has passed, because creating or reading the problems takes longer than all other checks.
+    """
+    read = repr((config.task, config.model, config.algorithm.reward))
+    if passed is not None and read in passed:
+        return
+    task = load_task(config.task)
+    if config.algorithm.reward is Reward.score and not isinstance(task, GradingTask):
+        raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES}")
+    if not is_given(config.model) and _needs_language_model(task):
+        raise ConfigError(
+            f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "
+            "scale=one_gpu (on a CPU scale=smollm2_135m), or model.path=MODEL"
+        )
+    folder = _files(config.model)
+    if folder is not None:
+        check_framing(folder, task.heldout())
+    if passed is not None:
+        passed.add(read)
+
+
+def _needs_language_model(task: Task) -> bool:
+    """Whether the task uses chat messages or a system text.
+
+    Other errors of a task are left to the trial, which logs them.
+    """
+    try:
+        return any(each.chat or each.system is not None for each in task.heldout())
+    except ConfigError:
+        raise
+    except Exception:
+        return False
+
+
+def check_custom(config: TrialConfig) -> None:
+    """Raises `ConfigError` for a custom advantage or loss that cannot be used for training."""
+    algorithm = config.algorithm
+    if algorithm.advantage is None and algorithm.loss is None:
+        return
+    from minrl.trainer.algorithm.custom_check import check_functions  # here, because it brings torch
+
+    check_functions(algorithm, (config.rollout.n, config.evaluation.k))
+
+
+def check_prompts(config: TrialConfig) -> None:
+    """Raises `ConfigError` for problems whose prompts are too long for the model, or do not fit its chat template.
+
+    Warns if a few training problems are left out because of their length.
+    """
+    fitting = _fit_prompts(config)
+    if fitting is not None and fitting.left_out:
+        log.warning("%s", fitting.left_out)
+
+
+def longest_prompt(config: TrialConfig) -> int | None:
+    """The approximate number of tokens in the longest prompt (`fit_prompts`); None without model or task."""
+    try:
+        if is_given(config.model):
+            fitting = _fit_prompts(config)
+            return None if fitting is None else fitting.longest
+        task = load_task(config.task)  # the toy model has one token per character, so no torch is needed to count them
+        problems = [*task.train(), *evaluated_in_training(task, config.evaluation.problems)]
+        return max(len(problem.prompt) for problem in problems)
+    except (ConfigError, ValueError):  # reported by the checks or the trial
+        return None
+
+
+def heldout_problems(config: TrialConfig) -> int | None:
+    """The number of held-out problems of the task; None if it cannot load here, which the checks report."""
+    try:
+        return len(load_task(config.task).heldout())
+    except (ConfigError, ValueError):
+        return None
+
+
+def _fit_prompts(config: TrialConfig) -> Fitting | None:
+    """`fit_prompts` of a trial's problems; None if the model is not here."""
+    task, folder = load_task(config.task), _files(config.model)
+    if is_given(config.model) and folder is None:
+        return None
+    # Imported here because it brings torch, which a dry run with toy models does not need.
+    from minrl.trainer.policy.model import character_tokenizer, load_tokenizer
+
+    tokenizer = character_tokenizer() if folder is None else load_tokenizer(folder)
+    heldout = evaluated_in_training(task, config.evaluation.problems)
+    return fit_prompts(tokenizer, _room(config, folder), task.train(), heldout)
+
+
+def _room(config: TrialConfig, folder: Path | None) -> PromptRoom:
+    """How long prompts may be for the model in `folder`, or for the toy model."""
+    if folder is None:
+        return prompt_room(config.rollout, config.model.max_positions, "the toy base (model.max_positions)")
+    return prompt_room(config.rollout, positions(folder), config.model.fetched or str(config.model.path))
+
+
+def _files(model: ModelConfig) -> Path | None:
+    """The folder of a given model; None if it is not downloaded yet, because then it is checked when it is loaded."""
+    return model_folder(model.path) or (None if model.path is None else cached_folder(model.path))
+
+
+Checks = tuple[Callable[[TrialConfig], None], ...]
+
+
+def checks(runs_dir: Path | None) -> Checks:
+    """The checks of trials. They raise `MissingError` for what only this machine lacks, and else `ConfigError`.
+
+    Use the same checks for all trials of a sweep: those with the same task are then checked only once.
+    """
+    models, task = partial(check_model, runs_dir=runs_dir), partial(check_task, passed=set())
+    return check_installed, check_peft, check_wandb, check_custom, models, check_response, check_generator, task
+
+
+def checks_here(runs_dir: Path) -> Checks:
+    """The checks of a trial that starts on this machine."""
+    return check_gpus, *checks(runs_dir), check_prompts
+
+
+def names_before(config: TrialConfig) -> Names:
+    """The model and task of a trial that has not run yet, with the number of held-out problems if the task can load.
+
+    An error of the task is not reported here: the checks and the trial report it.
+    """
+    if config.program.command is not None:
+        return names_of(flatten(config))
+    try:
+        evaluation = config.evaluation
+        heldout = len(evaluated_in_training(load_task(config.task), evaluation.problems, evaluation.tuning))
+    except Exception:
+        return names_of(flatten(config))
+    return names_of(flatten(config), heldout)
