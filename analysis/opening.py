@@ -17,15 +17,17 @@ from minrl.analysis.imports.baseline_file import is_baseline
 from minrl.analysis.imports.options import ReadOptions as ReadOptions  # commands import it from here
 from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs
 from minrl.analysis.runs.archive import ENDING
-from minrl.analysis.runs.load import PLAN, OnRead
+from minrl.analysis.runs.load import OnRead
 from minrl.analysis.runs.manifest import is_folder_name
 from minrl.analysis.runs.source import imported_study, label, open_sources, split_archive
+from minrl.analysis.stores.folders import FolderStore
 from minrl.analysis.stores.open import open_store, readable
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.commands import command as full_command
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path, read_json
 from minrl.core.values import few
+from minrl.trainer.record.plan import PLAN_FILE
 
 if TYPE_CHECKING:
     from minrl.analysis.imports.reading import Reading
@@ -291,13 +293,14 @@ def _entries(folder: Path) -> list[str]:
 
 
 def _is_stored(name: str, runs_dir: Path) -> bool:
-    return (runs_dir / name / PLAN).is_file() or imported_study(runs_dir, name) is not None
+    is_sweep = (runs_dir / name / PLAN_FILE).is_file() or FolderStore(runs_dir).planned(name) is not None
+    return is_sweep or imported_study(runs_dir, name) is not None
 
 
 def _is_sweep(folder: Path) -> bool:
     """Whether minrl wrote this folder. Other tools may have a plan.json, too."""
     try:
-        trials = read_json(folder / PLAN).get("trials")
+        trials = read_json(folder / PLAN_FILE).get("trials")
     except (OSError, ValueError, RecursionError):
         return False
     return isinstance(trials, list) and all(isinstance(each, dict) and "trial_id" in each for each in trials)

@@ -15,8 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, DamagedError, MissingError
-from minrl.core.files import FORMAT, read_sealed, write_sealed
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.files import FORMAT
 from minrl.core.values import written
 from minrl.sweeps.program import plan as external
 from minrl.sweeps.program.named_files import named_files
@@ -30,11 +30,12 @@ from minrl.trainer.config.names import Names, told
 from minrl.trainer.config.preset_files import GROUPS, precompose
 from minrl.trainer.record.directory import TrialIdentity
 from minrl.trainer.record.identity import ids_of
+from minrl.trainer.record.plan import PLAN_COPY as PLAN_COPY
+from minrl.trainer.record.plan import PLAN_FILE as PLAN_FILE
+from minrl.trainer.record.plan import read_plan as read_plan
+from minrl.trainer.record.plan import write_plan as write_plan
 from minrl.trainer.tasks.permission import check_algorithm_code, check_code
 from minrl.trainer.trial.preflight import checks, names_before
-
-PLAN_FILE = "plan.json"
-PLAN_COPY = ".plan.json"
 
 
 @dataclass(frozen=True)
@@ -266,25 +267,6 @@ def _entry(trial: Trial) -> dict[str, Any]:
             else {}
         ),
     }
-
-
-def write_plan(sweep_dir: Path, plan: Mapping[str, Any]) -> None:
-    """Writes the plan twice, because only the plan records added seeds and planned interim analyses."""
-    write_sealed(sweep_dir / PLAN_COPY, plan)
-    write_sealed(sweep_dir / PLAN_FILE, plan)
-
-
-def read_plan(sweep_dir: Path) -> dict[str, Any] | None:
-    """The plan of the newest submission, or None if there was none. Raises `DamagedError`."""
-    try:
-        return read_sealed(sweep_dir / PLAN_FILE)
-    except FileNotFoundError:
-        return None
-    except DamagedError as error:
-        try:
-            return read_sealed(sweep_dir / PLAN_COPY)
-        except (FileNotFoundError, DamagedError):
-            raise error from None
 
 
 def all_seeds(spec: SweepSpec, sweep_dir: Path, added: Sequence[int]) -> tuple[int, ...]:

@@ -170,7 +170,7 @@ def conclude(
     """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
     end_run(rows, trials, of, tracking)
     tell(submission.notify, submission.spec.name, news(submission.spec.name, rows))
-    ended = submission.uri is not None and all(row.standing in FINISHED for row in rows)
+    ended = all(row.standing in FINISHED for row in rows)
     found = outcome(submission.spec.name, submission.runs_dir, submission.uri) if ended else None
     given = argument(submission.spec)
     test = None if submission.confirms is None else submission.confirms.test

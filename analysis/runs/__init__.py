@@ -15,6 +15,8 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, nearest
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     import pyarrow as pa
 
 # A run table has a column for each setting, more than 100. pandas takes that for the result of many inserts.
@@ -67,6 +69,7 @@ class Runs:
     unread: the metrics that the runs have logged, but that were not read.
     problems: for files that were read directly, makes the table of `analysis.runs.problems`.
     pooled_from: the sweeps of pooled runs, without their metrics. They show where each run's records are.
+    folders: the trial folders that were read, by run_id. The records of other runs are at `source`.
     """
 
     sweep: str
@@ -83,6 +86,7 @@ class Runs:
     unread: tuple[str, ...] = ()
     problems: Callable[[], pa.Table | None] | None = field(default=None, repr=False)
     pooled_from: tuple[Runs, ...] = field(default=(), repr=False)
+    folders: Mapping[str, Path] = field(default_factory=dict, repr=False)
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""

@@ -1,4 +1,4 @@
-"""Loads the runs of one sweep from an MLflow store."""
+"""Loads the runs of one sweep from its trial folders or from an MLflow store."""
 
 from __future__ import annotations
 
@@ -13,14 +13,16 @@ from minrl.analysis.runs.frames import metric_table, run_table
 from minrl.analysis.stores import Store, StoredRun
 from minrl.analysis.stores.artifacts import json_artifact
 from minrl.analysis.stores.cache import Cache, Memory
+from minrl.analysis.stores.combined import CombinedStore, open_sweep
+from minrl.analysis.stores.folders import FolderStore, read_trials
 from minrl.analysis.stores.open import open_store, readable
 from minrl.analysis.stores.points import Points, join, with_former
 from minrl.core import keys
 from minrl.core.addresses import public
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import plural
+from minrl.trainer.record.plan import PLAN_FILE
 
-PLAN = "plan.json"
 OnRead = Callable[[int, int], None]  # arguments: runs read so far, runs to read
 
 
@@ -31,25 +33,27 @@ def load(
     cache: Path | Memory | None = None,
     progress: OnRead | None = None,
     environments: bool = False,
+    runs_dir: Path | None = None,
 ) -> Runs:
     """The trials of `sweep` in the store at `uri`, without superseded ones.
 
     metric_keys: shell patterns of the metrics to read (``rollout/*``).
     cache: a runs folder or memory. All metrics are then read and cached for the next call.
+    runs_dir: if it has the sweep, the trial folders are read where possible (`open_sweep`).
 
     Raises `ConfigError` if the store does not answer, does not have the sweep (with similar names), or has no metric of
     it yet.
     """
     with readable(uri):
-        store = open_store(uri)
+        store = open_store(uri) if runs_dir is None else open_sweep(sweep, runs_dir, uri)
         kept = Cache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
-        found = [run for run in store.runs(sweep, "trial") if _counts(run)]
+        found = [run for run in store.runs(sweep, "trial") if run.counts]
         if not found:
             raise unknown_sweep(sweep, store.sweeps(), public(uri))
         table, axes = run_table(found)
         points = _points(store, _ordered(found, table), metric_keys, kept, progress)
         unread, points = points.other_than(metric_keys), points.matching(metric_keys)
-        plans = (json_artifact(store, parent, PLAN) for parent in store.runs(sweep, "sweep") if _counts(parent))
+        plans = (json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.counts)
         plan = next((plan for plan in plans if plan is not None), None)
         found_environments = _environments(store, found) if environments else ()
     if not len(points):
@@ -58,7 +62,19 @@ def load(
         )
     names = tuple(dict.fromkeys(table["point"]))
     metrics = metric_table(points, table, axes)
-    return Runs(sweep, table, metrics, axes, names, plan, found_environments, uri, unread=unread)
+    folders = store.local if isinstance(store, CombinedStore) else {}
+    source = uri if len(folders) < len(found) else str(Path(store.identity, sweep))
+    return Runs(sweep, table, metrics, axes, names, plan, found_environments, source, unread=unread, folders=folders)
+
+
+def load_trials(folders: Sequence[Path], metric_keys: Sequence[str]) -> Runs | None:
+    """The trials in these folders of one sweep, without its plan. None if none of them has such a metric."""
+    found, sweep_dir = read_trials(folders), folders[0].parent
+    points = _points(FolderStore(sweep_dir.parent), found, metric_keys, None, None)
+    if not len(points):
+        return None
+    table, axes = run_table(found)
+    return Runs(sweep_dir.name, table, metric_table(points, table, axes), axes, tuple(dict.fromkeys(table["point"])))
 
 
 def unknown_sweep(sweep: str, known: Sequence[str], where: str) -> ConfigError:
@@ -66,11 +82,6 @@ def unknown_sweep(sweep: str, known: Sequence[str], where: str) -> ConfigError:
         return ConfigError(f"sweep {sweep!r} has no metric of its newest trials yet: see `minrl status {sweep}`")
     near = nearest(sweep, known, most=3)
     return ConfigError(f"no sweep {sweep!r} in {public(where)}{near}; it has {', '.join(known) or 'none'}")
-
-
-def _counts(run: StoredRun) -> bool:
-    # Not part of the query: MLflow's != also drops runs without the tag, which are needed here.
-    return run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.tags.get(keys.TAG_PLANNED) != "false"
 
 
 def _ordered(found: Sequence[StoredRun], table: pd.DataFrame) -> list[StoredRun]:

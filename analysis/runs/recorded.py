@@ -1,4 +1,4 @@
-"""Reads tables that runs recorded at certain steps into one data frame, from the store or an archive."""
+"""Reads tables that runs recorded at certain steps into one data frame, from their folders, MLflow or an archive."""
 
 from __future__ import annotations
 
@@ -21,8 +21,9 @@ from minrl.analysis.runs.archive import ENDING, read_beside
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.stores import Store, StoredRun
+from minrl.analysis.stores.folders import FolderStore
 from minrl.analysis.stores.open import open_store, readable
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, damaged
 from minrl.core.terminal import followed
 
 Step = int | Literal["last", "all"]
@@ -137,12 +138,19 @@ def _recorded(folder: str, runs: Runs, seeds: Collection[int] | None) -> Iterato
 
 def _stored(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
     rows = [row for row in rows if not row["run_id"].endswith(MARK)]  # the store has no copies of the untrained model
-    store = open_store(runs.source)
-    stored = _places(store, runs.sweep, [row["run_id"] for row in rows])
+    places: dict[str, tuple[Store, StoredRun]] = {}
+    if remote := [row["run_id"] for row in rows if row["run_id"] not in runs.folders]:
+        store = open_store(runs.source)
+        places = {run_id: (store, run) for run_id, run in _places(store, runs.sweep, remote).items()}
     for row in rows:
-        run = stored[row["run_id"]]
+        run_id = row["run_id"]
+        store, run = _in_folder(run_id, runs.folders[run_id]) if run_id in runs.folders else places[run_id]
         found = {int(match[1]): path for path in store.files(run, folder) if (match := _STEP.fullmatch(path))}
         yield row, {step: partial(_read, store, run, path) for step, path in sorted(found.items())}
+
+
+def _in_folder(run_id: str, folder: Path) -> tuple[Store, StoredRun]:
+    return FolderStore(folder.parents[1]), StoredRun(run_id, {}, {}, None, str(folder))
 
 
 _KNOWN: dict[tuple[str, str], dict[str, StoredRun]] = {}  # by store and sweep, oldest first
@@ -200,6 +208,8 @@ def _read(store: Store, run: StoredRun, path: str) -> pa.Table:
     try:
         return pq.ParquetFile(io.BytesIO(content), page_checksum_verification=True).read()
     except (pa.ArrowException, OSError) as error:
+        if isinstance(store, FolderStore):
+            raise ConfigError(str(damaged(Path(run.artifact_uri, path), "it is no intact Parquet file"))) from error
         raise ConfigError(
             f"{path} of run {run.run_id} is damaged: remove it from {run.artifact_uri}, and `minrl sync` sends it again"
         ) from error

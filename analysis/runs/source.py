@@ -42,12 +42,12 @@ def open_sources(
     progress: OnRead | None = None,
     environments: bool = False,
 ) -> list[Runs]:
-    """All named sweeps in this order. Sweeps that are not in an archive come from the store.
+    """All named sweeps in this order. Sweeps that are not in an archive come from their folders or the store.
 
     `metric_keys` apply to runs of minrl's trainer. Of other trainers all metrics are read, because the main one may
     have any name.
 
-    The store is `tracking_uri`, by default mlflow.db in `runs_dir`. Its points are cached in `runs_dir`. Raises
+    The store is `tracking_uri`, by default mlflow.db in `runs_dir`. Points are cached in `runs_dir`. Raises
     `ConfigError` if a sweep does not exist, cannot be read, or is named twice.
     """
     uri = tracking_uri or default_uri(runs_dir)
@@ -56,7 +56,7 @@ def open_sources(
         archive, sweep = split_archive(name, runs_dir)
         if archive is not None:
             return read_archive(archive, sweep, patterns)
-        return [load(uri, sweep_name(name), patterns, runs_dir, progress, environments)]
+        return [load(uri, sweep_name(name), patterns, runs_dir, progress, environments, runs_dir)]
 
     found: list[Runs] = []
     for each in given:

@@ -1,4 +1,4 @@
-"""Reads MLflow's stores."""
+"""Reads the runs of sweeps from trial folders and from MLflow's stores."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from minrl.analysis.stores.points import Points
+from minrl.core.keys import TAG_PLANNED, TAG_SUPERSEDED
 
 _ENDED = ("FINISHED", "FAILED", "KILLED")
 
 
 class Store(Protocol):
-    """The interface of a reader: `SqliteStore`, `ServerStore`, or `ClientStore` for all other stores."""
+    """The interface of a reader: `FolderStore`, and for MLflow `SqliteStore`, `ServerStore` or `ClientStore`."""
 
     identity: str
 
@@ -50,6 +51,12 @@ class StoredRun:
     artifact_uri: str = ""
     keys: Sequence[str] = field(default=())
     stamp: str | None = None
+
+    @property
+    def counts(self) -> bool:
+        """Whether no other run has replaced it, and the sweep file still includes it."""
+        # Not part of a query: MLflow's != also drops runs without the tag.
+        return self.tags.get(TAG_SUPERSEDED) != "true" and self.tags.get(TAG_PLANNED) != "false"
 
 
 def ended_stamp(status: str, end_time: int | None, latest: Mapping[str, Any]) -> str | None:

@@ -29,7 +29,7 @@ from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.installation import program
 from minrl.dashboards.documents.session import Session, Snapshot
-from minrl.sweeps.ledger import read_rows
+from minrl.sweeps.ledger import TrialState
 from minrl.sweeps.progress.conclusion import more_seeds
 from minrl.sweeps.spec import shipped_specs
 
@@ -96,11 +96,11 @@ def _after(level: float, newest: float | None, scale: float) -> str:
     return f"({number(newest, scale, 3)})" if math.isnan(level) and newest is not None else number(level, scale, 3)
 
 
-def states(seen: Snapshot, shown: Session) -> dict[str, str]:
+def states(seen: Snapshot) -> dict[str, str]:
     """``5 runs done``, or ``3 of 5 runs done, 2 running``, by variant."""
     counts: dict[str, Counter[str]] = {}
     for runs in seen.sources:
-        for variant, standing in _standings(runs, shown):
+        for variant, standing in _standings(runs):
             counts.setdefault(variant, Counter())[standing] += 1
     return {variant: _state(found) for variant, found in counts.items()}
 
@@ -111,16 +111,13 @@ def with_mark(state: str, mark: str) -> str:
     return ", ".join([state, *new])
 
 
-def _standings(runs: Runs, shown: Session) -> list[tuple[str, str]]:
-    """The variant and state of every planned trial.
-
-    A trial that is running according to the store may have died. The trial's folder is then read instead.
-    """
+def _standings(runs: Runs) -> list[tuple[str, str]]:
+    """The variant and state of every planned trial. While trials are running, those without a run are waiting."""
     table = completeness(runs)
-    folder = shown.runs_dir / runs.sweep
-    if runs.plan and runs.sweep in shown.stored and folder.is_dir() and (table["standing"] == RunState.running).any():
-        return [(row.variant, str(row.standing)) for row in read_rows(folder, runs.plan["trials"], glance=True)]
-    return list(zip(table["variant"].astype(str), table["standing"].astype(str), strict=True))
+    standings = table["standing"].astype(str)
+    if (standings == RunState.running).any():
+        standings = standings.replace(str(RunState.missing), str(TrialState.planned))
+    return list(zip(table["variant"].astype(str), standings, strict=True))
 
 
 def _state(found: Counter[str]) -> str:
@@ -149,7 +146,7 @@ def _of_sweep(seen: Snapshot, shown: Session, ranked: Sequence[Ranked]) -> tuple
     if file is None:
         return None
     [source] = seen.sources
-    standings = [standing for _, standing in _standings(source, shown)]
+    standings = [standing for _, standing in _standings(source)]
     left = sum(standing not in keys.ENDED for standing in standings)
     if RunState.running in standings:
         return f"status {shlex.quote(source.sweep)} --watch", "shows the time left"

@@ -78,7 +78,7 @@ class Snapshot:
 
 
 class Session:
-    """The sources that a user has named. Sweeps come from the store at `tracking_uri`, by default that of `runs_dir`.
+    """The sources that a user has named. Sweeps come from `runs_dir` and `tracking_uri`, as in `open_sources`.
 
     given: the result of `find_sources`, or names of sweeps and archives.
     """
@@ -169,7 +169,8 @@ class Session:
     def _open(self, given: str) -> list[Runs]:
         archive, sweep = split_archive(given, self.runs_dir)
         if archive is None:
-            return [load(self.tracking_uri, sweep_name(given), cache=self._memories[given], environments=True)]
+            memory = self._memories[given]
+            return [load(self.tracking_uri, sweep_name(given), cache=memory, environments=True, runs_dir=self.runs_dir)]
         if given not in self._archives:
             self._archives[given] = read_archive(archive, sweep)
         return self._archives[given]

@@ -42,7 +42,7 @@ def summary(shown: Session) -> dict[str, Any]:
     seen = shown.seen()
     found = _of(seen)
     ranked = _ranked(seen)
-    state = states(seen, shown)
+    state = states(seen)
     answer = found["answer"]
     marked = marks(_columns(seen)[:1]) if ranked else {}
     rows = zip(answer["variants"], answer["rows"], strict=True)

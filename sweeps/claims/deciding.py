@@ -58,8 +58,6 @@ def submit_until_decided(
     """
     spec = submission.spec
     catalogue = load_claims(find_claims(file, [spec.name]))
-    if submission.uri is None:
-        raise ConfigError("--until-decided needs MLflow: leave out --offline")
     if submission.added_seeds:
         raise ConfigError("--until-decided adds the seeds itself: leave out --add-seeds")
     if most is None:
@@ -125,7 +123,7 @@ def _choose(source: Runs, asked: Sequence[ClaimVerdict], console: Console) -> Si
 
 
 def _evaluate(submission: Submission, size: Size, console: Console) -> int:
-    """Evaluates all trials that have no evaluation of this size yet, and sends it to MLflow. Returns the exit code."""
+    """Evaluates all trials that have no evaluation of this size yet, and updates MLflow. Returns the exit code."""
     spec, storage = submission.spec, submission.storage
     address = submission.address if storage is None else None  # with storage, this machine evaluates
     code = reevaluate(
@@ -133,7 +131,9 @@ def _evaluate(submission: Submission, size: Size, console: Console) -> int:
         allowed_code=spec.allowed_code,
         storage=storage,
     )
-    return code or sync([spec.name], submission.runs_dir, str(submission.uri), console)
+    if code or submission.uri is None:
+        return code
+    return sync([spec.name], submission.runs_dir, submission.uri, console)
 
 
 def _judged(submission: Submission, claims: Collection[int], catalogue: Catalogue) -> tuple[Runs, list[ClaimVerdict]]:

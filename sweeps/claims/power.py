@@ -14,6 +14,7 @@ from minrl.analysis.runs.load import load
 from minrl.analysis.statistics.means import LEAST
 from minrl.analysis.statistics.power import POWER
 from minrl.core import keys
+from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError, MachineError
 from minrl.sweeps.plan import Trial, read_plan
 from minrl.sweeps.preparation import Submission
@@ -45,10 +46,11 @@ def describe_power(submission: Submission, trials: Sequence[Trial]) -> str | Non
 
 def _earlier(submission: Submission) -> Runs | None:
     """Earlier runs of the sweep."""
-    if submission.uri is None or read_plan(submission.sweep_dir) is None:
+    if read_plan(submission.sweep_dir) is None:
         return None
+    uri = submission.uri or default_uri(submission.runs_dir)
     try:
-        return load(submission.uri, submission.spec.name, METRICS)
+        return load(uri, submission.spec.name, METRICS, runs_dir=submission.runs_dir)
     except (ConfigError, MachineError):  # no metric yet, or an error that `minrl compare` reports
         return None
 

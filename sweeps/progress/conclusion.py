@@ -78,8 +78,7 @@ def print_end(
     elif left:
         console.print(f"{left} of {len(rows)} trials left: run the same command again to resume", highlight=False)
     elif test is not None:
-        sync = [] if uri else [(f"sync {sweep}", "sends the results to MLflow")]
-        print_next([*sync, (test, "the verdicts")], runs_dir, uri, console)
+        print_next([(test, "the verdicts")], runs_dir, uri, console)
     elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
         print_next(next_steps(rows, given, uri is not None, outcome), runs_dir, uri, console)
     return 1 if failed else 0
@@ -123,13 +122,13 @@ def next_steps(
     sweep = rows[0].path.parent.name
     if outcome is not None and not outcome.is_tested and (more := more_seeds([row.seed for row in rows], given)):
         yield more, "to test the difference"
-    if not tracked:
-        yield f"sync {sweep}", "sends the results to MLflow"
     yield f"dashboard {sweep}", "curves and responses"
     yield f"figures {sweep}", "figures as files"
     if len({row.variant for row in rows}) > 1:
         against = "" if outcome is None else f" --against {shlex.quote(outcome.against)}"
         yield f"compare {sweep}{against}", "differences in detail"
+    if not tracked:
+        yield f"sync {sweep}", "only to browse the results in MLflow"
 
 
 def print_next(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None, console: Console) -> None:

@@ -1,12 +1,20 @@
-"""Calculates the results of finished trials from their folders, with the endpoints of `minrl compare`."""
+"""The means of a sweep's finished trials, read and measured as in `minrl compare`.
+
+Imports of `analysis` are inside the functions, because pandas takes a second, and `minrl status` needs none.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from minrl.core import keys
 from minrl.sweeps.ledger import FINISHED, TrialRow
-from minrl.trainer.record.directory import TrialRecord
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from minrl.analysis.runs import Runs
 
 HELD_OUT = keys.val(keys.VAL_ALL, keys.AVERAGE_AT)
 SHOWN = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
@@ -16,30 +24,46 @@ Late = dict[str, dict[str, list[float]]]  # point -> metric -> one mean per tria
 
 def late_means(rows: Sequence[TrialRow]) -> Late:
     """The mean of each finished trial over the last quarter of its steps (`late_by_run`), if it has one."""
-    ended = [row for row in rows if row.standing in FINISHED]
-    found: Late = {row.label: {} for row in ended}
-    points = [
-        (str(number), key, line.step, value)
-        for number, row in enumerate(ended)
-        for line in TrialRecord(row.path).metric_lines()
-        for key, value in line.metrics.items()
-        if key in SHOWN or key.startswith(HELD_OUT)
-    ]
-    if not points:
-        return found
-    import pandas as pd  # only here, because it takes a second, and `minrl status` needs none
-
-    # These import pandas, too.
+    runs = _finished(rows)
+    if runs is None:
+        return _by_point(rows, None, {})
     from minrl.analysis.measures.outcomes import late_by_run
-    from minrl.analysis.runs import Runs
 
-    table = pd.DataFrame(
-        {"run_id": str(number), "state": str(row.standing), "finish_reason": row.reason, "trainer.steps": row.steps}
-        for number, row in enumerate(ended)
-    )
-    runs = Runs("", table, pd.DataFrame(points, columns=["run_id", "key", "step", "value"]), (), ())
-    for key in (*(key for key in runs.logged if key not in SHOWN), *SHOWN):
-        for row, value in zip(ended, late_by_run(runs, key), strict=True):
-            if pd.notna(value):
-                found[row.label].setdefault(key, []).append(float(value))
+    shown = (*(key for key in runs.logged if key.startswith(HELD_OUT)), *SHOWN)
+    return _by_point(rows, runs, {key: late_by_run(runs, key) for key in shown})
+
+
+def levels(rows: Sequence[TrialRow]) -> dict[str, list[list[float]]]:
+    """The held-out accuracy at the end, the late entropy and the late KL of each point's finished trials."""
+    runs = _finished(rows)
+    if runs is None:
+        return {}
+    from minrl.analysis.measures.endpoints import endpoint_of
+    from minrl.analysis.measures.ends import STEADY, Ends
+    from minrl.analysis.measures.histories import Histories
+
+    histories = Histories(runs)
+    names = (Ends(histories).endpoint(STEADY, list(runs.runs["run_id"])), "entropy_late", "kl_late")
+    found = _by_point(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
+    return {label: [values.get(name, []) for name in names] for label, values in found.items()}
+
+
+def _finished(rows: Sequence[TrialRow]) -> Runs | None:
+    folders = [row.path for row in rows if row.standing in FINISHED]
+    if not folders:
+        return None
+    from minrl.analysis.measures.endpoints import KEY_PATTERNS
+    from minrl.analysis.runs.load import load_trials
+
+    return load_trials(folders, (*KEY_PATTERNS, *SHOWN))
+
+
+def _by_point(rows: Sequence[TrialRow], runs: Runs | None, measured: Mapping[str, pd.Series[float]]) -> Late:
+    """Groups values by run id under the labels of the finished `rows`, without missing values."""
+    labels = {row.trial_id: row.label for row in rows if row.standing in FINISHED}
+    found: Late = {label: {} for label in labels.values()}
+    trials = {} if runs is None else dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
+    for name, values in measured.items():
+        for run_id, value in values.dropna().items():
+            found[labels[trials[run_id]]].setdefault(name, []).append(float(value))
     return found

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import statistics
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from minrl.core import keys
 from minrl.core.values import few
 from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
-from minrl.sweeps.progress.late import HELD_OUT, SHOWN, late_means
+from minrl.sweeps.progress.late import SHOWN, levels
 from minrl.sweeps.progress.matrix import COLOURS, mean, metric, share_done
 from minrl.trainer.display.progress import held_out_accuracy
 from minrl.trainer.record.directory import TrialRecord
@@ -82,11 +81,10 @@ def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> Table:
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
         by_label[row.label] += [row] if row.standing in FINISHED else []
-    late = late_means(rows) if outcome is None else {}
-    is_final = all(_is_evaluated(row) for ended in by_label.values() for row in ended)
+    found = levels(rows) if outcome is None else {}
     for label, ended in by_label.items():
         if outcome is None:
-            values = [*map(metric, _levels(ended, late.get(label, {}), is_final))]
+            values = [metric(mean(of_trials)) for of_trials in found.get(label, [[]] * len(SHOWN))]
         else:
             accuracy, *others = map(metric, outcome.levels.get(label, [None] * len(SHOWN)))
             values = [accuracy, outcome.differences.get(label, ""), *others]
@@ -102,17 +100,6 @@ def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
         if row.standing is not TrialState.done:
             found.setdefault(row.label, []).append(row)
     return {label: count_states(others) for label, others in found.items()}
-
-
-def _is_evaluated(row: TrialRow) -> bool:
-    return any(key.startswith(keys.final(keys.VAL_ALL, keys.AVERAGE_AT)) for key in row.metrics)
-
-
-def _levels(ended: Sequence[TrialRow], late: Mapping[str, Sequence[float]], is_final: bool) -> Iterator[float | None]:
-    """The mean accuracy, entropy and KL of a variant's runs. is_final: all variants have a final evaluation."""
-    held_out = next((values for key, values in late.items() if key.startswith(HELD_OUT)), ())
-    yield mean(map(held_out_accuracy, (row.metrics for row in ended))) if is_final else mean(held_out)
-    yield from (mean(late.get(key, ())) for key in SHOWN[1:])
 
 
 def _before(row: TrialRow) -> float | None:

@@ -19,12 +19,12 @@ from minrl.sweeps.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.views import ReadRows
 from minrl.sweeps.storage.presence import workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.trainer.record.directory import SUPERSEDED as SUPERSEDED
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.owner import describe_owner, is_alive
 from minrl.trainer.tracking.parent import mark_superseded
 
 LOCK = ".lock"  # in the sweep's folder; contains the process that holds it
-SUPERSEDED = ".superseded"
 NAMED = 4  # trials named in one line
 ORPHANS_WAIT_S = 30.0  # Ray ends the trials of a killed driver within a few seconds
 

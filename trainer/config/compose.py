@@ -113,14 +113,15 @@ def _merged(content: dict[str, Any]) -> TrialConfig:
 
 def flatten(config: TrialConfig) -> dict[str, str | int | float | bool | None]:
     """The configuration with dotted names (``algorithm.clip_ratio_high``), as the whole project uses them."""
-    return _flatten(to_dict(config), "")
+    return flatten_written(to_dict(config))
 
 
-def _flatten(content: Mapping[str, Any], prefix: str) -> dict[str, str | int | float | bool | None]:
+def flatten_written(content: Mapping[str, Any], prefix: str = "") -> dict[str, str | int | float | bool | None]:
+    """`flatten` for the result of `to_dict`, or the content of a config.yaml."""
     flat: dict[str, str | int | float | bool | None] = {}
     for key, value in content.items():
         if isinstance(value, Mapping):
-            flat |= _flatten(value, f"{prefix}{key}.")
+            flat |= flatten_written(value, f"{prefix}{key}.")
         else:
             flat[prefix + key] = value if isinstance(value, str | int | float | bool | None) else str(value)
     return flat

@@ -26,7 +26,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import yaml
 
@@ -46,6 +46,7 @@ MODEL_CONTENTS = "model_contents"  # in environment.json: hash of a given model,
 BASE_WEIGHTS = "base_weights"  # in environment.json: hash of the trained base model that the trial starts from
 CONFIG_SEAL = "config_crc32"  # in environment.json: checksum of config.yaml, kept out of the readable file
 MIRROR = "mlflow.json"  # finds the trial's run in MLflow: the value of its tag, and its last known id
+SUPERSEDED = ".superseded"  # next to the trials: the folder of those that were trained again
 POLICIES = "policies"  # the folder of the policies that `trainer.keep_policy_every` keeps
 FINAL = "final"  # the folder that shows which problems the final evaluation solved
 AVERAGED = "averaged"  # the same for the averaged weights
@@ -165,13 +166,13 @@ class TrialRecord:
         if self._config is None:
             try:
                 self._config = from_dict(self.written_config())
-            except (ValueError, TypeError, yaml.YAMLError) as error:  # written by a version without checksums
+            except (ValueError, TypeError) as error:  # written by a version without checksums
                 raise damaged(self.path / "config.yaml", "it holds no configuration") from error
         return self._config
 
     def written_config(self) -> dict[str, Any]:
         """The content of config.yaml. Settings that its release did not have are missing."""
-        return cast(dict[str, Any], yaml.load(self.config_text(), _Loader))
+        return parse_config(self.config_text())
 
     def config_text(self) -> bytes:
         """The content of config.yaml, after comparing it with its checksum."""
@@ -232,6 +233,14 @@ class TrialRecord:
         except FileNotFoundError:
             return []
         return [line for text in raw.split(b"\n") if (line := _parse(text)) is not None]
+
+    def broken_lines(self) -> int:
+        """The number of lines that `metric_lines` leaves out."""
+        try:
+            raw = read_bytes(self.path / "metrics.jsonl")
+        except FileNotFoundError:
+            return 0
+        return sum(_whole(text) is None for text in raw.split(b"\n") if text)
 
     def metrics_since(self, place: int) -> tuple[list[MetricLine], int]:
         """The lines after the first `place` bytes, and where the last of them ends. For following a running trial.
@@ -310,6 +319,17 @@ class TrialRecord:
     def final_files(self) -> list[Path]:
         """The files that show which problems the final evaluation solved."""
         return [file for folder in (FINAL, AVERAGED) for file in sorted((self.path / folder).glob("step_*"))]
+
+
+def parse_config(text: bytes) -> dict[str, Any]:
+    """The entries of config.yaml, or of a part of it. Raises ValueError for other text."""
+    try:
+        content = yaml.load(text, _Loader)
+    except yaml.YAMLError as error:
+        raise ValueError(str(error)) from error
+    if not isinstance(content, dict):
+        raise ValueError("no mapping")
+    return content
 
 
 def steps_in(folder: Path, suffix: str = "") -> list[int]:

@@ -165,7 +165,7 @@ def owner_alive(status: Status, trial: Path) -> bool:
 
 
 def _elsewhere(status: Status) -> bool:
-    return status.host != socket.gethostname()
+    return status.host != socket.gethostname() or os.name != "posix"  # Windows only reads trials, also those of WSL
 
 
 def _last_word(status: Status, trial: Path) -> float:

@@ -1,24 +1,30 @@
-"""Derives from a trial's directory what MLflow should contain. Used to send it, and to find what is missing."""
+"""Derives from a trial's directory what MLflow should contain.
+
+Used to send it, to find what is missing, and to read results without MLflow.
+"""
 
 from __future__ import annotations
 
 import json
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed
-from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.compose import flatten, flatten_written
+from minrl.trainer.config.names import names_of
 from minrl.trainer.record.directory import (
     BASE_WEIGHTS,
     DIED,
+    HELDOUT,
     MIRROR,
     MODEL_CONTENTS,
     MetricLine,
     State,
+    TrialIdentity,
     TrialRecord,
     steps_in,
 )
@@ -100,15 +106,17 @@ def samples_table(record: TrialRecord, step: int | None = None) -> dict[str, lis
 
 def settings_of(record: TrialRecord) -> dict[str, Any]:
     """The flattened configuration, and hashes that tell models of the same name apart."""
-    environment = record.environment()
+    return settings_from(flatten(record.config()), record.environment())
+
+
+def settings_from(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
+    """`settings_of` a trial with this flattened configuration and this environment.json."""
     hashes = {keys.PARAM_CONTENTS: MODEL_CONTENTS, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS}
     recorded = {key: environment[name] for key, name in hashes.items() if environment.get(name) is not None}
-    config = record.config()
-    settings = flatten(config)
-    if config.program.command is not None:  # another trainer does not read minrl's settings
-        kept = ("program.", "resources.", "seed", *["evaluation.tuning"] * config.evaluation.tuning)
+    if settings.get("program.command") is not None:  # another trainer does not read minrl's settings
+        kept = ("program.", "resources.", "seed", *["evaluation.tuning"] * bool(settings.get("evaluation.tuning")))
         settings = {key: value for key, value in settings.items() if key.startswith(kept)}
-    return settings | recorded
+    return {**settings, **recorded}
 
 
 def params_of(record: TrialRecord) -> dict[str, str]:
@@ -118,15 +126,7 @@ def params_of(record: TrialRecord) -> dict[str, str]:
 
 def written_settings(record: TrialRecord) -> set[str]:
     """The dotted names of the settings in config.yaml: those that existed in the release that wrote it."""
-
-    def names(content: Mapping[str, Any], prefix: str) -> Iterator[str]:
-        for key, value in content.items():
-            if isinstance(value, Mapping):
-                yield from names(value, f"{prefix}{key}.")
-            else:
-                yield f"{prefix}{key}"
-
-    return set(names(record.written_config(), ""))
+    return set(flatten_written(record.written_config()))
 
 
 def param_text(value: str | int | float | bool | None) -> str:
@@ -137,7 +137,17 @@ def param_text(value: str | int | float | bool | None) -> str:
 
 def tags_of(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
     """The tags of the trial's run: its identity, model, task and environment."""
-    identity, environment, names = record.identity(), record.environment(), record.names()
+    return tags_from(flatten(record.config()), record.environment(), record.identity(), parent_run_id)
+
+
+def tags_from(
+    settings: Mapping[str, Any],
+    environment: Mapping[str, Any],
+    identity: TrialIdentity,
+    parent_run_id: str | None = None,
+) -> dict[str, str]:
+    """`tags_of` a trial with this flattened configuration, environment.json and identity."""
+    names = names_of(settings, environment.get(HELDOUT))
     tags = {
         keys.TAG_KIND: "trial",
         keys.TAG_SWEEP: identity.sweep,
@@ -146,7 +156,7 @@ def tags_of(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
         keys.TAG_SEED: identity.seed,
         keys.TAG_TRIAL_ID: identity.trial_id,
         keys.TAG_AXES: json.dumps(dict(identity.axes)),
-        keys.TAG_SCALE: record.config().scale,
+        keys.TAG_SCALE: settings.get("scale"),
         keys.TAG_GIT_COMMIT: environment.get("git_commit"),
         keys.TAG_GIT_DIRTY: str(bool(environment.get("git_dirty"))).lower(),
         keys.TAG_CODE_HASH: environment.get("code_hash"),

@@ -1,0 +1,32 @@
+"""The plan of a sweep's newest submission, which lists its trials. `sweeps.plan` creates its content."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_sealed, write_sealed
+
+PLAN_FILE = "plan.json"
+PLAN_COPY = ".plan.json"
+
+
+def write_plan(sweep_dir: Path, plan: Mapping[str, Any]) -> None:
+    """Writes the plan twice, because only the plan records added seeds and planned interim analyses."""
+    write_sealed(sweep_dir / PLAN_COPY, plan)
+    write_sealed(sweep_dir / PLAN_FILE, plan)
+
+
+def read_plan(sweep_dir: Path) -> dict[str, Any] | None:
+    """The plan of the newest submission, or None if there was none. Raises `DamagedError`."""
+    try:
+        return read_sealed(sweep_dir / PLAN_FILE)
+    except FileNotFoundError:
+        return None
+    except DamagedError as error:
+        try:
+            return read_sealed(sweep_dir / PLAN_COPY)
+        except (FileNotFoundError, DamagedError):
+            raise error from None
