@@ -16,7 +16,7 @@ from minrl.core import keys
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.errors import ConfigError
 from minrl.core.values import few, plural
-from minrl.trainer.record.directory import SUPERSEDED
+from minrl.trainer.record.directory import SUPERSEDED, State
 from minrl.trainer.tracking.contents import read_mark
 
 NAMED = 3  # trials in one warning
@@ -57,9 +57,10 @@ class CombinedStore:
         own = [run for run in own if _trial(run) not in replaced]
         if self._store is not None:
             self._warn_of_deleted(own, stored)
-        if own and remote:
+        ended = [run for run in remote if _state(run) != State.running]  # others may have started a moment ago
+        if own and ended:
             why = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
-            warn_once(f"read from {public(uri)}: {_named(remote)}, {why}")
+            warn_once(f"read from {public(uri)}: {_named(ended)}, {why}")
         self._trials = sorted([*own, *remote], key=newest_first)
         self.local = {run.run_id: Path(run.artifact_uri) for run in own}
 
@@ -93,7 +94,7 @@ class CombinedStore:
             with readable(self._uri):
                 store = open_store(self._uri)
                 return store, store.runs(self._sweep, "trial")
-        except ConfigError as error:
+        except (ConfigError, ImportError) as error:  # the small installation lacks some readers
             warn_once(f"only the folders in {self._sweep_dir} are read, because {error}")
             return None, []
 
@@ -102,7 +103,7 @@ class CombinedStore:
         here, copies = {_trial(run): run for run in own}, {run.run_id: run for run in stored}
         plan = self._folders.plan(self._sweep)
         planned = None if plan is None else {trial["trial_id"] for trial in plan["trials"]}
-        # MLflow does not know what was trained again or added with --offline.
+        # MLflow does not know which trials were trained again, or planned again, with --offline.
         aside = {read_mark(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED}/*/")}
         current = [run for run in stored if run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.run_id not in aside]
         wanted, others = [], []
@@ -135,7 +136,7 @@ def _is_outdated(own: StoredRun, copy: StoredRun | None) -> bool:
     """Whether another machine has trained the trial again, or has finished it. copy: the folder's run in MLflow."""
     if copy is None:
         return False
-    has_ended = copy.tags.get(keys.TAG_STATE) in keys.ENDED and own.tags[keys.TAG_STATE] not in keys.ENDED
+    has_ended = _state(copy) in keys.ENDED and _state(own) in (State.interrupted, State.failed)
     return has_ended or copy.tags.get(keys.TAG_SUPERSEDED) == "true"
 
 
@@ -145,6 +146,10 @@ def _is_same(sent_to: str | None, uri: str) -> bool:
     return sent_to == public(uri) or (then is not None and now is not None and then.name == now.name)
 
 
+def _state(run: StoredRun) -> str:
+    return run.tags.get(keys.TAG_STATE, State.running)
+
+
 def _trial(run: StoredRun) -> str:
     return run.tags.get(keys.TAG_TRIAL_ID, "")
 
@@ -152,6 +157,5 @@ def _trial(run: StoredRun) -> str:
 def _named(runs: Sequence[StoredRun]) -> str:
     """``2 trials (grpo seed 0; grpo seed 1)``"""
     points = ((run.tags.get(keys.TAG_POINT) or run.tags[keys.TAG_VARIANT], run.tags[keys.TAG_SEED]) for run in runs)
-    return (
-        f"{plural(len(runs), 'trial')} ({few([f'{name} seed {seed}' for name, seed in sorted(points)], NAMED, '; ')})"
-    )
+    names = [f"{name} seed {seed}" for name, seed in sorted(points)]
+    return f"{plural(len(runs), 'trial')} ({few(names, NAMED, '; ')})"

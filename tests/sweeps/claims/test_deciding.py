@@ -90,7 +90,6 @@ def test_seeds_are_added_until_the_claim_is_decided(
             "claim 4 compares reinforce, raftpp, which is not in sweep small",
         ),
         (("--until-decided", "40", "--max-seeds", "9"), "--until-decided 40: the claims are 1, 2, 3"),
-        (("--until-decided", "4", "--max-seeds", "9", "--offline"), "leave out --offline"),
         (("--until-decided", "4", "--max-seeds", "9", "--add-seeds", "5"), "leave out --add-seeds"),
         (("--max-seeds", "9"), "--max-seeds needs --until-decided"),
     ],

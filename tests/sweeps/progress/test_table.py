@@ -14,7 +14,8 @@ from minrl.core import keys
 from minrl.sweeps.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
 from minrl.sweeps.progress.views import SweepProgress, noted, view
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
 
 ROW = TrialRow("grpo", 0, {}, "id", Path("runs/mine/grpo"), TrialState.running, 3, 80)
 
@@ -89,24 +90,24 @@ def test_the_end_of_a_sweep_shows_what_compare_says(tmp_path: Path) -> None:
     ]
 
 
-def test_without_mlflow_the_summary_has_the_same_estimators(tmp_path: Path) -> None:
-    """Accuracy of the final evaluation, entropy and KL over the last quarter of the steps, from the folders."""
-    record = TrialRecord(tmp_path)
-    for step in range(1, 9):
-        record.append_metrics(step, {keys.ROLLOUT_ENTROPY: step / 8, keys.ROLLOUT_KL_K1: float(step > 6)})
-    final = {keys.val(keys.VAL_ALL, keys.average_at(4)): 0.5, keys.final(keys.VAL_ALL, keys.average_at(32)): 0.25}
-    console = Console(file=StringIO(), width=80)
-    console.print(summary_table([replace(ROW, path=tmp_path, standing=TrialState.done, steps=8, metrics=final)], None))
-    last = console.file.getvalue().splitlines()[-1]  # type: ignore[attr-defined]
-    assert last.split() == ["grpo", "1", "0.250", "0.938", "1.000"]  # (7 / 8 + 8 / 8) / 2
-
-
-def trial(folder: Path, accuracy: float, last: int, **fields) -> TrialRow:
-    folder.mkdir()
+def trial(folder: Path, accuracy: float, last: int, final: dict[str, float] | None = None, **fields) -> TrialRow:
+    """Its entropy is the number of the step. final: more metrics of the last step."""
+    row, record = replace(ROW, path=folder, trial_id=folder.name, step=last, metrics={}, **fields), TrialRecord(folder)
+    identity = TrialIdentity("mine", row.variant, row.seed, row.trial_id)
+    record.create(compose([f"trainer.steps={row.steps}"]), identity, {})
+    record.append_metrics(0, {})
     for step in range(1, last + 1):
         metrics = {keys.val(keys.VAL_ALL, keys.average_at(4)): accuracy, keys.ROLLOUT_ENTROPY: float(step)}
-        TrialRecord(folder).append_metrics(step, metrics)
-    return replace(ROW, path=folder, step=last, metrics={}, **fields)
+        record.append_metrics(step, metrics | (final or {} if step == last else {}))
+    record.write_status(Status(State(row.standing), last, row.steps, 0.0, 1.0, 1, "elsewhere"))
+    return row
+
+
+def test_without_a_comparison_the_summary_has_the_same_estimators(tmp_path: Path) -> None:
+    """Accuracy of the final evaluation, entropy and KL over the last quarter of the steps."""
+    final = {keys.final(keys.VAL_ALL, keys.average_at(32)): 0.25, keys.ROLLOUT_KL_K1: 1.0}
+    done = trial(tmp_path / "a", 0.5, 8, final, steps=8, standing=TrialState.done)
+    assert closing([done]) == [["grpo", "1", "0.250", "7.500", "1.000"]]
 
 
 def closing(rows: list[TrialRow]) -> list[list[str]]:
