@@ -9,6 +9,7 @@ import pandas as pd
 import pytest
 
 from minrl import open_study
+from tests.analysis.stores.readers import assert_equal_readers
 from tests.compatibility.conftest import Stored
 
 # What each release wrote to late_means.csv of the sweep `fin`: the mean over its two seeds.
@@ -45,6 +46,12 @@ def test_status(stored: Stored) -> None:
 @pytest.mark.long  # it imports MLflow
 def test_doctor(stored: Stored) -> None:
     assert stored.minrl("doctor") == "nothing is wrong\n"
+
+
+@pytest.mark.parametrize("sweep", ["fin", "fail", "intr"])
+def test_both_readers_give_equal_frames(stored: Stored, sweep: str) -> None:
+    """These releases gave MLflow the time when they created the run, which is seconds before the trial's start."""
+    assert_equal_readers(stored.folder / "runs", sweep, but=("started",))
 
 
 def test_compare(stored: Stored) -> None:

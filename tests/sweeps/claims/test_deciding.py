@@ -58,12 +58,13 @@ def evaluations(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
 
 @pytest.mark.long
 @pytest.mark.usefixtures("recorded_here", "store_of_runs")
+@pytest.mark.parametrize("options", [(), ("--offline",)])
 def test_seeds_are_added_until_the_claim_is_decided(
-    minrl: Minrl, write_spec: WriteSpec, evaluations: list[tuple[int, int]], tmp_path: Path
+    options: tuple[str, ...], minrl: Minrl, write_spec: WriteSpec, evaluations: list[tuple[int, int]], tmp_path: Path
 ) -> None:
     spec, claims = str(write_spec(seeds=[0, 1, 2, 3, 4, 5])), tmp_path / "mine.yaml"
     claims.write_text(NO_MATTER)
-    command = ("sweep", spec, "--until-decided", "1", "--max-seeds", "10", "--claims", str(claims))
+    command = ("sweep", spec, "--until-decided", "1", "--max-seeds", "10", "--claims", str(claims), *options)
     code, output = minrl(*command)
     assert code == 0, output
     told = [line for line in output.splitlines() if line.startswith("with ")]

@@ -1,0 +1,39 @@
+"""Checks that a sweep's folders and its copy in MLflow give equal results."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pandas as pd
+
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.load import load
+from minrl.analysis.runs.recorded import recorded_table
+from minrl.analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
+from minrl.core.addresses import default_uri
+
+
+def read(runs_dir: Path, sweep: str) -> Runs:
+    """As commands read it, without the cache."""
+    return load(default_uri(runs_dir), sweep, environments=True, runs_dir=runs_dir)
+
+
+def assert_equal_readers(runs_dir: Path, sweep: str, but: tuple[str, ...] = ()) -> Runs:
+    """Returns the runs from the folders. but: columns of the run table that may differ."""
+    folders, mlflow = read(runs_dir, sweep), load(default_uri(runs_dir), sweep, environments=True)
+    assert set(folders.folders) == set(folders.runs["run_id"])
+    assert not mlflow.folders
+    assert_equal(folders, mlflow, but)
+    return folders
+
+
+def assert_equal(one: Runs, other: Runs, but: tuple[str, ...] = ()) -> None:
+    pd.testing.assert_frame_equal(*(runs.runs.drop(columns=list(but)) for runs in (one, other)), check_exact=True)
+    pd.testing.assert_frame_equal(one.metrics, other.metrics, check_exact=True)
+    assert (one.plan, one.axes, one.points) == (other.plan, other.axes, other.points)
+    assert one.environments == other.environments
+    for folder in (SAMPLES, SOLVED, FINAL, AVERAGED):
+        ours, theirs = (recorded_table(folder, runs) for runs in (one, other))
+        assert (ours is None) == (theirs is None), folder
+        if ours is not None and theirs is not None:
+            pd.testing.assert_frame_equal(ours.to_pandas(), theirs.to_pandas(), check_exact=True)

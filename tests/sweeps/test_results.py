@@ -1,0 +1,76 @@
+"""The results of a submitted sweep come from its folders, with and without MLflow. Nothing is trained."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from io import StringIO
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from minrl import open_study
+from minrl.core import keys
+from minrl.sweeps.ledger import read_ledger
+from minrl.sweeps.preparation import Submission
+from minrl.sweeps.running.job import Job
+from minrl.sweeps.spec import load_spec
+from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune
+from minrl.trainer.record.directory import TrialRecord
+from tests.analysis.stores.readers import assert_equal_readers
+from tests.sweeps.without_ray import recorded, run_jobs
+
+Minrl = Callable[..., tuple[int, str]]
+WriteSpec = Callable[..., Path]
+
+
+def evaluated(job: Job) -> None:
+    """RAFT reaches 0.5 and GRPO 0.25. Both are 0.125 worse with another learning rate."""
+    recorded(job)
+    accuracy = (0.5 if job.identity.variant == "raft" else 0.25) - 0.125 * (job.config.optim.lr_scale != 1)
+    record, score = TrialRecord(job.path), {keys.val(keys.VAL_ALL, keys.average_at(4)): accuracy}
+    record.replace_metrics([replace(line, metrics={**line.metrics, **score}) for line in record.metric_lines()])
+
+
+@pytest.fixture
+def runs_dir(recorded_here: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setattr("minrl.sweeps.running.tuner.run_jobs", partial(run_jobs, evaluated))
+    return recorded_here
+
+
+def test_results_after_an_offline_sweep(runs_dir: Path, minrl: Minrl, write_spec: WriteSpec) -> None:
+    code, printed = minrl("sweep", str(write_spec(seeds=[0, 1])), "--offline")
+    assert (code, "+0.250" in printed) == (0, True), printed
+    assert open_study("small", runs_dir).compare("raft", "grpo").effect == 0.25
+    assert minrl("export", "small", "small.zip")[0] == 0
+    assert open_study(runs_dir.parent / "small.zip").compare("raft", "grpo").effect == 0.25
+    assert not (runs_dir / "mlflow.db").exists()
+
+
+def test_tuning_without_mlflow(runs_dir: Path, write_spec: WriteSpec, tmp_path: Path) -> None:
+    submission = Submission(load_spec(write_spec(variants={"grpo": ["algorithm=grpo"]})), runs_dir, None)
+    grid, file = first_grid(submission, LEARNING_RATE), tmp_path / "small_tuned.yaml"
+    assert tune(submission, grid, [1000], file, Console(file=StringIO())) == 0
+    tuned = load_spec(file)
+    assert (tuned.tuned.cost["trials"], tuned.variants["grpo"][-1]) == (3, "optim.lr_scale=1")
+    assert not (runs_dir / "mlflow.db").exists()
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("store_of_runs")
+def test_both_readers_agree_on_reused_replaced_and_removed_trials(
+    runs_dir: Path, minrl: Minrl, write_spec: WriteSpec
+) -> None:
+    def sweep(*options: str, **changed: object) -> None:
+        code, printed = minrl("sweep", str(write_spec(**changed)), *options)
+        assert code == 0, printed
+
+    sweep("--offline", name="first", variants={"taken": ["algorithm=grpo"]})
+    sweep(variants={"grpo": ["algorithm=grpo"], "raft": ["algorithm=raft"], "rloo": ["algorithm=rloo"]})
+    record = TrialRecord(read_ledger(runs_dir / "small")[1].path)
+    record.write_environment({**record.environment(), "code_hash": "0123456789abcdef"})
+    sweep("--rerun-changed")
+    assert len([*runs_dir.glob("small/.superseded/*")]) == 1
+    assert list(assert_equal_readers(runs_dir, "small").runs["variant"]) == ["grpo", "raft"]
