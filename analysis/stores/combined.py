@@ -94,7 +94,7 @@ class CombinedStore:
             with readable(self._uri):
                 store = open_store(self._uri)
                 return store, store.runs(self._sweep, "trial")
-        except (ConfigError, ImportError) as error:  # the small installation lacks some readers
+        except ConfigError as error:
             warn_once(f"only the folders in {self._sweep_dir} are read, because {error}")
             return None, []
 

@@ -29,11 +29,12 @@ def test_both_readers_give_equal_frames(stored: Stored, sweep: str) -> None:
 def test_compare(stored: Stored, sweep: str, against: str, tmp_path: Path) -> None:
     stored.minrl("compare", sweep, "--against", against, "--csv", tmp_path / "found.csv")
     expected = pd.read_csv(stored.folder / "expected" / f"{sweep}.compare.csv")
-    pd.testing.assert_frame_equal(pd.read_csv(tmp_path / "found.csv")[expected.columns], expected, rtol=1e-9)
+    found = expected[["endpoint", "of"]].merge(pd.read_csv(tmp_path / "found.csv"), how="left")  # today's has more
+    pd.testing.assert_frame_equal(found[expected.columns], expected, rtol=1e-9)
 
 
-@pytest.mark.parametrize(("sweep", "trials"), [("fin", 6), ("cmd", 6)])
-def test_finished_sweeps_are_found_done(stored: Stored, sweep: str, trials: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("sweep", ["fin", "cmd"])
+def test_finished_sweeps_are_found_done(stored: Stored, sweep: str, tmp_path: Path) -> None:
     shutil.copytree(stored.folder, tmp_path, dirs_exist_ok=True)
     submission = Submission(load_spec(tmp_path / f"{sweep}.yaml"), tmp_path / "runs", None)
-    assert [row.standing for row in submission.rows(submission.trials())] == [TrialState.done] * trials
+    assert [row.standing for row in submission.rows(submission.trials())] == [TrialState.done] * 6
