@@ -12,6 +12,7 @@ from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.untrained import UNTRAINED
 from minrl.core import former
 from minrl.core.errors import ConfigError, nearest
+from minrl.core.seeds import parse_seeds
 
 log = logging.getLogger(__name__)
 
@@ -76,3 +77,10 @@ def of_variants(source: Runs, variants: Collection[str]) -> Runs | None:
     """The runs of those variants that the sweep has; None if it has none of them."""
     there = [variant for variant in variants if variant in set(source.runs["variant"])]
     return source.select(there) if there else None
+
+
+def only_seeds(sources: Sequence[Runs], seeds: str) -> tuple[list[Runs], list[str]]:
+    """The runs of seeds such as ``10-19``, and the variants without any. Raises `ConfigError` if there are no runs."""
+    found = [slices.of_seeds(runs, parse_seeds(seeds)) for runs in sources]
+    before, after = ({str(name) for runs in each for name in runs.runs["variant"]} for each in (sources, found))
+    return found, sorted(before - after)

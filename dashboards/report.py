@@ -32,6 +32,13 @@ SINGLE = 200  # with more runs, the file has no single or smoothed curves, and n
 _IMPORT = re.compile(r'(?<=from ")(\.[^"]+)(?=")')
 
 
+def report_file(shown: Session, out: Path | None) -> Path:
+    """`out`, or a file in the runs folder. Raises `ConfigError` for a folder."""
+    if out is not None and out.is_dir():
+        raise ConfigError(f"{out} is a folder: give the file to write, e.g. {out / 'report.html'}")
+    return out or shown.runs_dir / "reports" / f"{shown.title}.html"
+
+
 def write_page(shown: Session, file: Path) -> None:
     """Writes the page, and creates the file's folder. Raises `ConfigError` if there is nothing to show."""
     shown.sent = True

@@ -11,8 +11,11 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.comparisons import PairedDifference
-    from minrl.api.study import Study, open_study
-    from minrl.core.errors import ConfigError, MachineError
+    from minrl.analysis.compare.gate import Gate
+    from minrl.api.opening import import_runs, open_study
+    from minrl.api.study import Study
+    from minrl.api.training import Evaluation, Trial, Tuning, evaluate, sweep, train, tune
+    from minrl.core.errors import ConfigError, MachineError, TrialError
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses
     from minrl.trainer.rollout import Graded, Problem, Verdict
 
@@ -21,21 +24,34 @@ if TYPE_CHECKING:
 __all__ = [
     "AdvantageInputs",
     "ConfigError",
+    "Evaluation",
+    "Gate",
     "Graded",
     "LossInputs",
     "MachineError",
     "PairedDifference",
     "Problem",
     "Study",
+    "Trial",
+    "TrialError",
+    "Tuning",
     "Verdict",
     "compares_responses",
+    "evaluate",
+    "import_runs",
     "open_study",
+    "sweep",
+    "train",
+    "tune",
 ]
 
 _MODULES = {
-    "api.study": ("open_study", "Study"),
+    "api.opening": ("open_study", "import_runs"),
+    "api.study": ("Study",),
+    "api.training": ("sweep", "tune", "train", "evaluate", "Tuning", "Trial", "Evaluation"),
+    "analysis.compare.gate": ("Gate",),
     "analysis.compare.comparisons": ("PairedDifference",),
-    "core.errors": ("ConfigError", "MachineError"),
+    "core.errors": ("ConfigError", "MachineError", "TrialError"),
     "trainer.rollout": ("Problem", "Verdict", "Graded"),
     "trainer.algorithm": ("AdvantageInputs", "LossInputs", "compares_responses"),
     "cli.main": ("main", "app"),  # the script `minrl` of an earlier installation imports `main` from here

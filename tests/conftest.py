@@ -24,6 +24,8 @@ ROOT = Path(__file__).parent.parent
 # Files whose long tests take more than 20 s together, in the order of their time.
 LONGEST = (
     "test_deepspeed.py",
+    "test_notebooks.py",
+    "test_training.py",
     "test_slurm.py",
     "test_page.py",
     "test_interrupt.py",

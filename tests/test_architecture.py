@@ -86,7 +86,7 @@ def test_configuration_names_and_pure_parts_import_without_torch() -> None:
 SHOWING = (
     "minrl.trainer.display.progress",
     "minrl.trainer.display.tables",
-    "minrl.cli.evaluation",
+    "minrl.trainer.display.evaluation",
     "minrl.cli.responses",
 )
 

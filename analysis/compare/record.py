@@ -16,7 +16,7 @@ from minrl.analysis.compare.beside import beside
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import Ranked
-from minrl.analysis.compare.require import Answer, Judged, Requirement, judge, overall
+from minrl.analysis.compare.require import Answer, Judged, overall
 from minrl.analysis.runs import without_seed
 from minrl.analysis.statistics.falls import highest_rate
 
@@ -40,15 +40,9 @@ def of_table(comparisons: Comparisons, against: str, metrics: Sequence[str] | No
 
 
 def of_requirements(
-    comparisons: Comparisons,
-    of: str,
-    against: str,
-    asked: Sequence[Requirement],
-    runs: int | None,
-    warnings: Sequence[str],
+    comparisons: Comparisons, against: str, judged: Sequence[Judged], warnings: Sequence[str]
 ) -> Record:
-    """One comparison for each requirement, as in `judge`."""
-    judged = judge(comparisons, of, against, asked, runs)
+    """One comparison for each requirement."""
     answer = overall(judged)
     deciding = next(each for each in judged if each.answer is answer)
     warnings = [*warnings, *(line for each in judged for line in require.warnings(each))]

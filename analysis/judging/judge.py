@@ -14,7 +14,7 @@ from functools import partial
 
 import numpy as np
 
-from minrl.analysis.claims.budgets import with_budget
+from minrl.analysis.claims.budgets import COMPARED, with_budget
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison
 from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
 from minrl.analysis.claims.declared import confirmed
@@ -35,13 +35,32 @@ from minrl.analysis.runs.slices import averaged_axes
 from minrl.analysis.runs.tuning import refuse_tuning, tuned_settings
 from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
 from minrl.core import keys
+from minrl.core.errors import ConfigError
 
 Measuring = Callable[[Comparison, Differences], Measured]
 
 
-def verdicts_on(sources: Sequence[Runs], catalogue: Catalogue, accept: bool = False) -> list[ClaimVerdict]:
-    """`judge`, with the next step for each undecided claim."""
-    return with_next_steps(judge(sources, catalogue, accept), sources, catalogue)
+def verdicts_on(
+    sources: Sequence[Runs],
+    catalogue: Catalogue,
+    accept: bool = False,
+    about: About | None = None,
+    confirm: Collection[int] | None = None,
+    unpaired: bool = False,
+    is_thorough: bool = False,
+) -> list[ClaimVerdict]:
+    """`judge`, with the next step for each undecided claim. is_thorough: also at other budgets and values of axes."""
+    budgets = COMPARED if is_thorough else ()
+    judged = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
+    options = (f" --about {about}" if about else "") + (" --accept-differences" if accept else "")
+    return with_next_steps(judged, sources, catalogue, options)
+
+
+def scope_named(about: str | None) -> About | None:
+    """The value of `--about`. Raises `ConfigError` for an unknown one."""
+    if about is not None and about not in list(About):
+        raise ConfigError(f"--about {about!r} is neither bases nor recipe")
+    return None if about is None else About(about)
 
 
 def judge(

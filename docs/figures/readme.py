@@ -26,7 +26,7 @@ def figure() -> go.Figure:
     """The final held-out accuracy of each run, and each variant's difference from GRPO with its 95% interval."""
     study = open_study(str(ROOT / "analysis" / "shipped" / "word_problems.zip"))
     final = study.metrics[study.metrics["key"] == "final/all/average_at_8"]
-    table = study.beside("grpo")
+    table = study.compare_all("grpo")
     table = table[table["endpoint"] == "final held-out accuracy"].set_index("of")
     drawn = go.Figure()
     for variant, name in SHOWN.items():

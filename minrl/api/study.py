@@ -1,11 +1,12 @@
-"""The Python API for notebooks and scripts: opens runs, and returns data frames, figures, comparisons and verdicts."""
+"""`Study`: runs as data frames, with their comparisons, verdicts, figures and files."""
 
 from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from html import escape, unescape
 from pathlib import Path
 from typing import Any, NoReturn
@@ -13,37 +14,49 @@ from typing import Any, NoReturn
 import pandas as pd
 import plotly.graph_objects as go
 
-from minrl.analysis.claims.catalogue import Catalogue
+from minrl.analysis.baselines import save_baseline
 from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.beside import beside, beside_frame, everyone
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
+from minrl.analysis.compare.gate import Gate, only_other
+from minrl.analysis.compare.require import judge, parse
 from minrl.analysis.figures import SUMMARIES, figures_against
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.metrics import metric_panels
 from minrl.analysis.figures.needs import Figure, Summary
 from minrl.analysis.figures.style import is_built_in
-from minrl.analysis.judging.judge import verdicts_on
+from minrl.analysis.judging.judge import scope_named, verdicts_on
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.x_axis import XAxis, budget_named
-from minrl.analysis.opening import PYTHON, ReadOptions, as_argument, find_sources, lasting_warnings
+from minrl.analysis.opening import Sources
+from minrl.analysis.report.figures import FORMATS, draw, folders_of, write
 from minrl.analysis.report.files import verdict_frame
 from minrl.analysis.report.page import fragment
 from minrl.analysis.runs import Runs, slices
-from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.archive import ENDING
+from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.completeness import completeness
-from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.pool import pool as pool_runs
+from minrl.analysis.runs.pool import with_one_seed
 from minrl.analysis.runs.recorded import Step
 from minrl.analysis.runs.replicates import seed_range
 from minrl.analysis.runs.samples import read_samples
-from minrl.analysis.selection import find_variant, find_variants, logged_metric, narrowed, of_variants
+from minrl.analysis.runs.tuning import tuned
+from minrl.analysis.selection import find_variant, find_variants, logged_metric, narrowed, of_variants, only_seeds
 from minrl.analysis.tables.benchmarks import benchmark_frame
+from minrl.api.arguments import PathLike, as_text, runs_folder
+from minrl.core import former
 from minrl.core.errors import ConfigError
+from minrl.core.files import local_path, output_path
+from minrl.core.values import few, plural
 from minrl.trainer.config import defaults
 
-SHIPPED = BUILT_IN / "tiny.zip"
-
 log = logging.getLogger(__name__)
+
+
+def _log(line: str) -> None:
+    log.warning("%s", line)  # Python hides lower levels by default
 
 
 class Study:
@@ -54,12 +67,30 @@ class Study:
     reading: lines on how files of other tools were read. warnings: about these files and imported studies.
     """
 
-    def __init__(self, sources: Sequence[Runs], reading: Sequence[str] = (), warnings: Sequence[str] = ()) -> None:
-        """sources: one for each sweep. Raises `ConfigError` if they cannot be pooled."""
+    def __init__(
+        self,
+        sources: Sequence[Runs],
+        reading: Sequence[str] = (),
+        warnings: Sequence[str] = (),
+        *,
+        named: Sources | None = None,
+        note: Callable[[str], object] = _log,
+    ) -> None:
+        """sources: one for each sweep. named: where they come from. note: receives lines that a reader should see."""
         self._sources, self.reading, self.warnings = tuple(sources), tuple(reading), tuple(warnings)
-        self._pooled = pool(sources, accept=True)  # different models only cause a warning here; `compare` rejects them
-        # The last verdicts, with the arguments of that call.
-        self._verdicts: tuple[tuple[Catalogue, bool], list[ClaimVerdict]] | None = None
+        self._named = named or Sources((), runs_folder(None), baselines=self._sources)
+        self._note = note
+        self._verdicts: tuple[tuple[Any, ...], list[ClaimVerdict]] | None = None  # the last ones, with their arguments
+
+    @cached_property
+    def _pooled(self) -> Runs:
+        return pool_runs(
+            self._sources, accept=True
+        )  # different models only cause a warning here; `compare` rejects them
+
+    def __repr__(self) -> str:
+        runs, names = self.runs, ", ".join(source.sweep for source in self._sources)
+        return f"<Study {names}: {plural(len(runs), 'run')} of {few(list(dict.fromkeys(runs['variant'])), 8)}>"
 
     @property
     def runs(self) -> pd.DataFrame:
@@ -69,7 +100,6 @@ class Study:
         (text), model, task (text: descriptions), heldout (number of held-out problems; NaN if unknown), seed (int),
         git_dirty (bool), started (time, UTC), and one for each configuration key with its dotted name
         (``algorithm.clip_ratio_high``), as a number, bool or text. A point is a variant at one value of each axis.
-        Raises nothing.
         """
         return self._pooled.runs
 
@@ -78,8 +108,7 @@ class Study:
         """One row per logged value, sorted by point, seed, key and step. No (run_id, key, step) occurs twice.
 
         Columns: run_id, variant, point, key (categories of text), one for each axis, seed, step (int), value (float, in
-        the unit that `core.keys` gives for its key: shares, nats, tokens, seconds), timestamp (time, UTC). Raises
-        nothing.
+        the unit that `core.keys` gives for its key: shares, nats, tokens, seconds), timestamp (time, UTC).
         """
         return self._pooled.metrics
 
@@ -170,7 +199,7 @@ class Study:
         of, against = find_variant(self._sources, of), find_variant(self._sources, against)
         return compare(self._sources, of, against, endpoint, at, accept_differences, budget_named(budget), unpaired)
 
-    def beside(
+    def compare_all(
         self,
         against: str | None = None,
         at: Mapping[str, Any] | None = None,
@@ -193,12 +222,71 @@ class Study:
             beside(Comparisons(self._sources, variants, at, accept_differences, unpaired=unpaired), against)
         )
 
+    beside = compare_all
+
+    def require(
+        self,
+        requirements: str | Sequence[str],
+        of: str | None = None,
+        against: str | None = None,
+        at: Mapping[str, Any] | None = None,
+        accept_differences: bool = False,
+        budget: str = "step",
+        unpaired: bool = False,
+        expect_runs: int | None = None,
+    ) -> Gate:
+        """Tests requirements such as ``"accuracy >= -0.01"`` on `of` minus `against`, like `minrl compare --require`.
+
+        of: by default the only other variant. expect_runs: how many runs it must have.
+        The other arguments and the errors are as in `compare`.
+        """
+        asked = [parse(each) for each in _several(requirements)]
+        if not asked or against is None:
+            raise ConfigError("name a requirement and a baseline, as in require('accuracy >= -0.01', against='grpo')")
+        against = find_variant(self._sources, against)
+        of = find_variant(self._sources, of) if of else only_other(self._sources, against)
+        comparisons, warnings = self.comparisons([of, against], at, accept_differences, budget, unpaired)
+        return Gate(comparisons, against, judge(comparisons, of, against, asked, expect_runs), warnings)
+
+    def save_baseline(
+        self,
+        path: PathLike,
+        of: str | None = None,
+        metrics: str | Sequence[str] = (),
+        at: Mapping[str, Any] | None = None,
+        accept_differences: bool = False,
+        budget: str = "step",
+    ) -> list[str]:
+        """Stores the main result and `metrics` of one variant in a small JSON file, which `open_study` reads.
+
+        Returns lines on the margins that suit it. Raises `ConfigError` unless `of` has two or more complete runs.
+        """
+        of = find_variant(self._sources, of) if of else only_other(self._sources, None, "--save-baseline stores")
+        comparisons, _ = self.comparisons([of], at, accept_differences, budget)
+        return save_baseline(comparisons, of, local_path(os.fspath(path), "path"), _several(metrics))
+
+    def comparisons(
+        self,
+        variants: Sequence[str] | None,
+        at: Mapping[str, Any] | None,
+        accept_differences: bool,
+        budget: str,
+        unpaired: bool = False,
+    ) -> tuple[Comparisons, list[str]]:
+        """For commands: the estimator for these variants, and all warnings that apply to its results."""
+        found = Comparisons(self._sources, variants, at, accept_differences, budget_named(budget), unpaired=unpaired)
+        notes = [line for line in (slices.averaged(found.runs), tuned(found.runs)) if line]
+        for line in notes:
+            self._note(line)
+        return found, [*self.warnings, *notes]
+
     def benchmarks(
         self, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False
     ) -> pd.DataFrame:
         """One row per variant and benchmark or mean, with the columns of final.csv and the difference from `against`.
 
-        `at` and `accept_differences` are as in `beside`. Raises `ConfigError` like it, and without two benchmarks."""
+        The arguments are as in `compare_all`. Raises `ConfigError` like it, and without two benchmarks.
+        """
         return benchmark_frame(self._sources, against, at, accept_differences)
 
     def verdicts(
@@ -207,12 +295,18 @@ class Study:
         claims: str | Path | None = None,
         accept_differences: bool = False,
         budget: str = "step",
+        *,
+        about: str | None = None,
+        confirm: Collection[int] | None = None,
+        unpaired: bool = False,
     ) -> pd.DataFrame:
         """The verdicts on claims, one row per claim.
 
         claims: a claims file, or the name of a built-in one, as in `minrl claims`.
         accept_differences: allows runs that differ in more settings than a claim names.
-        budget: as in `compare`, for all tests that name none.
+        budget, unpaired: as in `compare`. A test that names its own budget keeps it.
+        about: bases or recipe; by default recipe if there are enough base models.
+        confirm: tests only these claims, without correction for others. Valid only if you chose them before training.
 
         Columns: claim (int), statement, verdict (supported, contradicted, no relevant difference, does not fully hold,
         undecided, not tested), sentence (text). The next ones are those of the deciding test: comparison (text),
@@ -223,7 +317,7 @@ class Study:
 
         Raises `ConfigError` for an unknown claim, and for runs that differ in more settings than a claim names.
         """
-        return verdict_frame(self._judged(ids, claims, accept_differences, budget))
+        return verdict_frame(self._judged(ids, claims, accept_differences, budget, about, confirm, unpaired))
 
     def claims(
         self, ids: Collection[int] | None = None, claims: str | Path | None = None, budget: str = "step"
@@ -255,13 +349,108 @@ class Study:
             sources = tuple(each for source in sources if (each := of_variants(source, wanted)) is not None)
         return read_samples(sources, seeds, step)
 
+    def status(self) -> pd.DataFrame:
+        """One row per planned trial, then trials that are not in the plan.
+
+        Columns: sweep, variant, point, trial_id, state (such as done, missing, failed or diverged), reason (text), one
+        for each axis, seed, step (the last logged one), steps (planned), last_point (time).
+        """
+        tables = [completeness(runs).rename(columns={"standing": "state"}) for runs in self._sources]
+        named = [table.assign(sweep=runs.sweep) for runs, table in zip(self._sources, tables, strict=True)]
+        found = pd.concat(named, ignore_index=True)
+        return found[["sweep", *found.columns.drop("sweep")]].astype({"state": str})
+
     def standings(self) -> Html:
-        """How many trials of each sweep are done, missing, failed or diverged: one line per sweep. Raises nothing."""
-        counted = {runs.sweep: completeness(runs)["standing"].value_counts().to_dict() for runs in self._sources}
-        rows = [
-            f"{sweep}: " + ", ".join(f"{n} {standing}" for standing, n in c.items()) for sweep, c in counted.items()
+        """How many trials of each sweep are in each state of `status`: one line per sweep."""
+        states = self.status().groupby("sweep", sort=False)["state"]
+        counted = {sweep: [f"{n} {state}" for state, n in each.value_counts().items()] for sweep, each in states}
+        return Html("<br>".join(escape(f"{sweep!s}: {', '.join(parts)}") for sweep, parts in counted.items()))
+
+    def with_seeds(self, seeds: str | Iterable[int]) -> Study:
+        """The runs of these seeds, such as ``"10-19"`` or ``range(10, 20)``. Raises `ConfigError` if there are none."""
+        found, lost = only_seeds(self._sources, as_text(seeds))
+        if lost:
+            self._note(f"these seeds have no run of {', '.join(lost)}")
+        named = Sources((), self._named.runs_dir, self._named.tracking_uri, baselines=tuple(found))
+        return Study(found, self.reading, self.warnings, named=named, note=self._note)
+
+    def figures(
+        self,
+        *,
+        variants: str | Sequence[str] | None = None,
+        against: str | None = None,
+        x: str = "step",
+        at: Mapping[str, Any] | None = None,
+        metrics: str | Sequence[str] = (),
+        accept_differences: bool = False,
+    ) -> dict[str, go.Figure]:
+        """All figures that these runs allow, by name. Logs which are left out.
+
+        metrics: adds the figure "metrics" with their curves. The other arguments are as in `figure` and `compare`.
+        Raises `ConfigError` for an unknown name, and for runs that differ in more than their variants.
+        """
+        runs, chosen = pool_runs(self._sources, accept_differences), None if variants is None else _several(variants)
+        drawn = draw(runs, chosen, against, _x_axis(x), at or {}, _several(metrics), accept_differences)
+        if drawn.left_out:
+            self._note(f"no {', '.join(drawn.left_out)}: figure(NAME) gives the reason")
+        return {drawing.name: drawing.figure for drawing in drawn.drawings}
+
+    def save_figures(
+        self,
+        out: PathLike | None = None,
+        *,
+        variants: str | Sequence[str] | None = None,
+        against: str | None = None,
+        x: str = "step",
+        at: Mapping[str, Any] | None = None,
+        metrics: str | Sequence[str] = (),
+        accept_differences: bool = False,
+        pool: bool = False,
+        formats: str | Sequence[str] = (),
+        width: int | None = None,
+    ) -> list[dict[str, Any]]:
+        """Writes the figures as HTML and CSV, with tables and index.html, like `minrl figures`.
+
+        out: by default figures/ in the sweep's folder. Each sweep gets its own folder, unless `pool` is set.
+        formats: any of png, svg and pdf, `width` pixels wide. They need Chrome or Chromium.
+        The other arguments and the errors are as in `figures`.
+
+        Returns for each folder: sweep, page, figures, findings, pictures (the formats written), files, left_out.
+        """
+        formats, chosen = _several(formats), None if variants is None else _several(variants)
+        if unknown := [each for each in formats if each not in FORMATS]:
+            raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
+        sweeps = [pool_runs(self._sources, accept_differences)] if pool else [*map(with_one_seed, self._sources)]
+        # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
+        drawn = [
+            draw(it, chosen, against, _x_axis(x), at or {}, _several(metrics), accept_differences) for it in sweeps
         ]
-        return Html("<br>".join(rows))
+        folders = folders_of(sweeps, self._named.runs_dir, _path(out))
+        return [write(each, folder, formats, width) for each, folder in zip(drawn, folders, strict=True)]
+
+    def report(self, out: PathLike | None = None, accept_differences: bool = False) -> Path:
+        """Writes the dashboard as one HTML file, like `minrl report`, and returns its path.
+
+        out: by default in reports/ of the runs folder. A running sweep is read again.
+        """
+        from minrl.dashboards.documents.session import Session  # only here, because they take a second to import
+        from minrl.dashboards.report import report_file, write_page
+
+        shown = Session(self._named, self._named.runs_dir, self._named.tracking_uri, accept_differences)
+        write_page(shown, file := report_file(shown, _path(out)))
+        return file
+
+    def export(
+        self, path: PathLike, keys: str | Sequence[str] | None = None, samples: bool = False, force: bool = False
+    ) -> dict[str, Any]:
+        """Writes the runs to an archive NAME.zip, like `minrl export`, and returns its manifest.
+
+        keys: patterns of the metrics to include, such as ``"rollout/*"``; by default all but ``timing_s/*``.
+        samples: includes the responses. force: replaces an existing file, which otherwise raises `ConfigError`.
+        """
+        check_archive(target := local_path(os.fspath(path), "path"), force)
+        patterns = None if keys is None else [former.metric(each) for each in _several(keys)]
+        return write_archive(target, self._sources, patterns, samples, force)
 
     def _judged(
         self,
@@ -269,10 +458,14 @@ class Study:
         claims: str | Path | None,
         accept_differences: bool = False,
         budget: str = "step",
+        about: str | None = None,
+        confirm: Collection[int] | None = None,
+        unpaired: bool = False,
     ) -> list[ClaimVerdict]:
         """The verdicts on these claims, corrected for all claims of their question, even if only some are requested."""
         sweeps = [source.sweep for source in self._sources]
-        asked = load_claims(find_claims(claims, sweeps)).at_budget(budget_named(budget)), accept_differences
+        catalogue = load_claims(find_claims(claims, sweeps)).at_budget(budget_named(budget))
+        asked = catalogue, accept_differences, scope_named(about), None if confirm is None else tuple(confirm), unpaired
         if self._verdicts is None or self._verdicts[0] != asked:
             self._verdicts = asked, verdicts_on(self._sources, *asked)
         _, verdicts = self._verdicts
@@ -283,44 +476,20 @@ class Study:
         return [verdict for verdict in verdicts if ids is None or verdict.claim.id in ids]
 
 
-def open_study(
-    sweeps: str | os.PathLike[str] | Sequence[str | os.PathLike[str]],
-    runs_dir: str | Path | None = None,
-    tracking_uri: str | None = None,
-    *,
-    variant: str | None = None,
-    seed: str | None = None,
-    pattern: str | None = None,
-    axis: str | Sequence[str] = (),
-    step: str | None = None,
-    until: int | None = None,
-    newest: bool = False,
-    experiment: str | None = None,
-    kind: str | None = None,
-) -> Study:
-    """Opens runs like `minrl compare`, and logs how files were read. ``"shipped"`` opens minrl's own runs.
+def check_archive(path: Path, force: bool) -> None:
+    """Raises `ConfigError` if an archive may not be written to `path`."""
+    if path.suffix != ENDING:
+        raise ConfigError(f"{path} must end in {ENDING}")
+    if path.exists() and not force:
+        raise ConfigError(f"{path} exists: give --force to replace it, or another name")
 
-    sweeps: one or several files, folders, addresses, names of sweeps or imported studies, sweep files or archives.
-    runs_dir: the runs folder; by default MINRL_RUNS_DIR or ``runs``.
-    tracking_uri: the MLflow store; by default MLFLOW_TRACKING_URI, or mlflow.db in the runs folder.
-    `variant`, `seed`, `pattern`, `axis`, `step`, `until`, `newest`, `experiment`, `kind`: how to read runs of other
-    tools, like the options of `minrl import`.
 
-    Raises `ConfigError` if a source is not found or cannot be read, and if the sources cannot be pooled.
-    """
-    named = [sweeps] if isinstance(sweeps, str | os.PathLike) else list(sweeps)
-    if not named:
-        raise ConfigError("no sweep is named: give the name of one, a file, a folder, or 'shipped'")
-    given = [str(SHIPPED) if each == "shipped" else as_argument(each) for each in named]
-    axes = (axis,) if isinstance(axis, str) else tuple(axis)
-    options = ReadOptions(variant, seed, pattern, axes, step, until, newest, experiment, kind)
-    folder = Path(runs_dir or os.environ.get("MINRL_RUNS_DIR", "runs"))
-    sources = find_sources(given, folder, tracking_uri or os.environ.get("MLFLOW_TRACKING_URI"), options, PYTHON)
-    found = sources.runs()
-    warnings = [*sources.warnings, *lasting_warnings(found)]
-    for line in (*sources.lines, *warnings):
-        log.warning("%s", line)  # Python hides lower levels by default
-    return Study(found, sources.lines, warnings)
+def _several(names: str | Sequence[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
+def _path(given: PathLike | None) -> Path | None:
+    return None if given is None else output_path(os.fspath(given))
 
 
 def _x_axis(name: str) -> XAxis:

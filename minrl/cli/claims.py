@@ -107,35 +107,27 @@ def claims_command(
         return
     if not sweeps:
         raise ConfigError("name the sweeps to test, as in `minrl claims quickstart`")
-    from minrl.analysis.claims.budgets import COMPARED
     from minrl.analysis.claims.declared import claim_ids
     from minrl.analysis.claims.reading import find_claims, load_claims
-    from minrl.analysis.judging.judge import judge
+    from minrl.analysis.judging.judge import scope_named, verdicts_on
     from minrl.analysis.judging.sensitivity import values_tables
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.measures.spent import SPENT
-    from minrl.analysis.planning.next_step import with_next_steps
     from minrl.analysis.report.files import as_json as verdicts_as_json
     from minrl.analysis.report.files import write
     from minrl.analysis.report.terminal import NOTE, footer, overview, terminal_table
-    from minrl.analysis.statistics.means import About
 
     if out is not None and out.exists() and not out.is_dir():
         raise ConfigError(f"{out} is a file: give a folder to write to")
-    if about is not None and about not in list(About):
-        raise ConfigError(f"--about {about!r} is neither bases nor recipe")
+    scope = scope_named(about)
     given = None if claims is None else load_claims(find_claims(claims))
     sources = found_sources("claims", sweeps, reading, runs_dir, tracking_uri, to_stderr=as_json)
     found = read_runs(sources, (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(given.metrics if given else ())))
     # The default file depends on the sweep's name, which an archive or a sweep file contains.
     catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
-    chosen, scope = with_seeds(found, only_seeds), None if about is None else About(about)
     ids = None if confirm is None else claim_ids(confirm, "--confirm")
-    judged = judge(
-        chosen, catalogue, accept_differences, scope, COMPARED, by_value=True, confirm=ids, unpaired=unpaired
-    )
-    options = (f" --about {about}" if about else "") + (" --accept-differences" if accept_differences else "")
-    verdicts = with_next_steps(judged, chosen, catalogue, options)
+    chosen = with_seeds(found, only_seeds)
+    verdicts = verdicts_on(chosen, catalogue, accept_differences, scope, ids, unpaired, is_thorough=True)
     if as_json:
         typer.echo(verdicts_as_json(verdicts), nl=False)
     else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -14,7 +14,6 @@ import typer
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.comparisons import print_all, print_switches, print_two
 from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.requirements import check, only_other, store
 from minrl.cli.result_options import (
     AsJson,
     At,
@@ -129,25 +128,24 @@ def compare_command(
     Runs are paired by seed and base model if possible. Several sources are pooled.
     """
     from minrl.analysis.compare.beside import everyone
-    from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.contrast import is_described
-    from minrl.analysis.compare.record import of_requirements, of_table
+    from minrl.analysis.compare.record import of_table
     from minrl.analysis.compare.require import parse
     from minrl.analysis.figures import METRIC_KEYS
     from minrl.analysis.figures.differences import reference
     from minrl.analysis.opening import is_baseline_file, lasting_warnings
     from minrl.analysis.runs import ALL_KEYS
-    from minrl.analysis.runs.slices import averaged, read_values
-    from minrl.analysis.runs.tuning import tuned
+    from minrl.analysis.runs.slices import read_values
     from minrl.analysis.selection import find_variant
-    from minrl.core.terminal import open_console
+    from minrl.api.study import Study
 
     if against is not None and is_baseline_file(against):
         sweeps, against = [*sweeps, against], Path(against).stem
     _check_flags(of, against, bool(require), png or out is not None, csv, markdown, as_json, save_baseline)
     if expect_runs is not None and not require:
         raise ConfigError("--expect-runs is for a requirement: add --require, or leave it out")
-    required = [parse(each) for each in require or ()]
+    for each in require or ():
+        parse(each)  # before the runs are read
     values = read_values(at or [])
     reading = replace(reading, metrics=tuple(metric or ()))
     sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, to_stderr=markdown or as_json)
@@ -156,31 +154,24 @@ def compare_command(
     if against and against.lower().endswith(".json") and not any(against in {*it.runs["variant"]} for it in found):
         cause = "is not a baseline file" if Path(against).exists() else "not found"
         raise ConfigError(f"--against {against} {cause}: write one with `minrl compare SOURCE --save-baseline FILE`")
-    warnings = [*sources.warnings, *lasting_warnings(found)]
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
         warn_of_system_texts(runs)
 
-    def compared(variants: Sequence[str] | None) -> Comparisons:
-        comparisons = Comparisons(found, variants, values, accept_differences, budget, unpaired=unpaired)
-        for line in filter(None, (averaged(comparisons.runs), tuned(comparisons.runs))):
-            warnings.append(line)
-            open_console(highlight=False, stderr=as_json).print(line)
-        return comparisons
-
+    warnings = [*sources.warnings, *lasting_warnings(found)]
+    study = Study(found, sources.lines, warnings, note=partial(typer.echo, err=as_json))
     if save_baseline is not None:
-        variant = of or only_other(found, None, "--save-baseline stores")
-        store(compared([variant]), variant, save_baseline, metric or ())
+        saved = study.save_baseline(save_baseline, of, metric or (), values, accept_differences, budget)
+        typer.echo("\n".join(saved))
         return
-    if required and against is not None:
-        new = of or only_other(found, against)
-        comparisons = compared([new, against])
-        if as_json:
-            raise typer.Exit(_print_json(of_requirements(comparisons, new, against, required, expect_runs, warnings)))
-        raise typer.Exit(check(comparisons, new, against, required, expect_runs))
-    comparisons = compared(None if against is None else [of, against] if of else everyone(found, against))
+    if require and against is not None:
+        gate = study.require(require, of, against, values, accept_differences, budget, unpaired, expect_runs)
+        typer.echo(_as_json(gate.record) if as_json else gate)
+        raise typer.Exit(gate.exit_code)
+    variants = None if against is None else [of, against] if of else everyone(found, against)
+    comparisons, warnings = study.comparisons(variants, values, accept_differences, budget, unpaired)
     if as_json:
-        _print_json(of_table(comparisons, against or reference(comparisons.runs), metric, warnings))
+        typer.echo(_as_json(of_table(comparisons, against or reference(comparisons.runs), metric, warnings)))
     elif against is None:
         print_switches(comparisons, markdown, metric)
     elif of is None or metric or not is_described(comparisons):
@@ -217,7 +208,5 @@ def _check_flags(
         raise ConfigError("--require needs a baseline: name it with --against")
 
 
-def _print_json(record: Mapping[str, Any]) -> int:
-    """Returns the exit code."""
-    typer.echo(json.dumps(record, indent=1, allow_nan=False))
-    return int(record["exit_code"])
+def _as_json(record: Mapping[str, Any]) -> str:
+    return json.dumps(record, indent=1, allow_nan=False)

@@ -88,14 +88,11 @@ def evaluate_command(
     """
     _check(show, out, as_json)
     try:
-        from minrl.trainer.evaluation.run import EvaluationRequest
+        from minrl.api.evaluating import request_of
 
-        count = (1 if temperature == 0 else 4) if k is None else k
-        asked = EvaluationRequest(
-            *(model, overrides or [], data or [], against, count, problems, seed, max_response_length, runs_dir),
-            allowed_code=_allowed(allow_code or [], model, against, runs_dir),
-            temperature=temperature,
-            top_p=top_p,
+        asked = request_of(
+            *(model, overrides or [], data or [], against, k, problems, seed, max_response_length, runs_dir),
+            *(allow_code or [], temperature, top_p),
         )
         _evaluate(asked, show, out, as_json)
     except KeyboardInterrupt:
@@ -113,28 +110,15 @@ def _check(show: int, out: Path | None, as_json: bool) -> None:
         check_out(out)
 
 
-def _allowed(allowed: list[str], model: str, against: str | None, runs_dir: Path) -> list[str]:
-    """`allowed`, plus the modules of the trials' custom tasks that may run."""
-    from minrl.cli.consent import with_consent
-    from minrl.trainer.record.directory import TrialRecord
-
-    trials = [TrialRecord(Path(each).expanduser()) for each in (model, against) if each is not None]
-    return with_consent(allowed, [trial.config().task.name for trial in trials if trial.exists], runs_dir)
-
-
 def _evaluate(asked: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
-    from minrl.cli.evaluation import describe, print_measures, shown_standing, warnings
+    from minrl.api.evaluating import evaluated
     from minrl.cli.responses import show_responses
     from minrl.core.terminal import open_console
+    from minrl.trainer.display.evaluation import print_measures, warnings
     from minrl.trainer.evaluation.results import summary, write_results
-    from minrl.trainer.evaluation.run import plan, run_evaluation
 
-    planned = plan(asked)
     console = open_console(stderr=as_json)
-    for line in describe(planned):
-        console.out(line, highlight=False)
-    with shown_standing(console, planned) as listen:
-        found = run_evaluation(planned, listen)
+    planned, found = evaluated(asked, console)
     if as_json:
         print(json.dumps(summary(planned, found), indent=1))
     else:

@@ -10,7 +10,6 @@ import typer
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import warn_if_incomplete
 from minrl.cli.sources import found_sources, read_runs, with_reading_options
-from minrl.core import former
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 
@@ -54,19 +53,18 @@ def export_command(
     """
     from minrl.analysis.runs import ALL_KEYS
     from minrl.analysis.runs.archive import ENDING
-    from minrl.analysis.runs.archiving import write_archive
+    from minrl.api.study import Study, check_archive
 
     *sources, last = given
     target = local_path(last, "FILE")
     if target.suffix != ENDING or not sources:
         example = " ".join([*given, f"{Path(given[0]).stem}{ENDING}"])
         raise ConfigError(f"the archive to write is named last: minrl export {example}")
-    if target.exists() and not force:
-        raise ConfigError(f"{target} exists: give --force to replace it, or another name")
-    patterns = None if keys is None else [former.metric(each.strip()) for each in keys.split(",") if each.strip()]
+    check_archive(target, force)  # before the runs are read
+    patterns = None if keys is None else [each.strip() for each in keys.split(",") if each.strip()]
     named = found_sources("export", sources, reading, runs_dir, tracking_uri)
     found = read_runs(named, ALL_KEYS, environments=True)
-    manifest = write_archive(target, found, patterns, samples, force)
+    manifest = Study(found).export(target, keys=patterns, samples=samples, force=force)
     for runs in found:
         warn_if_incomplete(runs)
     for entry in manifest["sweeps"]:

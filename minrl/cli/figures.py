@@ -20,9 +20,7 @@ from minrl.core.files import output_path
 from minrl.core.values import plural
 
 if TYPE_CHECKING:
-    from minrl.analysis.figures.canvas import Drawing
     from minrl.analysis.opening import ReadOptions
-    from minrl.analysis.runs import Runs
 
 
 class Sharp(StrEnum):
@@ -122,37 +120,30 @@ def figures_command(
     """
     from minrl.analysis.figures import METRIC_KEYS
     from minrl.analysis.runs import ALL_KEYS
-    from minrl.analysis.runs.pool import pool, with_one_seed
-    from minrl.analysis.runs.slices import at as slice_at
     from minrl.analysis.runs.slices import read_values
-    from minrl.analysis.selection import find_variant
+    from minrl.api.study import Study
 
+    labels = None if variants is None else [label.strip() for label in variants.split(",") if label.strip()]
+    if labels == []:
+        raise ConfigError(f"--variants {variants!r} names none: write it like --variants raftpp,grpo")
     reading = replace(reading, metrics=tuple(metric or ()))
     sources = found_sources("figures", sweeps, reading, runs_dir, tracking_uri, to_stderr=as_json)
     found = read_runs(sources, ALL_KEYS if metric else METRIC_KEYS)
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
-    found = [pool(found, accept_differences)] if pooled else [*map(with_one_seed, found)]
-    if at:
-        values = read_values(at)
-        found = [slice_at(runs, values) for runs in found]
-    # Draw everything before writing the first file, so that an unknown variant or metric leaves no files.
-    jobs = []
-    for runs in found:
-        baseline = against and find_variant([runs], against)
-        chosen = _select(runs, variants, baseline)
-        jobs.append((chosen, _draw(chosen, x, metric or [], baseline, accept_differences)))
-    folders = [_folder(runs, runs_dir, out, several=len(found) > 1) for runs in found]
-    for folder in folders:
-        if folders.count(folder) > 1:
-            raise ConfigError(
-                f"the figures of two sweeps would both be written to {folder}: draw one at a time, with --out"
-            )
-    pictures = [*(["png"] if png else []), *dict.fromkeys(formats or [])]
-    written = [
-        _write(runs, drawings, folder, x, pictures, width, against) | {"left_out": missing}
-        for folder, (runs, (drawings, missing)) in zip(folders, jobs, strict=True)
-    ]
+    pictures = [*(["png"] if png else []), *map(str, formats or [])]
+    written = Study(found, named=sources).save_figures(
+        out,
+        variants=labels,
+        against=against,
+        x=x,
+        at=read_values(at or []),
+        metrics=metric or (),
+        pool=pooled,
+        accept_differences=accept_differences,
+        formats=pictures,
+        width=width,
+    )
     if as_json:
         typer.echo(json.dumps(written, indent=1))
         return
@@ -161,7 +152,7 @@ def figures_command(
 
 
 def _tell(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
-    """Prints the results of `_write`."""
+    """Prints the results of `Study.save_figures`."""
     from minrl.analysis.figures.files import NO_BROWSER
 
     if said := next(filter(None, written["findings"].values()), ""):
@@ -174,85 +165,3 @@ def _tell(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
         typer.echo(NO_BROWSER)
     for name, why in written["left_out"].items():
         typer.echo(f"no {name}: {why}")
-
-
-def _select(runs: Runs, variants: str | None, against: str | None) -> Runs:
-    from minrl.analysis.selection import find_variant
-
-    if variants is None:
-        return runs
-    labels = [find_variant([runs], label.strip()) for label in variants.split(",") if label.strip()]
-    if not labels:
-        raise ConfigError(f"--variants {variants!r} names none: write it like --variants raftpp,grpo")
-    if against is not None and against not in labels:
-        raise ConfigError(f"--against {against} is not among --variants {variants}: add it there")
-    return runs.select(labels)
-
-
-def _draw(
-    runs: Runs, x: XAxis, metric: list[str], against: str | None, accept_differences: bool
-) -> tuple[list[Drawing], dict[str, str]]:
-    from minrl.analysis.figures import draw_all
-    from minrl.analysis.figures.metrics import metric_panels
-    from minrl.analysis.runs.comparability import check_comparable, studied
-    from minrl.analysis.selection import find_metric
-
-    check_comparable(runs, studied([runs]), accept_differences)
-    extra = [metric_panels(runs, x, [find_metric(runs, name) for name in metric])] if metric else []
-    drawings, missing = draw_all(runs, x, against=against)
-    return [*drawings, *extra], missing
-
-
-def _write(
-    runs: Runs,
-    drawings: list[Drawing],
-    folder: Path,
-    x: XAxis,
-    pictures: list[str],
-    width: int | None,
-    against: str | None,
-) -> dict[str, Any]:
-    """Writes figures, tables and their index page. Returns their names and paths for `--json`."""
-    from minrl.analysis.figures import FIGURES, SUMMARIES
-    from minrl.analysis.figures.files import browser, write_drawings
-    from minrl.analysis.figures.index import write_index
-    from minrl.analysis.runs.names import name_columns
-    from minrl.analysis.tables.final import final_markdown, final_table, with_names
-    from minrl.analysis.tables.late import late_report
-    from minrl.analysis.tables.spread import spread_markdown
-    from minrl.core.escapes import to_csv
-    from minrl.core.files import write_atomically
-
-    pictures = pictures if pictures and browser() is not None else []
-    files = write_drawings(drawings, folder, "" if x is XAxis.step else f"_by_{x}", pictures, width)
-    markdown, table = late_report(runs)
-    of = name_columns(runs.runs)
-    tables = {
-        "late_means.md": markdown,
-        "late_means.csv": to_csv(table.assign(**of)),
-        "final.md": final_markdown(runs, against=against if against in set(runs.runs["variant"]) else None),
-        "final.csv": to_csv(with_names(final_table(runs), runs)),
-    }
-    if spread := spread_markdown(runs):
-        tables["seed_spread.md"] = spread
-    for name, content in tables.items():
-        write_atomically(folder / name, content.encode())
-    page = write_index(folder, runs.sweep, [*FIGURES, *SUMMARIES])
-    return {
-        "sweep": runs.sweep,
-        "page": str(page),
-        "figures": [drawing.name for drawing in drawings],
-        "findings": {drawing.name: drawing.heading.finding for drawing in drawings},
-        "pictures": pictures,
-        "files": [str(file) for file in (*files, *(folder / name for name in tables))],
-    }
-
-
-def _folder(runs: Runs, runs_dir: Path, out: Path | None, several: bool) -> Path:
-    """The output folder. Figures of an archive do not overwrite those of a sweep with the same name."""
-    from minrl.analysis.runs import is_imported
-
-    if out is not None:
-        return out / runs.sweep if several else out
-    archive = [Path(runs.source).stem] if runs.source.endswith(".zip") and not is_imported(runs) else []
-    return Path(runs_dir, *archive, runs.sweep, "figures")

@@ -43,7 +43,7 @@ def reevaluate_command(
     to resume. Exit codes: 0 success, 1 a trial could not be evaluated, 2 invalid
     input, 130 after Ctrl-C, 143 after SIGTERM.
     """
-    from minrl.cli.consent import with_consent
+    from minrl.api.consent import with_consent
     from minrl.core.addresses import default_uri
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console

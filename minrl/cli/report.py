@@ -49,16 +49,14 @@ def report_command(
     """
     from minrl.core.errors import ConfigError
     from minrl.dashboards.documents.session import Session
-    from minrl.dashboards.report import write_page
+    from minrl.dashboards.report import report_file, write_page
 
-    if out is not None and out.is_dir():
-        raise ConfigError(f"{out} is a folder: give the file to write, e.g. {out / 'report.html'}")
     sources = found_sources("report", sweeps, reading, runs_dir, tracking_uri)
     shown = Session(sources, runs_dir, tracking_uri, accept_differences)
     if log and len(shown.stored) < len(sweeps):
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
     warn_of_imports(shown.fixed)
-    path = out or runs_dir / "reports" / f"{shown.title}.html"
+    path = report_file(shown, out)
     write_page(shown, path)
     typer.echo(str(path))
     if log:

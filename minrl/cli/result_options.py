@@ -51,15 +51,13 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print the results as JSON;
 
 def with_seeds(sources: Sequence[Runs], seeds: str | None) -> list[Runs]:
     """Keeps only the runs with these seeds (`--only-seeds`). Raises `ConfigError` if there are none."""
-    from minrl.analysis.runs.slices import of_seeds
-    from minrl.core.seeds import parse_seeds
+    from minrl.analysis.selection import only_seeds
 
     if seeds is None:
         return list(sources)
-    found = [of_seeds(runs, parse_seeds(seeds)) for runs in sources]
-    before, after = ({str(name) for runs in each for name in runs.runs["variant"]} for each in (sources, found))
-    if before != after:
-        typer.echo(f"warning: --only-seeds {seeds} leaves no run of {', '.join(sorted(before - after))}", err=True)
+    found, lost = only_seeds(sources, seeds)
+    if lost:
+        typer.echo(f"warning: --only-seeds {seeds} leaves no run of {', '.join(lost)}", err=True)
     return found
 
 

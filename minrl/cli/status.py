@@ -1,76 +1,96 @@
-"""Prints the results of `minrl status`, which come only from the trials' folders."""
+"""The commands `minrl status` and `minrl note`."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
+from typing import Annotated
 
-from rich.console import Console
-from rich.table import Table
-from rich.text import Text
+import typer
 
-from minrl.sweeps.ledger import CachedLedger, TrialRow, read_ledger
-from minrl.sweeps.plan import read_plan
-from minrl.sweeps.progress.history import history
-from minrl.sweeps.progress.matrix import matrix
-from minrl.sweeps.progress.table import count_states, print_details, trial_table
-from minrl.sweeps.progress.views import SweepProgress, noted, watch
-from minrl.sweeps.repair.leftovers import is_run
-from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.cli.options import RunsDir, StoredSweep
 
 
-def print_sweeps(runs_dir: Path, console: Console) -> None:
-    """Prints all sweeps, newest first, with their purpose and notes."""
-    table = Table("submitted", "sweep", "trials", "notes", box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for past in history(runs_dir):
-        trials = Text(past.problem, "red") if past.problem else Text(count_states(past.rows))
-        table.add_row(past.date, Text(past.name), trials, Text("\n".join(filter(None, [past.about, *past.notes]))))
-    console.print(table)
+def status_command(
+    sweep: Annotated[str | None, typer.Argument(help="Name of a sweep, or an archive; default: all.")] = None,
+    trials: Annotated[bool, typer.Option("--trials", help="Show each trial, with entropy, KL and time left.")] = False,
+    watch: Annotated[
+        bool, typer.Option("--watch", help="Update until the sweep ends. Ctrl-C does not stop the sweep.")
+    ] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print trials as JSON.")] = False,
+    runs_dir: RunsDir = Path("runs"),
+    address: Annotated[
+        str | None, typer.Option(help="Ray cluster of a submitted sweep, e.g. http://HEAD:8265.")
+    ] = None,
+    storage: StoredSweep = None,
+) -> None:
+    """Show which trials are planned, running, done or failed.
 
+    [bold]minrl status[/]                       all sweeps with their notes, newest first
+    [bold]minrl status quickstart[/]            variants x seeds
+    [bold]minrl status quickstart --trials[/]   one line for each trial
+    [bold]minrl status quickstart --watch[/]    updates while the sweep runs
 
-def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:
-    """Prints a table of variants and seeds, or one line per trial with `trials`, and further details below."""
-    rows, plan = read_ledger(sweep_dir), read_plan(sweep_dir) or {}
-    print_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
+    With --storage, the records of the trials are first copied to the runs folder.
+    """
+    import json
 
+    from minrl.analysis.runs import IMPORTED
+    from minrl.analysis.runs.source import split_archive
+    from minrl.cli.status_tables import print_archive, print_sweep, print_sweeps, watch_sweep
+    from minrl.core.errors import ConfigError
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.ledger import no_sweep, read_ledger, sweep_names
+    from minrl.sweeps.storage.shared_folder import find_shared
 
-def print_archive(given: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
-    """Prints the sweeps of an archive, or an imported study, like `print_sweep` or as JSON."""
-    from minrl.analysis.runs.names import described  # only here, because pandas takes a second to import
-    from minrl.analysis.runs.source import imported_study, open_sources
-    from minrl.sweeps.progress.imported import archived_rows
+    console = open_console()
+    if address is not None:
+        from minrl.sweeps.clusters.jobs import connect, status_there
 
-    sweeps = open_sources([given], runs_dir)
-    if as_json:
-        found = [{"sweep": runs.sweep, **row.plain()} for runs in sweeps for row in archived_rows(runs)]
-        print(json.dumps(found, indent=1))
+        if sweep is None or watch:
+            raise ConfigError("--address needs a sweep's name" if sweep is None else "--watch: `minrl logs` follows it")
+        flags = [name for name, given in {"--trials": trials, "--json": as_json}.items() if given]
+        raise typer.Exit(status_there(connect(address), sweep, flags, console))
+    if sweep is not None and split_archive(sweep, runs_dir)[0] is not None:
+        print_archive(sweep, runs_dir, trials, as_json, console)
         return
-    for runs in sweeps:
-        of = "imported" if imported_study(runs_dir, given) else described(runs.runs)
-        print_rows(runs.sweep, of, archived_rows(runs), trials, console)
+    if sweep is None and storage is not None:
+        raise ConfigError("--storage needs a sweep's name")
+    shared = None if sweep is None else find_shared(sweep, runs_dir, storage)
+    names = sweep_names(runs_dir) if shared is None else [shared.path.name]
+    imported = sorted(file.stem for file in (runs_dir / IMPORTED).glob("*.zip")) if sweep is None else []
+    if imported and not as_json:
+        console.print(f"imported: {', '.join(imported)}", highlight=False, markup=False)
+    if not names and not imported:
+        raise no_sweep(runs_dir)
+    if sweep is None and (trials or watch):
+        raise ConfigError(f"{'--watch' if watch else '--trials'} needs a sweep's name: {', '.join(names)}")
+    if as_json:
+        found = [{"sweep": name, **row.plain()} for name in names for row in read_ledger(runs_dir / name)]
+        print(json.dumps(found, indent=1))
+    elif shared is None and names:
+        print_sweeps(runs_dir, console)
+    elif shared is not None and (not watch or watch_sweep(shared, console)):
+        print_sweep(shared.path, trials, console)
 
 
-def print_rows(name: str, of: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
-    """Prints the trials of a sweep, or the runs of an imported study. `of` describes their models and tasks."""
-    console.print(f"{name}: {count_states(rows)}", style="bold", highlight=False)
-    if of:
-        console.print(of, style="dim", highlight=False, markup=False, soft_wrap=True)
-    console.print(trial_table(rows) if trials else matrix(rows, console.width))
-    print_details(rows, console)
+def note_command(
+    sweep: Annotated[str, typer.Argument(help="Name of a sweep.")],
+    text: Annotated[str | None, typer.Argument(help="Text of the note; without it, shows the notes.")] = None,
+    runs_dir: RunsDir = Path("runs"),
+) -> None:
+    """Add a note to a sweep, or show its notes.
 
+    [bold]minrl note quickstart "GRPO's lead is gone without its KL term"[/]
+    [bold]minrl note quickstart[/]
 
-def watch_sweep(shared: SharedFolder, console: Console) -> bool:
-    """Shows a sweep's progress until no process runs it any more. Returns False if Ctrl-C ended it earlier."""
-    sweep_dir = shared.path
-    plan = read_plan(sweep_dir)
-    assert plan is not None, "who names a sweep has found its plan"
-    known = {"since": plan["submitted_at"], **noted(sweep_dir)}
-    following = SweepProgress(CachedLedger(sweep_dir, plan["trials"]), sweep_dir.name, plan.get("of", ""), **known)
-    try:
-        with shared.followed():
-            watch(console, following, partial(is_run, shared))
-    except KeyboardInterrupt:
-        return False
-    return True
+    `minrl status` and the dashboard show notes. They are in notes.md in the
+    sweep's folder, which you can edit.
+    """
+    from minrl.sweeps.ledger import named_sweep
+    from minrl.sweeps.progress.history import add_note, read_notes
+
+    folder = runs_dir / named_sweep(sweep, runs_dir)
+    if text is not None:
+        add_note(folder, text)
+    for note in read_notes(folder):
+        print(note)

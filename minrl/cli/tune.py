@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -48,36 +47,25 @@ def tune_command(
     Writes my_ablation_tuned.yaml with the best settings of each variant. Run the
     same command again to resume. Exit codes are those of `minrl sweep`.
     """
-    from minrl.cli.consent import with_consent
+    from minrl.api.sweeping import SweepRequest, first_tuning, run_tuning
     from minrl.cli.dry_run import print_plan
-    from minrl.core.addresses import default_uri
-    from minrl.core.seeds import parse_seeds
     from minrl.core.terminal import open_console
-    from minrl.sweeps.external.consent import check_consent
-    from minrl.sweeps.preparation import Submission
-    from minrl.sweeps.spec import find_spec, load_spec
-    from minrl.sweeps.tuning.file import place
     from minrl.sweeps.tuning.grid import read_over
-    from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
 
-    console, runs_dir = open_console(), runs_dir.resolve()
-    spec = load_spec(find_spec(file))
-    allowed = with_consent(allow_code or [], spec.code_names, runs_dir, spec.folder)
-    submission = Submission(
-        spec=replace(spec, allowed_code=tuple(allowed)),
+    request = SweepRequest(
+        file=file,
         runs_dir=runs_dir,
-        uri=tracking_uri or default_uri(runs_dir),
+        tracking_uri=tracking_uri,
         address=address,
         concurrency=concurrency,
-        notify=spec.notify,
-        reuse=tuple(reuse or ()),
+        allow_code=allow_code or (),
+        allow_command=allow_command,
+        reuse=reuse or (),
     )
-    grid, chosen = first_grid(submission, read_over(over) if over else LEARNING_RATE), parse_seeds(seeds)
+    values = read_over(over) if over else None
     if dry_run:
-        print_plan(replace(submission, spec=tuning_sweep(submission.spec, grid, chosen)), console)
+        print_plan(first_tuning(request, values, seeds), open_console())
         return
-    if spec.program is not None:
-        check_consent(tuning_sweep(submission.spec, grid, chosen), runs_dir, allow_command)
-    code = tune(submission, grid, chosen, place(spec), console)
+    *_, code = run_tuning(request, values, seeds)
     if code:
         raise typer.Exit(code)

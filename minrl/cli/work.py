@@ -44,20 +44,22 @@ def work_command(
     Exit codes: 0 success, 1 a trial failed, 2 invalid input, 130 after Ctrl-C,
     143 after SIGTERM.
     """
-    from minrl.cli.sweep import read_spec
-    from minrl.core.addresses import default_uri
+    from minrl.api.sweeping import SweepRequest
     from minrl.core.terminal import open_console
-    from minrl.sweeps.external.consent import check_consent
-    from minrl.sweeps.preparation import Submission
-    from minrl.sweeps.storage.objects import Storage
     from minrl.sweeps.workers.worker import work
 
-    runs_dir = runs_dir.resolve()
-    spec = read_spec(file, runs_dir, allow_code)
-    if spec.program is not None:
-        check_consent(spec, runs_dir, allow_command)
-    uri = None if offline else tracking_uri or default_uri(runs_dir)
-    there = Storage(storage) if storage else None
-    code = work(Submission(spec, runs_dir, uri, notify=notify or spec.notify, storage=there), open_console())
+    request = SweepRequest(
+        file=file,
+        runs_dir=runs_dir,
+        tracking_uri=tracking_uri,
+        offline=offline,
+        storage=storage,
+        notify=notify,
+        allow_code=allow_code or (),
+        allow_command=allow_command,
+    )
+    submission = request.submission()
+    request.check_consent(submission.spec)
+    code = work(submission, open_console())
     if code:
         raise typer.Exit(code)

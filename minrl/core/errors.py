@@ -34,6 +34,10 @@ def damaged(path: Path, why: str) -> DamagedError:
     return error
 
 
+class TrialError(RuntimeError):
+    """Training from Python ended with a failed or unfinished trial. What was finished is kept."""
+
+
 class RankDiedError(RuntimeError):
     """The process of another rank ended during a trial. Its output is in the trial's log."""
 

@@ -16,7 +16,8 @@ from mlflow import MlflowClient
 from mlflow.entities import Metric, Param
 
 from minrl.analysis.runs import Runs
-from minrl.api.study import Study, open_study
+from minrl.api.opening import open_study
+from minrl.api.study import Study
 from minrl.core import keys
 
 

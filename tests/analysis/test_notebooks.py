@@ -11,7 +11,7 @@ import plotly.graph_objects as go
 import pytest
 from nbclient import NotebookClient
 
-import minrl.api.study
+import minrl.api.opening
 from minrl import Study
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
     name: str, shipped: Study, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened: list[object] = []
-    monkeypatch.setattr(minrl.api.study, "open_study", lambda *given: opened.append(given) or shipped)
+    monkeypatch.setattr(minrl.api.opening, "open_study", lambda *given: opened.append(given) or shipped)
     notebook, names = nbformat.read(FOLDER / f"{name}.ipynb", as_version=4), dict[str, Any]()
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
         assert cell.execution_count is None
@@ -63,3 +63,25 @@ def test_a_notebook_runs_on_other_runs_by_one_changed_cell(store: Store, tmp_pat
     assert "No paper_figure_2: it needs 3 of" in " ".join(output.get("text/html", "") for output in shown)
     assert any(PLOTLY in output for output in shown)
     assert all(name in {path.stem for path in FOLDER.glob("*.ipynb")} for name in NAMES)
+
+
+BEFORE = """
+import os, signal, sys, psutil
+def state():
+    return [signal.getsignal(each) for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)]
+before, variables = state(), set(os.environ)
+"""
+AFTER = """
+assert state() == before and not psutil.Process().children(recursive=True)
+assert not {"ray", "torch"} & set(sys.modules) and not [name for name in set(os.environ) - variables if "RAY" in name]
+assert study.status()["state"].tolist() == ["done"] * 6 and study.compare("reinforce_rej", "reinforce").n == 3
+"""
+
+
+def test_a_notebook_trains_a_sweep_and_leaves_nothing_in_its_kernel(tmp_path: Path) -> None:
+    notebook = nbformat.read(FOLDER / "06_your_sweep.ipynb", as_version=4)
+    notebook.cells = [nbformat.v4.new_code_cell(BEFORE), *notebook.cells, nbformat.v4.new_code_cell(AFTER)]
+    NotebookClient(notebook, timeout=540, resources={"metadata": {"path": str(tmp_path)}}).execute()
+    printed = "".join(output.get("text", "") for cell in notebook.cells for output in cell.get("outputs", ()))
+    assert "6 trials" in printed
+    assert "reinforce_rej" in (tmp_path / "rejection.html").read_text()

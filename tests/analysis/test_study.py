@@ -224,7 +224,7 @@ def test_every_column_and_field_is_named_in_the_docstring(shipped: Study, study:
         "metrics": shipped.metrics.drop(columns="rollout.n"),
         "curves": shipped.curves("rollout/entropy"),
         "verdicts": study.verdicts([2]),
-        "beside": study.beside(),
+        "compare_all": study.compare_all(),
     }
     for name, frame in frames.items():
         _all_named(frame.columns, inspect.getdoc(getattr(Study, name)) or "")

@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 from benchmarks.seeds_needed import final_evaluations, seeds_needed, spread_of_differences
-from minrl.api.study import open_study
+from minrl.api.opening import open_study
 
 
 def test_the_spread_is_pooled_over_all_pairs() -> None:

@@ -11,7 +11,8 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.runs import Runs
-from minrl.api.study import SHIPPED, Study
+from minrl.api.opening import SHIPPED
+from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import DOCUMENTS, answer

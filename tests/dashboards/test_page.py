@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 
-from minrl.api.study import SHIPPED
+from minrl.api.opening import SHIPPED
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.plan import describe, expand, write_plan
 from minrl.sweeps.progress.history import add_note

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import minrl
-from minrl.api.study import SHIPPED
+from minrl.api.opening import SHIPPED
 
 
 def run(monkeypatch: pytest.MonkeyPatch, *arguments: object) -> int:

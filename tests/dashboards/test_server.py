@@ -10,7 +10,7 @@ from urllib.request import urlopen
 import pytest
 from starlette.testclient import TestClient
 
-from minrl.api.study import SHIPPED
+from minrl.api.opening import SHIPPED
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.ports import HOST
 from minrl.dashboards.server import application

@@ -6,7 +6,7 @@ from benchmarks import seeds_needed
 from benchmarks.bench import MEASURED
 from minrl.analysis.runs.archive import BUILT_IN, read_archive
 from minrl.analysis.tables.spread import spread_markdown
-from minrl.api.study import open_study
+from minrl.api.opening import open_study
 from tools.documented.texts import table
 
 ARCHIVE = BUILT_IN / "word_problems.zip"

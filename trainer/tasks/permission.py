@@ -3,7 +3,7 @@
 A command line may name any module, because the user wrote it. But a sweep file or a trial's record may come from
 somebody else, and users also open one only to read it. So a module named there is imported only in these cases: an
 installed package offers it as a task, it is next to the file or on PYTHONPATH, or the user allows it, on the command
-line or when `cli.consent` asks.
+line or when `api.consent` asks.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 import minrl
-from minrl.api.study import SHIPPED, open_study
+from minrl.api.opening import SHIPPED, open_study
 from minrl.core import keys
 
 if TYPE_CHECKING:

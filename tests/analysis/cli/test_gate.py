@@ -11,7 +11,7 @@ import pytest
 from scipy import stats
 
 from minrl.analysis.runs.archive import BUILT_IN
-from minrl.api.study import open_study
+from minrl.api.opening import open_study
 
 OLD = [0.60, 0.62, 0.59, 0.63, 0.61]
 ASKED = ("--against", "main.json", "--require", "accuracy >= -0.05")

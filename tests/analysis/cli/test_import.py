@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.api.study import open_study
+from minrl.api.opening import open_study
 from tests.conftest import Minrl
 
 DATA = Path(__file__).parents[1] / "imports" / "data"

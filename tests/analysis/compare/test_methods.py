@@ -14,7 +14,7 @@ from minrl.analysis.compare.ranking import corrected
 from minrl.analysis.figures.differences import differences
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.pool import pool
-from minrl.api.study import open_study
+from minrl.api.opening import open_study
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
 from tests.analysis.single import imported

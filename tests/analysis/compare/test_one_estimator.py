@@ -14,7 +14,7 @@ from minrl.analysis.figures.findings import variant_names
 from minrl.analysis.runs.archive import BUILT_IN
 from minrl.analysis.runs.manifest import read_manifest
 from minrl.analysis.tables.final import final_table
-from minrl.api.study import open_study
+from minrl.api.opening import open_study
 from minrl.dashboards.documents import answer
 from minrl.dashboards.documents.session import Session
 from tests.conftest import Minrl

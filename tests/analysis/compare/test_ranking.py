@@ -14,7 +14,7 @@ from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, co
 from minrl.analysis.compare.ranking import TOO_FEW, Ranked, ranking, told
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.source import open_source
-from minrl.api.study import SHIPPED
+from minrl.api.opening import SHIPPED
 
 NAMES = {"a": "RAFT", "b": "RAFT++", "c": "PPO", "grpo": "GRPO"}
 

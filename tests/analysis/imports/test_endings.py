@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.api.study import open_study
+from minrl.api.opening import open_study
 from tests.conftest import Minrl
 
 GATE = ("--of", "new", "--against", "old", "--require", "accuracy >= -0.05")

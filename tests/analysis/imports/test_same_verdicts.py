@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.runs.archive import read_archive
-from minrl.api.study import SHIPPED, Study
+from minrl.api.opening import SHIPPED
+from minrl.api.study import Study
 from tests.analysis.imports.reading import read
 
 

@@ -19,7 +19,7 @@ import minrl
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.manifest import MANIFEST
-from minrl.api.study import SHIPPED
+from minrl.api.opening import SHIPPED
 from minrl.core.errors import ConfigError
 
 ODD = (None, 1.5, "..", [], {"x": []}, [None], 10**30)

@@ -14,7 +14,7 @@ from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.load import load
 from minrl.analysis.runs.names import described, name_columns
-from minrl.api.study import SHIPPED
+from minrl.api.opening import SHIPPED
 from minrl.core import keys
 
 if TYPE_CHECKING:

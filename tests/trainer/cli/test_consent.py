@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.cli import consent
-from minrl.cli.consent import with_consent
+from minrl.api import consent
+from minrl.api.consent import with_consent
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import AlgorithmConfig, TaskConfig
 from minrl.trainer.record.own_code import CODE, code_of

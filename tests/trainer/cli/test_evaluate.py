@@ -15,10 +15,10 @@ import pyarrow.parquet as pq
 import pytest
 from rich.console import Console
 
-from minrl.cli.evaluation import measure_tables, standing_line
 from minrl.cli.responses import chosen, shortened
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
+from minrl.trainer.display.evaluation import measure_tables, standing_line
 from minrl.trainer.evaluation.measures import Lengths, Measures
 from minrl.trainer.evaluation.run import By
 from minrl.trainer.evaluation.sampling import SamplingProgress

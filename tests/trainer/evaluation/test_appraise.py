@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from minrl.cli.evaluation import warnings
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
+from minrl.trainer.display.evaluation import warnings
 from minrl.trainer.evaluation import sampling
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
 from minrl.trainer.evaluation.sampling import SamplingProgress, respond

@@ -1,0 +1,28 @@
+"""Converts arguments of Python functions to what the same options of commands give."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from minrl.core.files import runs_directory
+
+PathLike = str | os.PathLike[str]
+
+
+def runs_folder(given: PathLike | None) -> Path:
+    """By default MINRL_RUNS_DIR, or ``runs``."""
+    return runs_directory(os.fspath(given or os.environ.get("MINRL_RUNS_DIR") or "runs"))
+
+
+def tracking_address(given: str | None) -> str | None:
+    """By default MLFLOW_TRACKING_URI. None stands for the store in the runs folder."""
+    return given or os.environ.get("MLFLOW_TRACKING_URI") or None
+
+
+def as_text(numbers: str | int | Iterable[int]) -> str:
+    """Seeds or ids of claims as an option takes them: ``5,7``."""
+    return (
+        ",".join(map(str, numbers)) if isinstance(numbers, Iterable) and not isinstance(numbers, str) else str(numbers)
+    )

@@ -1,0 +1,59 @@
+"""Evaluates a model in this process, for the command and for the process that `minrl.evaluate` starts."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from rich.console import Console
+
+from minrl.api.consent import with_consent
+from minrl.core.terminal import open_console
+from minrl.trainer.display.evaluation import describe, print_measures, shown_standing, warnings
+from minrl.trainer.evaluation.results import write_results
+from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
+from minrl.trainer.record.directory import TrialRecord
+
+
+def request_of(
+    model: str,
+    overrides: Sequence[str],
+    data: Sequence[str],
+    against: str | None,
+    k: int | None,
+    problems: int | None,
+    seed: int,
+    max_response_length: int | None,
+    runs_dir: Path,
+    allow_code: Sequence[str],
+    temperature: float | None,
+    top_p: float | None,
+) -> EvaluationRequest:
+    """The options of `minrl evaluate`, with the default of `k`, and with the trials' custom tasks that may run."""
+    trials = [TrialRecord(Path(each).expanduser()) for each in (model, against) if each is not None]
+    allowed = with_consent(allow_code, [trial.config().task.name for trial in trials if trial.exists], runs_dir)
+    k = (1 if temperature == 0 else 4) if k is None else k
+    return EvaluationRequest(
+        model, overrides, data, against, k, problems, seed, max_response_length, runs_dir, allowed, temperature, top_p
+    )
+
+
+def evaluated(asked: EvaluationRequest, console: Console) -> tuple[EvaluationPlan, EvaluationResult]:
+    """Samples and grades the responses, and shows the settings and the progress."""
+    planned = plan(asked)
+    for line in describe(planned):
+        console.out(line, highlight=False)
+    with shown_standing(console, planned) as listen:
+        return planned, run_evaluation(planned, listen)
+
+
+def evaluate_into(out: Path, **options: Any) -> None:
+    """Evaluates with the options of `request_of`, prints the measures, and writes the results to a new folder."""
+    console = open_console()
+    planned, found = evaluated(request_of(**options), console)
+    print_measures(console, planned, found)
+    for line in warnings(planned, found):
+        print(f"warning: {line}", file=sys.stderr)
+    write_results(out, planned, found)

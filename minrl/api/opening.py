@@ -1,0 +1,178 @@
+"""`open_study` and `import_runs`: from names, files, servers and data frames to a `Study`."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+import pyarrow as pa
+
+from minrl.analysis.opening import (
+    PYTHON,
+    ReadOptions,
+    as_argument,
+    find_sources,
+    lasting_warnings,
+    read_files,
+    study_name,
+)
+from minrl.analysis.runs.archive import BUILT_IN
+from minrl.api.arguments import PathLike, runs_folder, tracking_address
+from minrl.api.study import Study
+from minrl.core.errors import ConfigError
+
+SHIPPED = BUILT_IN / "tiny.zip"
+FRAME = "data_frame"  # the name of a study that is read from one
+_TEMPORARY = "minrl-frames-"
+
+Source = PathLike | pd.DataFrame | pd.Series
+
+log = logging.getLogger(__name__)
+
+
+def open_study(
+    sweeps: Source | Sequence[Source],
+    runs_dir: PathLike | None = None,
+    tracking_uri: str | None = None,
+    *,
+    variant: str | None = None,
+    seed: str | None = None,
+    pattern: str | None = None,
+    axis: str | Sequence[str] = (),
+    step: str | None = None,
+    until: int | None = None,
+    newest: bool = False,
+    experiment: str | None = None,
+    kind: str | None = None,
+    metrics: str | Sequence[str] = (),
+) -> Study:
+    """Opens runs like `minrl compare`, and logs how files were read. ``"shipped"`` opens minrl's own runs.
+
+    sweeps: one or several data frames, files, folders, addresses, names of sweeps or imported studies, sweep files or
+    archives. A data frame is read like a table in a file; levels of its index that have names are columns, too.
+    runs_dir: the runs folder; by default MINRL_RUNS_DIR or ``runs``.
+    tracking_uri: the MLflow store; by default MLFLOW_TRACKING_URI, or mlflow.db in the runs folder.
+    `variant`, `seed`, `pattern`, `axis`, `step`, `until`, `newest`, `experiment`, `kind`: how to read runs of other
+    tools, like the options of `minrl import`. metrics: columns that are metrics, whatever their names suggest.
+
+    Raises `ConfigError` if a source is not found or cannot be read, and if the sources cannot be pooled.
+    """
+    options = ReadOptions(variant, seed, pattern, _tuple(axis), step, until, newest, experiment, kind, _tuple(metrics))
+    with _as_arguments(sweeps) as given:
+        sources = find_sources(given, runs_folder(runs_dir), tracking_address(tracking_uri), options, PYTHON)
+    sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
+    found = sources.runs(environments=True)
+    warnings = [*sources.warnings, *lasting_warnings(found)]
+    _log([*sources.lines, *warnings])
+    study = Study(found, sources.lines, warnings, named=sources)
+    study.runs  # noqa: B018  # raises now if the sources cannot be pooled
+    return study
+
+
+def import_runs(
+    sources: Source | Sequence[Source],
+    name: str | None = None,
+    runs_dir: PathLike | None = None,
+    *,
+    variant: str | None = None,
+    seed: str | None = None,
+    pattern: str | None = None,
+    axis: str | Sequence[str] = (),
+    step: str | None = None,
+    until: int | None = None,
+    newest: bool = False,
+    experiment: str | None = None,
+    kind: str | None = None,
+    force: bool = False,
+) -> Study:
+    """Keeps runs of other tools in the runs folder, like `minrl import`, and opens them.
+
+    name: under which commands and `open_study` find them; by default the source's. force: replaces such a study.
+    The other arguments are as in `open_study`. Raises `ConfigError` like it, and if the name is taken.
+    """
+    from minrl.analysis.imports.writing import check_name, write  # only here, because they need the readers
+
+    folder, options = (
+        runs_folder(runs_dir),
+        ReadOptions(variant, seed, pattern, _tuple(axis), step, until, newest, experiment, kind),
+    )
+    with _as_arguments(sources) as given:
+        name = name or study_name(given, options)
+        target = check_name(name, folder, force)
+        found = read_files(given, options, name, "import")
+    _log(_cleaned([*found.lines, *found.warnings]))
+    write(found.study, target, force)
+    return open_study(name, folder)
+
+
+@contextmanager
+def _as_arguments(sources: Source | Sequence[Source]) -> Iterator[list[str]]:
+    """The sources as a command takes them. Within the block, each data frame is a temporary file."""
+    named = list(sources) if isinstance(sources, Sequence) and not isinstance(sources, str) else [sources]
+    if not named:
+        raise ConfigError("no sweep is named: give the name of one, a file, a folder, a data frame, or 'shipped'")
+    with tempfile.TemporaryDirectory(prefix=_TEMPORARY) as folder:
+        given = []
+        for number, each in enumerate(named, start=1):
+            if isinstance(each, pd.DataFrame | pd.Series):
+                given.append(
+                    _written(pd.DataFrame(each), Path(folder, f"{FRAME}_{number}" if len(named) > 1 else FRAME))
+                )
+            elif isinstance(each, str | os.PathLike):
+                given.append(str(SHIPPED) if each == "shipped" else as_argument(each))
+            else:
+                raise ConfigError(f"a {type(each).__name__} is no source: give a name, a path or a pandas data frame")
+        try:
+            yield given
+        except ConfigError as error:
+            error.args = _cleaned([str(error)])
+            raise
+
+
+def _cleaned(lines: Sequence[str]) -> tuple[str, ...]:
+    """Without the temporary files of data frames. Of a command that names one, only the options stay."""
+    folder = re.escape(os.path.join(tempfile.gettempdir(), _TEMPORARY)) + r"\w+."
+    return tuple(re.sub(folder, "", re.sub(rf"`[^`]*{folder}[^`]*? (--[^`]*)`", r"`\1`", line)) for line in lines)
+
+
+def _written(frame: pd.DataFrame, file: Path) -> str:
+    """Writes a data frame as Parquet, which keeps its types. A column that it cannot hold becomes text."""
+    if frame.columns.name is not None and frame.columns.is_unique and None not in frame.index.names:
+        frame = pd.DataFrame({"value": frame.stack()}).dropna()  # undoes a pivot, which says what its columns are
+    names = ["/".join(filter(None, map(str, it))) if isinstance(it, tuple) else str(it) for it in frame.columns]
+    frame = frame.set_axis(names, axis="columns")
+    levels = [name for name in frame.index.names if name is not None and str(name) not in names]
+    if not levels and frame.index.name is None and pd.api.types.is_string_dtype(frame.index):
+        frame, levels = frame.rename_axis("name"), ["name"] * ("name" not in names)
+    frame = frame.reset_index(levels) if levels else frame
+    if frame.columns.has_duplicates:
+        raise ConfigError(
+            f"the data frame has two columns {frame.columns[frame.columns.duplicated()][0]!r}: rename one"
+        )
+    texts = [name for name in frame if not _fits_parquet(frame[name])]
+    frame.astype(dict.fromkeys(texts, "str")).to_parquet(file, index=False)
+    return str(file)
+
+
+def _fits_parquet(column: pd.Series[Any]) -> bool:
+    try:
+        return not pa.types.is_nested(pa.array(column, from_pandas=True).type)
+    except (pa.ArrowException, OverflowError):
+        return False
+
+
+def _tuple(names: str | Sequence[str]) -> tuple[str, ...]:
+    return (names,) if isinstance(names, str) else tuple(names)
+
+
+def _log(lines: Sequence[str]) -> None:
+    for line in lines:
+        log.warning("%s", line)  # Python hides lower levels by default

@@ -1,0 +1,117 @@
+"""Runs a sweep or a tuning in this process, for commands and for the process that `minrl.sweep` starts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from minrl.api.consent import with_consent
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import parse_seeds
+from minrl.core.terminal import open_console
+from minrl.sweeps.external.consent import check_consent
+from minrl.sweeps.preparation import Submission
+from minrl.sweeps.spec import Scalar, SweepSpec, find_spec, load_spec
+from minrl.sweeps.storage.objects import Storage
+
+
+@dataclass(frozen=True, kw_only=True)
+class SweepRequest:
+    """The options of `minrl sweep`, by their names. `minrl tune` and `minrl work` have some of them."""
+
+    file: str
+    runs_dir: Path
+    tracking_uri: str | None = None
+    offline: bool = False
+    add_seeds: str | None = None
+    confirm: str | None = None
+    until_decided: str | None = None
+    max_seeds: int | None = None
+    claims: str | None = None
+    concurrency: int | None = None
+    address: str | None = None
+    storage: str | None = None
+    rerun_changed: bool = False
+    notify: str | None = None
+    allow_code: Sequence[str] = ()
+    allow_command: bool = False
+    reuse: Sequence[str] = ()
+
+    def submission(self) -> Submission:
+        """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
+        runs_dir = self.runs_dir.resolve()
+        spec = self._spec(runs_dir)
+        found = Submission(
+            spec=replace(
+                spec, allowed_code=tuple(with_consent(self.allow_code, spec.code_names, runs_dir, spec.folder))
+            ),
+            runs_dir=runs_dir,
+            uri=None if self.offline else self.tracking_uri or default_uri(runs_dir),
+            added_seeds=parse_seeds(self.add_seeds) if self.add_seeds else (),
+            address=self.address,
+            concurrency=self.concurrency,
+            rerun_changed=self.rerun_changed,
+            notify=self.notify or spec.notify,
+            storage=Storage(self.storage) if self.storage else None,
+            reuse=tuple(self.reuse),
+        )
+        if self.confirm is None:
+            return found
+        from minrl.sweeps.claims.confirming import confirmation  # only here, because it needs pandas
+
+        if self.until_decided is not None:
+            raise ConfigError("--confirm tests new seeds once: leave out --until-decided")
+        return confirmation(found, self.confirm, self.claims)
+
+    def check_consent(self, spec: SweepSpec) -> None:
+        """Raises `ConfigError` unless the command of a custom trainer may run."""
+        if spec.program is not None:
+            check_consent(spec, self.runs_dir.resolve(), self.allow_command)
+
+    def _spec(self, runs_dir: Path) -> SweepSpec:
+        if self.confirm is not None and (self.file.endswith(".zip") or ".zip:" in self.file):
+            from minrl.sweeps.claims.confirming import spec_in_archive  # as above
+
+            return spec_in_archive(self.file, runs_dir)
+        return load_spec(find_spec(self.file))
+
+
+def run_sweep(request: SweepRequest) -> tuple[str, int]:
+    """Trains the unfinished trials. Returns the sweep's name and the exit code."""
+    from minrl.sweeps.submission import submit  # only here, because a dry run does not need it
+
+    submission = request.submission()
+    request.check_consent(submission.spec)
+    if request.until_decided is not None:
+        from minrl.sweeps.claims.deciding import submit_until_decided  # only here, because it needs pandas
+
+        ids = parse_seeds(request.until_decided)
+        code = submit_until_decided(submission, ids, request.max_seeds, request.claims, open_console())
+        return submission.spec.name, code
+    if request.max_seeds is not None or (request.claims is not None and request.confirm is None):
+        option = "--claims" if request.max_seeds is None else "--max-seeds"
+        raise ConfigError(f"{option} needs --until-decided: name the claims that are to be decided")
+    return submission.spec.name, submit(submission, open_console())
+
+
+def first_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> Submission:
+    """The sweep with which a tuning starts or resumes. over: by default three learning rates."""
+    from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tuning_sweep  # as above
+
+    submission = request.submission()
+    grid = first_grid(submission, over or LEARNING_RATE)
+    return replace(submission, spec=tuning_sweep(submission.spec, grid, parse_seeds(seeds)))
+
+
+def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> tuple[str, Path, int]:
+    """Searches the best settings. Returns the name of the search's sweep, the tuned sweep file, and the exit code."""
+    from minrl.sweeps.tuning.file import place  # as above
+    from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
+
+    submission, chosen = request.submission(), parse_seeds(seeds)
+    grid = first_grid(submission, over or LEARNING_RATE)
+    search, file = tuning_sweep(submission.spec, grid, chosen), place(submission.spec)
+    request.check_consent(search)
+    return search.name, file, tune(submission, grid, chosen, file, open_console())

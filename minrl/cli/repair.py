@@ -1,0 +1,85 @@
+"""The commands `minrl doctor` and `minrl sync`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from minrl.cli.options import RunsDir, TrackingUri
+from minrl.core.files import runs_directory
+
+
+def doctor_command(
+    runs: Annotated[
+        Path | None,
+        typer.Argument(parser=runs_directory, metavar="[RUNS]", help="Runs folder."),
+    ] = None,
+    fix: Annotated[bool, typer.Option("--fix", help="Apply the suggested repairs.")] = False,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+) -> None:
+    """Find corrupted, missing and unfinished files in a runs folder.
+
+    [bold]minrl doctor[/]         list problems and suggested repairs
+    [bold]minrl doctor --fix[/]   apply the repairs
+
+    Reads every file, and compares MLflow's store with the trial folders.
+    Corrupted files are moved aside. If something must be computed again, run
+    the sweep or trial again: the results are the same.
+
+    Exit codes: 0 no problems left, 1 problems found.
+    """
+    from itertools import chain
+
+    from minrl.core.errors import ConfigError
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.repair.doctor import examine, repair
+    from minrl.sweeps.repair.store_faults import examine_store
+
+    folder = runs or runs_dir
+    if not folder.is_dir():
+        raise ConfigError(f"there is no folder {folder}: name the runs folder, as in `minrl doctor runs`")
+    console = open_console()
+    left = found = 0
+    for fault in chain(examine(folder), examine_store(folder, tracking_uri)):
+        found += 1
+        failure = repair(fault) if fix else None
+        left += failure is not None or not fix
+        console.print(f"{fault.path} {fault.what}: {failure or fault.remedy}", soft_wrap=True, highlight=False)
+    if left:
+        console.print(f"{left} problems: `minrl doctor --fix` repairs them" if not fix else f"{left} problems are left")
+        raise typer.Exit(1)
+    console.print(f"{found} problems repaired: run their sweeps again" if found else "nothing is wrong")
+
+
+def sync_command(
+    sweeps: Annotated[
+        list[str] | None, typer.Argument(metavar="[SWEEP]...", help="Names of sweeps; default: all.")
+    ] = None,
+    policy: Annotated[
+        list[str] | None,
+        typer.Option(metavar="VARIANT", help="Also store the trained models of this variant in MLflow; repeatable."),
+    ] = None,
+    runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
+) -> None:
+    """Send missing metrics and files of finished trials to MLflow.
+
+    [bold]minrl sync[/]                              all sweeps and trials of `minrl train`
+    [bold]minrl sync quickstart[/]                   one sweep
+    [bold]minrl sync quickstart --policy raftpp[/]   also store trained models
+
+    Use it after MLflow's store was unreachable, lost or restored from a backup.
+    Nothing is stored twice.
+
+    Exit codes: 0 complete, 1 something is still missing, 2 invalid input.
+    """
+    from minrl.core.addresses import default_uri
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.repair.syncing import sync
+
+    code = sync(sweeps or (), runs_dir, tracking_uri or default_uri(runs_dir), open_console(), policy or ())
+    if code:
+        raise typer.Exit(code)

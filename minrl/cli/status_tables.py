@@ -1,0 +1,76 @@
+"""Prints the results of `minrl status`, which come only from the trials' folders."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from minrl.sweeps.ledger import CachedLedger, TrialRow, read_ledger
+from minrl.sweeps.plan import read_plan
+from minrl.sweeps.progress.history import history
+from minrl.sweeps.progress.matrix import matrix
+from minrl.sweeps.progress.table import count_states, print_details, trial_table
+from minrl.sweeps.progress.views import SweepProgress, noted, watch
+from minrl.sweeps.repair.leftovers import is_run
+from minrl.sweeps.storage.shared_folder import SharedFolder
+
+
+def print_sweeps(runs_dir: Path, console: Console) -> None:
+    """Prints all sweeps, newest first, with their purpose and notes."""
+    table = Table("submitted", "sweep", "trials", "notes", box=None, pad_edge=False, padding=(0, 2, 0, 0))
+    for past in history(runs_dir):
+        trials = Text(past.problem, "red") if past.problem else Text(count_states(past.rows))
+        table.add_row(past.date, Text(past.name), trials, Text("\n".join(filter(None, [past.about, *past.notes]))))
+    console.print(table)
+
+
+def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:
+    """Prints a table of variants and seeds, or one line per trial with `trials`, and further details below."""
+    rows, plan = read_ledger(sweep_dir), read_plan(sweep_dir) or {}
+    print_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
+
+
+def print_archive(given: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
+    """Prints the sweeps of an archive, or an imported study, like `print_sweep` or as JSON."""
+    from minrl.analysis.runs.names import described  # only here, because pandas takes a second to import
+    from minrl.analysis.runs.source import imported_study, open_sources
+    from minrl.sweeps.progress.imported import archived_rows
+
+    sweeps = open_sources([given], runs_dir)
+    if as_json:
+        found = [{"sweep": runs.sweep, **row.plain()} for runs in sweeps for row in archived_rows(runs)]
+        print(json.dumps(found, indent=1))
+        return
+    for runs in sweeps:
+        of = "imported" if imported_study(runs_dir, given) else described(runs.runs)
+        print_rows(runs.sweep, of, archived_rows(runs), trials, console)
+
+
+def print_rows(name: str, of: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
+    """Prints the trials of a sweep, or the runs of an imported study. `of` describes their models and tasks."""
+    console.print(f"{name}: {count_states(rows)}", style="bold", highlight=False)
+    if of:
+        console.print(of, style="dim", highlight=False, markup=False, soft_wrap=True)
+    console.print(trial_table(rows) if trials else matrix(rows, console.width))
+    print_details(rows, console)
+
+
+def watch_sweep(shared: SharedFolder, console: Console) -> bool:
+    """Shows a sweep's progress until no process runs it any more. Returns False if Ctrl-C ended it earlier."""
+    sweep_dir = shared.path
+    plan = read_plan(sweep_dir)
+    assert plan is not None, "who names a sweep has found its plan"
+    known = {"since": plan["submitted_at"], **noted(sweep_dir)}
+    following = SweepProgress(CachedLedger(sweep_dir, plan["trials"]), sweep_dir.name, plan.get("of", ""), **known)
+    try:
+        with shared.followed():
+            watch(console, following, partial(is_run, shared))
+    except KeyboardInterrupt:
+        return False
+    return True

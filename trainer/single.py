@@ -1,0 +1,170 @@
+"""Trains one model in this process, and prints its progress. PyTorch and MLflow are imported after the checks."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.core.addresses import default_uri
+from minrl.core.commands import command
+from minrl.core.errors import ConfigError
+from minrl.core.keys import SINGLE
+from minrl.core.signals import StopSignals
+from minrl.core.terminal import open_console
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.cautions import cautions
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.effect import UNREAD_BY_TRAIN, note_unread, unread_in
+from minrl.trainer.display.progress import reached, shown_base_training, shown_progress
+from minrl.trainer.record.base import kept_base
+from minrl.trainer.record.continuing import begun_before, has_more_steps
+from minrl.trainer.record.directory import Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import base_hash, ids_of
+from minrl.trainer.record.owner import owned
+from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.record.repair import repair
+from minrl.trainer.record.results import computed_otherwise
+from minrl.trainer.trial.preflight import checks_here, names_before
+
+if TYPE_CHECKING:
+    from minrl.trainer.tracking.store import Tracking
+
+
+def train_single(
+    overrides: list[str], name: str | None, runs_dir: Path, tracking_uri: str | None, offline: bool
+) -> tuple[Path, int]:
+    """Starts or resumes a trial. Returns its folder and the exit code. Raises `ConfigError` before it writes."""
+    if name is not None and not re.fullmatch(r"[\w.+=-]*\w[\w.+=-]*", name):
+        raise ConfigError(f"--name {name!r} cannot name a folder: use letters, digits and . _ + = -")
+    config = compose(overrides)
+    note_unread(overrides, {**UNREAD_BY_TRAIN, **unread_in(config)})
+    for check in checks_here(runs_dir):  # so that errors are reported before anything is written
+        check(config)
+    ids = ids_of(config)
+    identity = TrialIdentity(SINGLE, name or _algorithm_name(overrides), config.seed, ids.trial)
+    identity, resumed = begun_before(runs_dir / SINGLE, identity, config, overrides)
+    record = TrialRecord(runs_dir / SINGLE / identity.folder)
+    base = kept_base(record, resumed, runs_dir / ".bases") or (ids.base if resumed is config else base_hash(resumed))
+    with owned(record.path):
+        return record.path, _train_rest(resumed, identity, record, runs_dir, offline, tracking_uri, overrides, base)
+
+
+def _train_rest(
+    config: TrialConfig,
+    identity: TrialIdentity,
+    record: TrialRecord,
+    runs_dir: Path,
+    offline: bool,
+    tracking_uri: str | None,
+    given: list[str],
+    base: str,
+) -> int:
+    """Trains the remaining steps of a trial that this process owns."""
+
+    repair(record, config, identity)
+    status = record.status()
+    if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
+        print("already ", end="")
+        _conclude(status, record, runs_dir)
+        return 0
+    for line in cautions(config):
+        print(f"warning: {line}", file=sys.stderr)
+    otherwise = computed_otherwise(record.environment()) if record.exists else None
+    if otherwise is not None:
+        print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
+    return _train(
+        config, identity, record, runs_dir, None if offline else _tracking(tracking_uri, runs_dir), given, base
+    )
+
+
+def _train(
+    config: TrialConfig,
+    identity: TrialIdentity,
+    record: TrialRecord,
+    runs_dir: Path,
+    tracking: Tracking | None,
+    given: list[str],
+    base: str,
+) -> int:
+    """Trains until the trial is done or a signal stops it.
+
+    The base model comes first, where Ctrl-C may stop at once.
+    """
+    from minrl.trainer.bases.ensure import ensure_base
+    from minrl.trainer.run import run_owned
+    from minrl.trainer.step.sync_check import SyncError
+
+    print(f"{identity.run_name}: {record.path}\n{names_before(config)}", flush=True)
+    left = _what_was_left(record)
+    if left:
+        print(left, flush=True)
+    with shown_base_training(open_console()) as on_step:
+        ensure_base(config, runs_dir / ".bases", on_step, base)
+    stop = StopSignals()
+    stop.install()
+    with shown_progress(open_console()) as show:
+        run = run_owned(
+            *(config, identity, record.path, runs_dir / ".bases", tracking),
+            on_phase=show.doing,
+            given=given,
+            base=base,
+        )
+        try:
+            for status in run:
+                show(status)
+                if stop.number and not status.state.final:
+                    run.close()
+                    break
+        except SyncError as error:
+            print(f"error: {error}", file=sys.stderr)
+            return 1
+        except KeyboardInterrupt:
+            print("stopped within a step; run the same command again to resume from the last checkpoint")
+            return stop.exit_code or 0
+        finally:
+            stop.restore()
+    if status.state.final:
+        _conclude(status, record, runs_dir)
+        return 0
+    print(f"stopped after step {status.step} of {status.steps}; run the same command again to resume")
+    return stop.exit_code or 0
+
+
+def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
+    """Prints how the trial ended, where it is, its results, and what to do next."""
+
+    done = status.state in ("done", "stopped")  # both leave a model
+    place = record.path / "policy" if done else record.path
+    print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {place}")
+    for line in reached(all_lines(record)):
+        print(line)
+    if done:
+        print("next:", command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
+
+
+def _what_was_left(record: TrialRecord) -> str | None:
+    """From where a trial resumes; None if it has not started before."""
+    status, step = record.status(), record.checkpoint_step()
+    if status is None:
+        return None
+    ended = f"it failed ({status.reason})" if status.state == "failed" else "it was stopped"
+    if step is None:
+        return f"starting again: {ended} before its first checkpoint"
+    return f"resuming from its checkpoint of step {step} of {status.steps}: {ended} after step {status.step}"
+
+
+def _tracking(uri: str | None, runs_dir: Path) -> Tracking:
+    from minrl.trainer.tracking.store import Tracking, prepare_store
+
+    uri = uri or default_uri(runs_dir)
+    prepare_store(uri)
+    return Tracking(uri, parent_run_id=None)
+
+
+def _algorithm_name(overrides: list[str]) -> str:
+    """The preset in the last ``algorithm=``, as part of a folder name."""
+    chosen = [value for key, _, value in (item.partition("=") for item in overrides) if key == "algorithm"]
+    return (chosen or ["reinforce"])[-1].replace("/", ".")
