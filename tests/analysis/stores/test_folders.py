@@ -21,9 +21,12 @@ from minrl import open_study
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.samples import read_samples
 from minrl.analysis.runs.source import open_source
+from minrl.analysis.stores.folders import FolderStore
+from minrl.analysis.stores.open import open_store
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
+from minrl.core.files import write_sealed
 from minrl.trainer.config.compose import compose
 from minrl.trainer.record import reevaluation
 from minrl.trainer.record.directory import MIRROR, SUPERSEDED, MetricLine, State, Status, TrialIdentity, TrialRecord
@@ -105,6 +108,7 @@ def test_both_readers_give_equal_frames(runs_dir: Path, caplog: pytest.LogCaptur
     assert (values(runs, "done", FINAL), values(runs, "diverged")) == ([0.7], [0, 0.25, 0.5])
     assert [each["variant"] for each in runs.missing] == ["waiting"]
     assert states(assert_equal_readers(runs_dir, keys.SINGLE)) == {"alone": "done"}
+    assert FolderStore(runs_dir).sweeps() == open_store(default_uri(runs_dir)).sweeps() == ["s", keys.SINGLE]
     assert not caplog.text
 
 
@@ -171,6 +175,14 @@ def test_a_folder_that_another_machine_has_finished(runs_dir: Path) -> None:
     record.write_status(replace(record.status(), state=State.interrupted, step=1))
     runs = read(runs_dir, "s")
     assert (states(runs)["other"], values(runs, "other")) == ("done", [0, 0.25, 0.5])
+
+
+def test_a_folder_that_another_machine_has_evaluated_again(runs_dir: Path) -> None:
+    record, stored = TrialRecord(runs_dir / "s" / "done-done"), open_store(default_uri(runs_dir)).runs("s", "trial")
+    [replaced] = [run for run in stored if not run.counts]
+    reevaluation.write(record, MetricLine(2, 5, {FINAL: 0.1}), {"k": 8}, [])
+    write_sealed(record.path / MIRROR, {"run_id": replaced.run_id})
+    assert values(read(runs_dir, "s"), "done", FINAL) == [0.7]
 
 
 def test_changes_in_mlflow_do_not_change_results(runs_dir: Path, caplog: pytest.LogCaptureFixture) -> None:
