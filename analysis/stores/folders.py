@@ -176,6 +176,6 @@ def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
     place = {name: index for index, name in enumerate(names)}
     key = np.fromiter(map(place.__getitem__, chain.from_iterable(line.metrics for line in lines)), np.int32)
     kept = ~np.isinf(value)
-    used, key = np.unique(key[kept], return_inverse=True)
+    used, code = np.unique(key[kept], return_inverse=True)
     known = tuple(names[index] for index in used)
-    return points_of_run(run_id, known, key.astype(np.int32), step[kept], value[kept], stamp[kept])
+    return points_of_run(run_id, known, code.astype(np.int32), step[kept], value[kept], stamp[kept])
