@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
-from threading import Event, Thread
 
 from minrl.core.addresses import sqlite_file
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import lock
+from minrl.core.repeater import Repeater
 from minrl.trainer.record.directory import MIRROR, TrialRecord
 from minrl.trainer.tracking.mirror import Mirror
 from minrl.trainer.tracking.store import Tracking
@@ -52,22 +52,16 @@ def sent_from_here(
         yield
         return
     copies = [_Copy(path, tracking) for path in trials]
-    ended = Event()
 
-    def follow() -> None:
-        while not ended.wait(EVERY_S):
-            for copy in copies:
-                if not ended.is_set():
-                    with in_turn():
-                        copy.update()
+    def send() -> None:
+        for copy in copies:
+            if not sending.is_stopped:
+                with in_turn():
+                    copy.update()
 
-    thread = Thread(target=follow, name="sends trials to MLflow", daemon=True)
-    thread.start()
-    try:
+    sending = Repeater(send, EVERY_S, "sends trials to MLflow")
+    with sending:
         yield
-    finally:
-        ended.set()
-        thread.join()
 
 
 class _Copy:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 import os
-import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -26,6 +25,7 @@ from fsspec.implementations.local import LocalFileSystem
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.installation import install_command
+from minrl.core.repeater import Repeater
 
 PATIENCE_S = 300.0  # how long to wait for a server that does not answer
 FIRST_WAIT_S, LONGEST_WAIT_S = 0.2, 15.0
@@ -231,34 +231,28 @@ class Uploader:
 
     def __init__(self, copy: Copy, every_s: float) -> None:
         """every_s: how often to push without being asked, so that other machines see the trial's heartbeat."""
-        self._copy, self._every_s = copy, every_s
-        self._asked, self._ended = threading.Event(), threading.Event()
+        self._copy = copy
         self._problem: Exception | None = None
-        self._thread = threading.Thread(target=self._push, daemon=True)
-        self._thread.start()
+        self._pushing = Repeater(self._push, every_s, "sends a trial to its storage")
+        self._pushing.start()
 
     def ask(self) -> None:
         """Requests a push. Raises `MachineError` if pushing has failed for too long."""
         if self._problem is not None:
             raise self._problem
-        self._asked.set()
+        self._pushing.wake()
 
     def end(self) -> None:
         """Returns when everything is sent."""
-        self._ended.set()
-        self._asked.set()
-        self._thread.join()
+        self._pushing.stop()
         self._copy.push()
 
     def _push(self) -> None:
-        while not self._ended.is_set():
-            self._asked.wait(self._every_s)
-            self._asked.clear()
-            try:
-                self._copy.push()
-            except Exception as error:
-                self._problem = error
-                return
+        try:
+            self._copy.push()
+        except Exception as error:
+            self._problem = error
+            self._pushing.stop()
 
 
 def changed_at(told: Mapping[str, Any]) -> float:

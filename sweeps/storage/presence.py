@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-import threading
 import time
 from contextlib import suppress
 from enum import StrEnum
@@ -14,6 +13,7 @@ from uuid import uuid4
 
 from minrl.core.errors import MachineError
 from minrl.core.files import write_json
+from minrl.core.repeater import Repeater
 from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
 from minrl.trainer.record.owner import HEARTBEAT_S, REMOTE_SILENCE_S, is_alive
 
@@ -36,21 +36,20 @@ class Presence:
     def __init__(self, shared: SharedFolder) -> None:
         self.name = f"{socket.gethostname()}-{os.getpid()}-{uuid4().hex[:8]}"
         self.folder = shared.path / WORKERS / self.name
-        self._shared, self._ended = shared, threading.Event()
+        self._shared = shared
         self._unheard_since: float | None = None
-        self._thread = threading.Thread(target=self._beat, name="heartbeat of the worker", daemon=True)
+        self._heartbeat = Repeater(self._beat, HEARTBEAT_S, "heartbeat of the worker")
 
     def __enter__(self) -> Self:
         process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time()}
         self._shared.create(f"{_place(self.name)}/{PROCESS}", process)
         self.folder.mkdir(parents=True, exist_ok=True)
         write_json(self.folder / PROCESS, process)  # also for commands that see only this machine's copy
-        self._thread.start()
+        self._heartbeat.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
-        self._ended.set()
-        self._thread.join()
+        self._heartbeat.stop()
         self._shared.remove(_place(self.name))
 
     def dismissed(self) -> bool:
@@ -63,15 +62,15 @@ class Presence:
         return since is not None and time.monotonic() - since > UNHEARD_S
 
     def _beat(self) -> None:
-        while not self._ended.wait(HEARTBEAT_S):
-            self._unheard_since = self._unheard_since or time.monotonic()
-            with suppress(MachineError, OSError):  # the next heartbeat may succeed
-                try:
-                    self._shared.touch(f"{_place(self.name)}/{PROCESS}")
-                except FileNotFoundError:
-                    self._shared.remove(_place(self.name))
-                    return
-                self._unheard_since = None
+        self._unheard_since = self._unheard_since or time.monotonic()
+        with suppress(MachineError, OSError):  # the next heartbeat may succeed
+            try:
+                self._shared.touch(f"{_place(self.name)}/{PROCESS}")
+            except FileNotFoundError:
+                self._shared.remove(_place(self.name))
+                self._heartbeat.stop()
+                return
+            self._unheard_since = None
 
 
 class Others:

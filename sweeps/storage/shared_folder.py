@@ -19,6 +19,7 @@ from uuid import uuid4
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.files import read_json, write_json
+from minrl.core.repeater import Repeater
 from minrl.sweeps.ledger import named_sweep
 from minrl.sweeps.plan import PLAN_FILE
 from minrl.sweeps.stopping import STOP_FILE
@@ -168,22 +169,18 @@ class StoredFolder(SharedFolder):
 
     @contextmanager
     def followed(self) -> Iterator[None]:
-        ended = threading.Event()
+        def fetch() -> None:
+            try:
+                self.refresh()
+            except (MachineError, OSError) as error:  # the disk may be full for a moment
+                log.warning("%s", error)
 
-        def follow() -> None:
-            while not ended.wait(EVERY_S):
-                try:
-                    self.refresh()
-                except (MachineError, OSError) as error:  # the disk may be full for a moment
-                    log.warning("%s", error)
-
-        thread = threading.Thread(target=follow, name="fetches records of trials", daemon=True)
-        thread.start()
+        fetching = Repeater(fetch, EVERY_S, "fetches records of trials")
+        fetching.start()
         try:
             yield
         finally:
-            ended.set()
-            thread.join()
+            fetching.stop()
             self.refresh()
 
     @contextmanager

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Iterable
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
 from minrl.core.errors import MachineError
+from minrl.core.repeater import Repeater
 from minrl.sweeps.stopping import STOP_FILE, stop_requested
 from minrl.sweeps.storage.objects import Copy, Storage
 from minrl.sweeps.storage.trial import BASES, STOP_OBJECT, fetch_base, has_base, send_base
@@ -31,8 +31,8 @@ class StorageSync:
         self._copy = Copy(storage, sweep_dir.name, sweep_dir, but=OWN)
         self._bases: set[str] = set()
         self._stopped: set[str] = set()  # trials whose stop request is already in the storage
-        self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._follow, daemon=True)
+        self._is_stop_sent = False  # the same for the whole sweep
+        self._repeater = Repeater(self._exchange, EVERY_S, "synchronises the sweep with its storage")
 
     def bring(self) -> None:
         """Fetches results of earlier submissions, for example from another machine or after the driver was killed.
@@ -50,30 +50,27 @@ class StorageSync:
         self._storage.remove(f"{self._sweep_dir.name}/{STOP_OBJECT}")
         self._copy.push()
         self._copy.settle()
-        self._thread.start()
+        self._repeater.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
-        self._ended.set()
-        self._thread.join()
+        self._repeater.stop()
         self._copy.pull()
 
     def _brought(self, name: str) -> bool:
         bases_dir = self._sweep_dir.parent / BASES
         return fetch_base(self._storage, name, bases_dir) and has_base(self._storage, name)
 
-    def _follow(self) -> None:
-        asked = False
-        while not self._ended.wait(EVERY_S):
-            try:
-                if not asked and stop_requested(self._sweep_dir / STOP_FILE):
-                    self._storage.write(f"{self._sweep_dir.name}/{STOP_OBJECT}", b"")
-                    asked = True
-                self._send_requests()
-                self._send_bases()
-                self._copy.pull(is_light)
-            except (MachineError, OSError) as error:  # also for a full disk, because a stop request must still be sent
-                log.warning("%s", error)
+    def _exchange(self) -> None:
+        try:
+            if not self._is_stop_sent and stop_requested(self._sweep_dir / STOP_FILE):
+                self._storage.write(f"{self._sweep_dir.name}/{STOP_OBJECT}", b"")
+                self._is_stop_sent = True
+            self._send_requests()
+            self._send_bases()
+            self._copy.pull(is_light)
+        except (MachineError, OSError) as error:  # also for a full disk, because a stop request must still be sent
+            log.warning("%s", error)
 
     def _send_requests(self) -> None:
         """Copies requests to stop a trial to the storage, where the trial's node looks for them."""

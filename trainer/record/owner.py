@@ -11,7 +11,6 @@ import math
 import os
 import shutil
 import socket
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -19,6 +18,7 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import lock
+from minrl.core.repeater import Repeater
 from minrl.trainer.record.directory import State, Status, TrialRecord
 
 REMOTE_SILENCE_S = 180.0  # an owner on another host counts as gone after this long without a heartbeat
@@ -122,27 +122,21 @@ def heartbeat(trial: Path, every_s: float = HEARTBEAT_S) -> Iterator[Callable[[s
     only after a step, which may take minutes, and this shows readers what happens meanwhile. Phases of a few
     milliseconds are mostly never written.
     """
-    ended, said = threading.Event(), [""]
+    said, written, touched_at = [""], "", -math.inf
 
     def beat() -> None:
-        written, touched_at = "", -math.inf
-        while not ended.is_set():
-            with suppress(OSError):  # a disk that is full for a moment must not stop the heartbeat
-                if said[0] != written:
-                    (trial / ALIVE).write_text(said[0])
-                    written = said[0]
-                elif time.monotonic() >= touched_at + every_s:
-                    (trial / ALIVE).touch()
-                    touched_at = time.monotonic()
-            ended.wait(min(every_s, NOTED_S))
+        nonlocal written, touched_at
+        with suppress(OSError):  # a disk that is full for a moment must not stop the heartbeat
+            if (phase := said[0]) != written:
+                (trial / ALIVE).write_text(phase)
+                written = phase
+            elif time.monotonic() >= touched_at + every_s:
+                (trial / ALIVE).touch()
+                touched_at = time.monotonic()
 
-    thread = threading.Thread(target=beat, daemon=True)
-    thread.start()
-    try:
+    with Repeater(beat, min(every_s, NOTED_S), "heartbeat of the trial") as beating:
+        beating.wake()
         yield lambda doing: said.__setitem__(0, doing)
-    finally:
-        ended.set()
-        thread.join()
 
 
 def doing(trial: Path) -> str | None:
