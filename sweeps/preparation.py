@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 from minrl.sweeps.bases import missing_bases
 from minrl.sweeps.estimate.needs import duration_here
 from minrl.sweeps.ledger import FINISHED, TrialRow, read_rows
 from minrl.sweeps.plan import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
-from minrl.sweeps.progress.table import duration
 from minrl.sweeps.repair.leftovers import SUPERSEDED, can_continue, set_aside
 from minrl.sweeps.reuse.recorded import settings_of, with_kept_bases, with_recorded
 from minrl.sweeps.running.job import Job

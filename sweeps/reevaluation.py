@@ -12,9 +12,9 @@ from typing import Any
 
 from rich.console import Console
 
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 from minrl.sweeps.ledger import TrialRow, TrialState, named_sweep, read_ledger
-from minrl.sweeps.progress.table import duration
 from minrl.sweeps.repair.leftovers import locked
 from minrl.sweeps.stopping import StopRequest
 from minrl.sweeps.storage.objects import Copy, Storage

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.accounts import listed
-from minrl.analysis.measures.cost import about, duration
+from minrl.analysis.measures.cost import about
 from minrl.analysis.measures.numbers import percent as percent
 from minrl.analysis.statistics.forecast import MORE
+from minrl.core.durations import rough_duration
 
 HEADING = f"chance with {', '.join(map(str, MORE))} new seeds"
 NOISY = 0.5  # the share of the variance from which evaluation noise is mentioned
@@ -32,7 +33,9 @@ def next_step(verdict: ClaimVerdict) -> str:
         return f"At the last planned look, after {more}, the chance of a verdict is {chances}{run}"
     said = f"With {seeds} new {units(verdict)}, the chance of a verdict is {chances}."
     if round(outlook.seconds * min(outlook.chances) / 60):
-        said += f" They take about {listed((duration(outlook.seconds * more) for more in outlook.chances), 'or')}."
+        said += (
+            f" They take about {listed((rough_duration(outlook.seconds * more) for more in outlook.chances), 'or')}."
+        )
     if outlook.seeds is None:
         return f"{said} Differences outside the intervals are already excluded.{_noise(verdict)}"
     return f"{said} {confirmation(verdict)}{run}"

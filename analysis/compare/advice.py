@@ -15,10 +15,10 @@ from minrl.analysis.compare.estimator import Method, is_interim
 from minrl.analysis.compare.methods import not_excluded
 from minrl.analysis.compare.ranking import Ranked
 from minrl.analysis.measures.conditions import FAILED, Condition
-from minrl.analysis.measures.cost import duration
 from minrl.analysis.measures.numbers import percent
 from minrl.analysis.statistics.forecast import MORE, WORTH, new_studies
 from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate
+from minrl.core.durations import rough_duration
 from minrl.core.values import plural
 
 
@@ -72,7 +72,7 @@ def has_star(found: Estimate) -> NDArray[np.bool_]:
 def as_text(found: Sequence[Chance]) -> str:
     """``3 seeds 21% (2 h), 5 seeds 38% (3 h), 10 seeds 57% (6 h)``."""
     return ", ".join(
-        f"{each.seeds} seeds {percent(each.chance)}" + (f" ({duration(each.seconds)})" if each.seconds else "")
+        f"{each.seeds} seeds {percent(each.chance)}" + (f" ({rough_duration(each.seconds)})" if each.seconds else "")
         for each in found
     )
 

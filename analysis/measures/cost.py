@@ -12,6 +12,7 @@ from minrl.analysis.measures.evaluation_time import heldout_problems, problems_t
 from minrl.analysis.measures.spent import by_step
 from minrl.analysis.runs import Runs, is_custom
 from minrl.core import keys
+from minrl.core.durations import rough_duration
 
 
 @dataclass(frozen=True)
@@ -69,12 +70,4 @@ def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
 
 def about(seconds: float) -> str:
     """`` for about 50 min``; "" for less than a minute, or if unknown."""
-    return f" for about {duration(seconds)}" if round(seconds / 60) else ""
-
-
-def duration(seconds: float) -> str:
-    """``50 min``, ``2.5 h`` or ``14 h``."""
-    minutes = round(seconds / 60)
-    if minutes < 120:
-        return f"{minutes or '<1'} min"
-    return f"{minutes / 60:.{1 if minutes < 600 else 0}f} h"
+    return f" for about {rough_duration(seconds)}" if round(seconds / 60) else ""

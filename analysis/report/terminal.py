@@ -31,8 +31,8 @@ from minrl.analysis.claims.sentences import (
 from minrl.analysis.claims.shown import headline, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
 from minrl.analysis.compare.accounts import merged
-from minrl.analysis.measures.cost import duration
 from minrl.analysis.runs.replicates import seed_range
+from minrl.core.durations import rough_duration
 from minrl.core.values import plural
 
 WIDE = 120  # columns of a terminal that leave space for p-values
@@ -142,7 +142,7 @@ def _chances(outlooks: Mapping[int, Outlook], units: str) -> RenderableType:
     for name in (units, *(["time"] if first.seconds else []), *(f"claim {n}" for n in outlooks)):
         table.add_column(name, justify="right")
     for more in first.chances:
-        time = [duration(first.seconds * more)] if first.seconds else []
+        time = [rough_duration(first.seconds * more)] if first.seconds else []
         table.add_row(str(more), *time, *(chances.percent(each.chances[more]) for each in outlooks.values()))
     return table
 

@@ -15,9 +15,9 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 from rich.text import Text
 
+from minrl.core.durations import clock
 from minrl.trainer.config.device import on_gpu
 from minrl.trainer.config.sampling import PLAIN, evaluation_sampling
-from minrl.trainer.display.progress import duration
 from minrl.trainer.evaluation.measures import ALL, Measures
 from minrl.trainer.evaluation.run import By, EvaluationPlan, EvaluationResult
 from minrl.trainer.evaluation.sampling import OnProgress, SamplingProgress
@@ -103,7 +103,7 @@ def standing_line(standing: SamplingProgress, seconds: float) -> str:
         parts.append(f"average {standing.accuracy:.3f}")
     parts.append(standing.doing)
     if 0 < standing.done < standing.total:
-        parts.append(f"{duration(seconds / standing.done * (standing.total - standing.done))} left")
+        parts.append(f"{clock(seconds / standing.done * (standing.total - standing.done))} left")
     return "  ".join(parts)
 
 

@@ -14,10 +14,10 @@ from minrl.analysis.runs.load import load
 from minrl.analysis.statistics.means import LEAST
 from minrl.analysis.statistics.power import POWER
 from minrl.core import keys
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError, MachineError
 from minrl.sweeps.plan import Trial, read_plan
 from minrl.sweeps.preparation import Submission
-from minrl.sweeps.progress.table import duration
 from minrl.sweeps.spec import SweepSpec
 
 METRICS = (*KEY_PATTERNS, keys.PERF_WALL_TIME, keys.timing("*"))

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from minrl.core.durations import duration
 from minrl.core.values import plural
 from minrl.sweeps.estimate.needs import print_disk, print_needs, variant_of, warn
 from minrl.sweeps.plan import Trial
 from minrl.sweeps.progress.pace import in_turn
-from minrl.sweeps.progress.table import duration
 from minrl.sweeps.spec_values import Price
 from minrl.trainer.config import MissingError, TrialConfig
 from minrl.trainer.config.accelerators import Machine

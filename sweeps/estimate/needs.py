@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError, MissingError
 from minrl.sweeps.plan import Trial
 from minrl.sweeps.progress.pace import at_once, in_turn, measured
-from minrl.sweeps.progress.table import duration
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import Machine
 from minrl.trainer.config.cautions import cautions

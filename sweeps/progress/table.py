@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from minrl.core import keys
+from minrl.core.durations import duration
 from minrl.core.values import few
 from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.progress.late import HELD_OUT, SHOWN, late_means
@@ -220,13 +221,3 @@ def _why(row: TrialRow) -> str:
 def print_details(rows: Sequence[TrialRow], console: Console) -> None:
     for line in details(rows):
         console.print(line, soft_wrap=True)
-
-
-def duration(seconds: float | None) -> str:
-    """``2 h 05 min``, ``14 min``, ``40 s``; "" for None."""
-    if seconds is None:
-        return ""
-    if seconds < 60:
-        return f"{seconds:.0f} s"
-    minutes = round(seconds / 60)
-    return f"{minutes // 60} h {minutes % 60:02d} min" if minutes >= 60 else f"{minutes} min"

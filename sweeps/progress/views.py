@@ -12,6 +12,7 @@ from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
+from minrl.core.durations import duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed, write_sealed
 from minrl.sweeps.ledger import ENDED, TrialRow, TrialState
@@ -19,7 +20,7 @@ from minrl.sweeps.program.plan import OUTPUT
 from minrl.sweeps.progress.late import SHOWN
 from minrl.sweeps.progress.matrix import matrix, metric, share_done
 from minrl.sweeps.progress.pace import time_left
-from minrl.sweeps.progress.table import details, duration, headline
+from minrl.sweeps.progress.table import details, headline
 from minrl.trainer.display.progress import cut_off, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0

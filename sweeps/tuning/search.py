@@ -26,13 +26,13 @@ from minrl.analysis.runs import ALL_KEYS, Runs, is_custom
 from minrl.analysis.runs.source import open_source
 from minrl.core import keys
 from minrl.core.commands import command
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 from minrl.core.values import plural, written
 from minrl.sweeps.ledger import FINISHED
 from minrl.sweeps.plan import as_override, expand, read_plan
 from minrl.sweeps.preparation import Submission
 from minrl.sweeps.program.spec import setting
-from minrl.sweeps.progress.table import duration
 from minrl.sweeps.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.spec_values import Tuned
 from minrl.sweeps.submission import submit

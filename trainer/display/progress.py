@@ -12,6 +12,7 @@ from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn
 from rich.text import Text
 
 from minrl.core import keys
+from minrl.core.durations import clock
 from minrl.trainer.record.directory import MetricLine, Status
 
 SHOWN = (  # heading, metric, format
@@ -64,7 +65,7 @@ class _Lines:
         now = time.monotonic()
         if now - self._told >= LINE_EVERY_S:
             self._told = now
-            print(f"  step {step}: {what} after {duration(now - self._began)}", flush=True)
+            print(f"  step {step}: {what} after {clock(now - self._began)}", flush=True)
 
 
 class _Bar:
@@ -88,7 +89,7 @@ class _DoingColumn(ProgressColumn):
 
     def render(self, task: Task) -> Text:
         seconds = time.monotonic() - task.fields["since"]
-        return Text(f"{task.fields['doing']} {duration(seconds)}" if task.fields["doing"] and seconds >= 1 else "")
+        return Text(f"{task.fields['doing']} {clock(seconds)}" if task.fields["doing"] and seconds >= 1 else "")
 
 
 @contextmanager
@@ -128,7 +129,7 @@ def step_line(status: Status, seconds_left: float | None) -> str:
     held_out = [] if accuracy is None else [f"{heading} {accuracy:.3f}"]
     values = [f"{heading} {_value(status.metrics, key, form)}" for heading, key, form in shown]
     place = 2 if shown is SHOWN else 0
-    left = [] if seconds_left is None else [f"{duration(seconds_left)} left"]
+    left = [] if seconds_left is None else [f"{clock(seconds_left)} left"]
     notes = [*_not_trained(status.metrics), *cut_off(status.metrics)]
     parts = [*values[:place], *held_out, *values[place:], *notes, *left]
     return "  ".join([f"step {status.step}/{status.steps}", *parts])
@@ -171,7 +172,7 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
             yield f"averaged weights: held-out accuracy {accuracy:.3f}"
     phases = [keys.timing(phase) for phase in ("step", "evaluate", "final")]
     spent = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
-    yield f"in {duration(spent)}, evaluations included"
+    yield f"in {clock(spent)}, evaluations included"
 
 
 def cut_off(metrics: Mapping[str, float], is_own: bool = True) -> list[str]:
@@ -187,13 +188,6 @@ def _not_trained(metrics: Mapping[str, float]) -> list[str]:
         return ["no update: nothing was kept"]
     empty = round(metrics.get(keys.BATCH_EMPTY_UPDATES, 0))
     return [f"{empty} update{'s' if empty > 1 else ''} left out: nothing was kept"] if empty else []
-
-
-def duration(seconds: float) -> str:
-    """The time as ``0:07``, ``12:30`` or ``3:05:00``."""
-    minutes, rest = divmod(round(seconds), 60)
-    hours, minutes = divmod(minutes, 60)
-    return f"{hours}:{minutes:02d}:{rest:02d}" if hours else f"{minutes}:{rest:02d}"
 
 
 class RemainingTime:

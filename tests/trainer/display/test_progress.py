@@ -7,10 +7,10 @@ import pytest
 from rich.console import Console
 
 from minrl.core import keys
+from minrl.core.durations import clock
 from minrl.trainer.display.progress import (
     LINE_EVERY_S,
     RemainingTime,
-    duration,
     number,
     reached,
     shown_progress,
@@ -78,7 +78,7 @@ def test_a_final_evaluation_is_shown_with_its_size() -> None:
 
 @pytest.mark.parametrize(("seconds", "text"), [(7.4, "0:07"), (750, "12:30"), (11100, "3:05:00")])
 def test_durations_read_like_a_clock(seconds: float, text: str) -> None:
-    assert duration(seconds) == text
+    assert clock(seconds) == text
 
 
 def test_time_left_counts_only_the_steps_of_this_process(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,28 @@
+"""Writes numbers of seconds for people."""
+
+from __future__ import annotations
+
+
+def clock(seconds: float) -> str:
+    """``0:07``, ``12:30`` or ``3:05:00``, for a display that counts seconds."""
+    minutes, rest = divmod(round(seconds), 60)
+    hours, minutes = divmod(minutes, 60)
+    return f"{hours}:{minutes:02d}:{rest:02d}" if hours else f"{minutes}:{rest:02d}"
+
+
+def duration(seconds: float | None) -> str:
+    """``40 s``, ``14 min`` or ``2 h 05 min``; "" for None."""
+    if seconds is None:
+        return ""
+    if seconds < 60:
+        return f"{seconds:.0f} s"
+    minutes = round(seconds / 60)
+    return f"{minutes // 60} h {minutes % 60:02d} min" if minutes >= 60 else f"{minutes} min"
+
+
+def rough_duration(seconds: float) -> str:
+    """``50 min``, ``2.5 h`` or ``14 h``, for the cost of further seeds, which is known only roughly."""
+    minutes = round(seconds / 60)
+    if minutes < 120:
+        return f"{minutes or '<1'} min"
+    return f"{minutes / 60:.{1 if minutes < 600 else 0}f} h"
