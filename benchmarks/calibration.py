@@ -19,7 +19,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 from rich.console import Console
-from rich.table import Table
 from scipy.special import betaincinv
 
 from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
@@ -29,6 +28,7 @@ from minrl.analysis.measures.endpoints import Curves, late
 from minrl.analysis.statistics.estimators import bootstrap_band
 from minrl.analysis.statistics.looks import Looks
 from minrl.analysis.statistics.means import Array, Estimate, estimate, subject
+from minrl.core.text_table import TextTable
 
 # Standard deviation of a paired difference on one base model, in relevant differences. In the built-in runs it is 0.008
 # for late accuracy.
@@ -246,27 +246,27 @@ def main() -> None:
     given = parser.parse_args()
     rng, catalogue = np.random.default_rng(given.seed), load_claims()
     [claim] = [claim for claim in catalogue.claims if claim.id == 4]
-    table = Table("share of studies", *(f"{design} seeds" for design in DESIGNS))
+    rows = []
     for question, claims in catalogue.by_question.items():
         for interaction in (True, False):
             drawn = [(design, Studies(design, given.studies, rng, interaction)) for design in DESIGNS]
             rates = [any_wrong(claims, design, studies) for design, studies in drawn]
-            table.add_row(
-                f"any wrong verdict, {question}, bases {'differ' if interaction else 'alike'}", *map(str, rates)
+            rows.append(
+                [f"any wrong verdict, {question}, bases {'differ' if interaction else 'alike'}", *map(str, rates)]
             )
         precise = Studies(DESIGNS[-1], given.studies, rng, interaction=False, sd=PRECISE)
         rate = any_wrong(claims, DESIGNS[-1], precise)
-        table.add_row(f"any wrong verdict, {question}, precise evaluations", "", "", str(rate))
+        rows.append([f"any wrong verdict, {question}, precise evaluations", "", "", str(rate)])
         looked = any_wrong_at_a_look(claims, Studies(DESIGNS[-1], given.studies, rng))
-        table.add_row(f"any wrong verdict, {question}, at any of {len(LOOKS.sizes)} looks", "", "", str(looked))
+        rows.append([f"any wrong verdict, {question}, at any of {len(LOOKS.sizes)} looks", "", "", str(looked)])
         edge = on_the_edge(claims, 10, given.studies, rng)
-        table.add_row(f"any wrong verdict, {question}, every claim on the edge", "", "", str(edge), end_section=True)
+        rows.append([f"any wrong verdict, {question}, every claim on the edge", "", "", str(edge)])
     for effect in (0.5, 1.0, 1.5):
         rates = [power(claim, -effect, design, given.studies, rng) for design in DESIGNS]
-        table.add_row(f"{effect:g} relevant differences are found", *map(str, rates))
-    table.add_row("t interval covers", "", "", str(interval_coverage(10, given.studies, rng)))
-    table.add_row("bootstrap band covers (descriptive)", "", "", str(bootstrap_coverage(10, given.studies, rng)))
-    Console().print(table)
+        rows.append([f"{effect:g} relevant differences are found", *map(str, rates)])
+    rows.append(["t interval covers", "", "", str(interval_coverage(10, given.studies, rng))])
+    rows.append(["bootstrap band covers (descriptive)", "", "", str(bootstrap_coverage(10, given.studies, rng))])
+    Console().print(TextTable(["share of studies", *(f"{design} seeds" for design in DESIGNS)], rows, framed=True))
 
 
 if __name__ == "__main__":

@@ -34,6 +34,7 @@ from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.forecast import MORE
 from minrl.analysis.statistics.looks import ONE_LOOK
 from minrl.analysis.statistics.means import LEAST, Array, estimate
+from minrl.core.text_table import TextTable
 
 SEEDS = (2, 3, 5, 10)
 EFFECT = 3.0  # the difference behind each power, and the margin of the gate
@@ -186,14 +187,18 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--studies", type=int, default=2000, help="for each error rate; a quarter for each power")
     studies = parser.parse_args().studies
-    print(f"Wrong / right, in percent\n\n| Result | Runs | {' | '.join(f'{n} seeds' for n in SEEDS)} |")
-    print("|---|---|" + "---:|" * len(SEEDS))
+    rows = []
     for row, data in itertools.product(ROWS, DATA):
         cells = (
             " / ".join(f"{100 * rate(row, data, n, *it):.0f}" for it in ((studies, False), (studies // 4, True)))
             for n in SEEDS
         )
-        print(f"| {row * (data == 'normal')} | {data} | {' | '.join(cells)} |", flush=True)
+        rows.append([row * (data == "normal"), data, *cells])
+    print(
+        TextTable(
+            ["Result", "Runs", *(f"{n} seeds" for n in SEEDS)], rows, "llr", "Wrong / right, in percent"
+        ).markdown()
+    )
     print("\nIntervals over problems that exclude 0", *over_problems(studies), sep="\n")
     print(f"\nChance of a star with {MORE} new seeds\n{calibration(2 * studies)}")
     print("\nThe best of 20 candidates", search(studies, 0), search(studies, EFFECT), sep="\n")

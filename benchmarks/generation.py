@@ -21,10 +21,10 @@ from statistics import median
 
 import torch
 from rich.console import Console
-from rich.table import Table
 
 from benchmarks.peer.work import never_ending
 from benchmarks.results import PROCESSOR, WALL, Writer
+from minrl.core.text_table import TextTable
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.device import pick_device
@@ -131,13 +131,14 @@ def main() -> None:
     if given.tiny:
         given.prompts, given.length, given.hidden = 2, 4, [64]
     torch.set_num_threads(1)
-    table = Table("parameters", "generator", "start, s", "first, tokens/s", "then, tokens/s", "hand-over, s")
+    head = ["parameters", "generator", "start, s", "first, tokens/s", "then, tokens/s", "hand-over, s"]
+    rows = []
     for hidden in given.hidden:
         for sampled in measure(given, hidden, given.seconds / len(given.hidden)):
-            table.add_row(*sampled.row())
+            rows.append(sampled.row())
             if given.csv is not None:
                 keep(Writer(given.csv, "generation"), sampled)
-    Console().print(table)
+    Console().print(TextTable(head, rows, framed=True))
 
 
 def keep(write: Writer, sampled: Sampled) -> None:

@@ -25,6 +25,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from minrl.core.errors import ConfigError
+from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.trainer.answers.processes import ProcessPool
 from minrl.trainer.tasks.environments import SAME_EVERYWHERE, gym_items
 from minrl.trainer.tasks.environments.gym_audit import AUDIT
@@ -193,20 +194,16 @@ def reason(tried: Tried) -> str | None:
 
 def table(found: Sequence[Tried], unusable: Mapping[str, str]) -> str:
     """Two tables in Markdown: data sets that are not usable, and remarks on the others."""
-    lines = ["| Data set | Not usable, for |", "|---|---|"]
-    lines += [f"| `{name}` | {why} |" for name, why in unusable.items()]
-    lines += [
-        "",
-        "| Data set | An item, ms | Nonsense | Another item's answer | A changed answer | |",
-        "|---|---|---|---|---|---|",
-    ]
+    reasons: list[list[Cell]] = [[Styled(name, "code"), why] for name, why in unusable.items()]
+    head = ["Data set", "An item, ms", "Nonsense", "Another item's answer", "A changed answer", ""]
+    rows: list[list[Cell]] = []
     for each in found:
         if each.name not in unusable and (remark := _remark(each)) is not None:
             others, changed = (f"{paid} of {asked}" if paid else "" for paid, asked in (each.others, each.changed))
             slow = f"{1000 * each.seconds:.0f}" if each.seconds >= TOLD_S else ""
             nonsense = f"{each.nonsense:.2f}" if each.nonsense else ""
-            lines.append(f"| `{each.name}` | {slow} | {nonsense} | {others} | {changed} | {remark} |")
-    return "\n".join(lines)
+            rows.append([Styled(each.name, "code"), slow, nonsense, others, changed, remark])
+    return f"{TextTable(['Data set', 'Not usable, for'], reasons).markdown()}\n\n{TextTable(head, rows).markdown()}"
 
 
 def _remark(tried: Tried) -> str | None:

@@ -15,6 +15,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import ALPHA
 from minrl.core import keys
+from minrl.core.text_table import TextTable
 
 STEPS, EVERY, SEEDS = 50, 10, 10
 NOISE = 0.01  # of one evaluation
@@ -55,9 +56,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--studies", type=int, default=500)
     studies = parser.parse_args().studies
-    print("| A step costs | Tested | False stars | With straight lines alone |\n|---|---|---|---|")
-    for factor in FACTORS:
-        print(f"| {factor:g} times as much | {' | '.join(f'{share:.0%}' for share in rates(factor, studies))} |")
+    rows = [[f"{factor:g} times as much", *(f"{share:.0%}" for share in rates(factor, studies))] for factor in FACTORS]
+    print(TextTable(["A step costs", "Tested", "False stars", "With straight lines alone"], rows).markdown())
 
 
 if __name__ == "__main__":

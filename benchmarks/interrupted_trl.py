@@ -29,6 +29,7 @@ from tokenizers import Regex, Tokenizer, decoders, models, pre_tokenizers
 from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
 
 from minrl.core import keys
+from minrl.core.text_table import Cell, TextTable
 from minrl.sweeps.spec import SPECS_DIR
 from minrl.trainer.record.directory import State, TrialRecord
 from minrl.trainer.record.reevaluation import final_metrics
@@ -124,8 +125,8 @@ def left(folder: Path, known: list[psutil.Process]) -> list[psutil.Process]:
     ]
 
 
-def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path]) -> bool:
-    """Runs `minrl sweep`, and sends it `stop` while a trial trains that is not yet `disturbed`. Prints a row."""
+def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows: list[list[Cell]]) -> bool:
+    """Runs `minrl sweep`, and sends it `stop` while a trial trains that is not yet `disturbed`. Adds a row."""
     variables = {MARK: str(folder), "GLOO_SOCKET_IFNAME": "lo", "HF_HUB_OFFLINE": "1", "OMP_NUM_THREADS": "1"}
     command = [sys.executable, "-m", "minrl", "sweep", "sweep.yaml", "--allow-command", "--concurrency", "1"]
     known: list[psutil.Process] = []
@@ -145,15 +146,13 @@ def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path]) -> bo
     while (alive := left(folder, known)) and time.monotonic() < ended + PATIENCE_S:
         time.sleep(0.2)
     seconds = f"{time.monotonic() - (sent or ended):.0f}"
-    print(
-        f"| {stop.name if stop else 'none'} | {where} | {process.returncode} | {len(alive)} | {seconds} |", flush=True
-    )
+    rows.append([stop.name if stop else "none", where, process.returncode, len(alive), seconds])
     expected = 0 if stop is None else -stop if stop is signal.SIGKILL else 128 + stop
     return process.returncode == expected and not alive
 
 
-def check(trial: Path) -> bool:
-    """Compares what minrl has recorded with the files of TRL and of lm-evaluation-harness. Prints a row."""
+def check(trial: Path, rows: list[list[Cell]]) -> bool:
+    """Compares what minrl has recorded with the files of TRL and of lm-evaluation-harness. Adds a row."""
     record, lines = TrialRecord(trial), own_log(trial)
     status, recorded = record.status(), {line.step: line.metrics for line in record.metric_lines()}
     theirs = {(line["step"], name): line[key] for line in lines for key, name in CURVES.items() if key in line}
@@ -166,7 +165,7 @@ def check(trial: Path) -> bool:
     state = status.state if status else None
     equal = sum(ours.get(point) == value for point, value in theirs.items())
     row = (trial.name, state and state.value, len(trained) - STEPS, f"{equal} of {len(theirs)}", scores, finals)
-    print("|", " | ".join(map(str, row)), "|")
+    rows.append([*map(str, row)])
     is_complete = state is State.done and {*trained} == {*range(1, STEPS + 1)}
     return is_complete and ours == theirs and len(scores) == 1 and finals == scores
 
@@ -174,10 +173,13 @@ def check(trial: Path) -> bool:
 def run(folder: Path) -> bool:
     prepare(folder)
     disturbed: set[Path] = set()
-    print("| Signal | Sent at | Exit code | Processes left | Seconds until all ended |\n|---|---|---|---|---|")
-    passed = [sweep(folder, stop, disturbed) for stop in (*SIGNALS, None)]
-    print("\n| Trial | State | Steps trained again | Equal values | lm-eval | minrl |\n|---|---|---|---|---|---|")
-    checked = [check(trial) for trial in trials(folder)]
+    rows: list[list[Cell]] = []
+    passed = [sweep(folder, stop, disturbed, rows) for stop in (*SIGNALS, None)]
+    print(TextTable(["Signal", "Sent at", "Exit code", "Processes left", "Seconds until all ended"], rows).markdown())
+    rows = []
+    checked = [check(trial, rows) for trial in trials(folder)]
+    head = ["Trial", "State", "Steps trained again", "Equal values", "lm-eval", "minrl"]
+    print(f"\n{TextTable(head, rows).markdown()}")
     return all(passed) and checked == [True] * 6
 
 

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from minrl.core.text_table import Cell, TextTable
 from minrl.trainer.answers import Expects, Reference
 from minrl.trainer.answers.forms import near_misses, other_forms
 from minrl.trainer.answers.pool import CheckerPool
@@ -72,16 +73,15 @@ def by_math_verify(case: Case) -> bool:
 
 
 def table(cases: Sequence[Case], ours: Sequence[bool], theirs: Sequence[bool]) -> None:
-    print("| | right | rejected | rejected by Math-Verify | wrong | rewarded | rewarded by Math-Verify |")
-    print("|---|---:|---:|---:|---:|---:|---:|")
+    head = ["", "right", "rejected", "rejected by Math-Verify", "wrong", "rewarded", "rewarded by Math-Verify"]
+    lines: list[list[Cell]] = []
     for kind in [*dict.fromkeys(case.kind for case in cases), "all"]:
         rows = [at for at, case in enumerate(cases) if kind in (case.kind, "all")]
         right, wrong = ([at for at in rows if cases[at].right is truth] for truth in (True, False))
         rejected = [sum(not found[at] for at in right) for found in (ours, theirs)]
         rewarded = [sum(found[at] for at in wrong) for found in (ours, theirs)]
-        print(
-            f"| {kind} | {len(right)} | {rejected[0]} | {rejected[1]} | {len(wrong)} | {rewarded[0]} | {rewarded[1]} |"
-        )
+        lines.append([kind, len(right), *rejected, len(wrong), *rewarded])
+    print(TextTable(head, lines, "lr").markdown())
 
 
 def main() -> None:

@@ -25,6 +25,7 @@ from pathlib import Path
 from benchmarks.machine import this_machine
 from benchmarks.page import replace_part, table
 from benchmarks.peer.turns import ROOT, environment
+from minrl.core.text_table import Cell, Styled
 
 COMMANDS = {
     "sweep --dry-run": ("sweep", "FILE", "--dry-run"),
@@ -107,10 +108,10 @@ def costs_table(found: Costs, unit: str) -> str:
     """
     sizes = list(found)
     grown = [f"growth for {sizes[-1] / sizes[-2]:g} times the {unit}"] if len(sizes) > 1 else []
-    rows = []
+    rows: list[list[Cell]] = []
     for name in found[sizes[0]]:
         costs = [found[size][name] for size in sizes]
-        rows.append([f"`minrl {name}`", *map(_told, costs), *([_growth(*costs[-2:])] if grown else [])])
+        rows.append([Styled(f"minrl {name}", "code"), *map(_told, costs), *([_growth(*costs[-2:])] if grown else [])])
     return table(["Command", *(f"{size:,} {unit}" for size in sizes), *grown], rows)
 
 

@@ -21,10 +21,10 @@ from pathlib import Path
 
 import torch
 from rich.console import Console
-from rich.table import Table
 from transformers import PreTrainedModel
 
 from benchmarks.results import PEAK, Writer
+from minrl.core.text_table import TextTable
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.forecast.memory import LOGITS_BYTES
 from minrl.trainer.policy.collate import TokenBatch, collate
@@ -102,22 +102,23 @@ def run(tokens: int, vocabulary: int, head: str) -> tuple[int, float, float] | N
     return peak, seconds, checksum
 
 
-def table(tokens: int, vocabulary: int) -> Table:
+def table(tokens: int, vocabulary: int) -> TextTable:
     """The results of all methods for one vocabulary."""
-    shown = Table(title=f"{tokens} response tokens, vocabulary {vocabulary:,}, hidden size {SHAPE.hidden_size}")
-    for column in ("head", "peak MiB", "bound MiB", "seconds", "sum of |gradients|"):
-        shown.add_column(column, justify="left" if column == "head" else "right")
+    shown = []
     for head in (WHOLE, *map(str, (chunk for chunk in CHUNKS if chunk < tokens)), LIGER):
         found = run(tokens, vocabulary, head)
         if found is None:
-            shown.add_row(head, "not installed" if head == LIGER else "failed")
+            shown.append([head, "not installed" if head == LIGER else "failed"])
             continue
         peak, seconds, checksum = found
         rows = tokens if head == WHOLE else int(head) if head != LIGER else 512
         bound = rows * vocabulary * LOGITS_BYTES + 2 * 4 * vocabulary * SHAPE.hidden_size
         name = {WHOLE: "logits whole", LIGER: "Liger-Kernel (its CPU path)"}.get(head, f"chunks of {head} tokens")
-        shown.add_row(name, f"{peak / 2**20:,.0f}", f"{bound / 2**20:,.0f}", f"{seconds:.1f}", f"{checksum:.4f}")
-    return shown
+        shown.append([name, f"{peak / 2**20:,.0f}", f"{bound / 2**20:,.0f}", f"{seconds:.1f}", f"{checksum:.4f}"])
+    title = f"{tokens} response tokens, vocabulary {vocabulary:,}, hidden size {SHAPE.hidden_size}"
+    return TextTable(
+        ["head", "peak MiB", "bound MiB", "seconds", "sum of |gradients|"], shown, "lr", title, framed=True
+    )
 
 
 def compare(tokens: int, vocabulary: int, chunk: int, seconds: float, write: Writer) -> None:

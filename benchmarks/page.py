@@ -9,6 +9,7 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks.results import PEAK, PROCESSOR, WALL, Row, Summary, ratios, read, summary, values
+from minrl.core.text_table import Cell, TextTable
 
 BEGIN, END = "<!-- make bench writes from here -->", "<!-- to here -->"
 FIGURE = "figures/benchmarks/benchmarks.png"
@@ -112,8 +113,8 @@ def spread(numbers: Sequence[float], digits: int = 2) -> str:
     return f"{held.middle:,.{digits}f} ({held.low:,.{digits}f} to {held.high:,.{digits}f})"
 
 
-def table(head: Sequence[str], lines: Sequence[Sequence[str]]) -> str:
-    return "\n".join(f"| {' | '.join(line)} |" for line in (head, ["---"] * len(head), *lines))
+def table(head: Sequence[str], lines: Sequence[Sequence[Cell]]) -> str:
+    return TextTable(head, lines).markdown()
 
 
 def _peer(found: Found) -> list[str]:

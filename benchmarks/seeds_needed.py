@@ -18,6 +18,7 @@ from minrl.analysis.runs.archive import read_beside
 from minrl.analysis.runs.source import open_source
 from minrl.analysis.statistics.power import power_t, units_needed
 from minrl.core.errors import ConfigError
+from minrl.core.text_table import TextTable
 
 DIFFERENCES = (0.01, 0.02, 0.03, 0.05)
 ONE_SIDED = 0.025  # of a two-sided test at 5%
@@ -49,22 +50,16 @@ def seeds_needed(difference: float, spread: float) -> int | None:
 def tables(evaluations: pd.DataFrame) -> str:
     accuracy = evaluations["accuracy"].unstack("variant")
     best, spread = accuracy.idxmax(axis="columns"), spread_of_differences(accuracy)
-    lines = ["| Final accuracy | Mean | Standard deviation | Lowest | Highest | Best method in |", "|---" * 6 + "|"]
+    rows = []
     for variant, values in accuracy.items():
-        numbers = " | ".join(f"{each:.3f}" for each in values.agg(["mean", "std", "min", "max"]))
-        lines.append(f"| {variant} | {numbers} | {(best == variant).sum()} of {len(best)} seeds |")
+        numbers = (f"{each:.3f}" for each in values.agg(["mean", "std", "min", "max"]))
+        rows.append([str(variant), *numbers, f"{(best == variant).sum()} of {len(best)} seeds"])
+    methods = TextTable(["Final accuracy", "Mean", "Standard deviation", "Lowest", "Highest", "Best method in"], rows)
     noise = np.sqrt(evaluations["variance"].mean())
-    return "\n".join(
-        [
-            *lines,
-            "",
-            f"Standard deviation from sampling alone: {noise:.3f}. Of the difference of two methods: {spread:.3f}.",
-            "",
-            f"| True difference | {' | '.join(map(str, DIFFERENCES))} |",
-            "|---" * (1 + len(DIFFERENCES)) + "|",
-            f"| Seeds | {' | '.join(str(seeds_needed(each, spread)) for each in DIFFERENCES)} |",
-        ]
-    )
+    deviations = f"Standard deviation from sampling alone: {noise:.3f}. Of the difference of two methods: {spread:.3f}."
+    seeds = ["Seeds", *(str(seeds_needed(each, spread)) for each in DIFFERENCES)]
+    needed = TextTable(["True difference", *map(str, DIFFERENCES)], [seeds])
+    return f"{methods.markdown()}\n\n{deviations}\n\n{needed.markdown()}"
 
 
 def main() -> None:

@@ -16,6 +16,7 @@ from minrl.analysis.compare.comparisons import Comparisons, PairedDifference
 from minrl.analysis.measures.endpoints import KEY_PATTERNS, endpoint_of
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.means import About, as_float, estimate
+from minrl.core.text_table import TextTable
 
 ENDPOINTS = ("score", "accuracy_late", "entropy_late", "kl_late")
 
@@ -37,8 +38,7 @@ def main() -> None:
         for about, sweeps in ((About.bases, given.seeds), (About.recipe, given.bases))
     }
     variants = set.intersection(*({str(name) for name in side.runs.runs["variant"]} for side in sides.values()))
-    print(f"| minus {given.against} | " + " | ".join(endpoint_of(each).words for each in ENDPOINTS) + " |")
-    print("|---" * (len(ENDPOINTS) + 1) + "|")
+    rows = []
     for variant in sorted(variants - {given.against}):
         cells = [
             " / ".join(
@@ -47,7 +47,8 @@ def main() -> None:
             )
             for endpoint in ENDPOINTS
         ]
-        print(f"| {variant} | {' | '.join(cells)} |")
+        rows.append([variant, *cells])
+    print(TextTable([f"minus {given.against}", *(endpoint_of(each).words for each in ENDPOINTS)], rows).markdown())
 
 
 if __name__ == "__main__":

@@ -29,6 +29,7 @@ from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 from minrl.core.seeds import derive, parse_seeds
+from minrl.core.text_table import TextTable
 from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config.compose import compose
 from minrl.trainer.evaluation.final import final_seed
@@ -166,8 +167,7 @@ def factors(last: Array, other: Array) -> tuple[Array, Array]:
 def table(found: Mapping[str, End]) -> Iterator[str]:
     """The lines of a table in Markdown. Each end is compared with the first, on the seeds that both have."""
     head = ["End of a run", "Accuracy", "SD", "SD of the difference", "t", "Factor in t²", "Factor in variance"]
-    yield f"| {' | '.join(head)} | Extra time |"
-    yield "|---" * (len(head) + 1) + "|"
+    rows = []
     last = next(iter(found.values())).difference
     for words, end in found.items():
         both = pd.concat([last, end.difference], axis=1).dropna()
@@ -186,7 +186,8 @@ def table(found: Mapping[str, End]) -> Iterator[str]:
             *(["1", "1"] if words == next(iter(found)) else gains),
             f"{end.extra_time:.0%}",
         ]
-        yield f"| {' | '.join(cells)} |"
+        rows.append(cells)
+    yield from TextTable([*head, "Extra time"], rows).markdown().splitlines()
     yield f"\n{len(last)} seeds. Pairs of numbers: GRPO, RAFT++. In brackets: 95% bootstrap interval over seeds."
 
 

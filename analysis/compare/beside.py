@@ -8,11 +8,9 @@ from dataclasses import dataclass, replace
 from math import nan
 
 import pandas as pd
-from rich.table import Table
 
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons, NoPairError
-from minrl.analysis.compare.contrast import plain_table
 from minrl.analysis.compare.difference import PairedDifference, written
 from minrl.analysis.compare.methods import collapse_lines, method_lines
 from minrl.analysis.compare.ranking import (
@@ -32,6 +30,7 @@ from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.ends import ENDS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
+from minrl.core.text_table import TextTable
 
 LATE = headlines.LATE
 LATE_NOTE = "Late: mean over the last quarter of the steps."
@@ -198,17 +197,13 @@ def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[li
     return head + [MARKS] * bool(marked), [[names[variant], *row, *last[variant]] for variant, row in rows.items()]
 
 
-def beside_tables(columns: Sequence[Column], names: Mapping[str, str], most: int) -> list[Table]:
-    """`beside_rows` for the terminal, as tables with the same rows and `most` columns of numbers each."""
+def beside_tables(columns: Sequence[Column], names: Mapping[str, str], most: int) -> list[TextTable]:
+    """`beside_rows` as tables with the same rows and `most` columns of numbers each."""
     order = [each.difference.of for each in columns[0].ranked]
     tables = []
     for at in range(0, len(columns), most):
         part = [_in_order(column, order) for column in columns[at : at + most]]
-        head, rows = beside_rows(part, names)
-        table = plain_table(head[0], numbers=head[1 : 1 + len(part)], after=head[1 + len(part) :])
-        for row in rows:
-            table.add_row(*row)
-        tables.append(table)
+        tables.append(TextTable(*beside_rows(part, names), align=f"l{'r' * len(part)}l"))
     return tables
 
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from rich.table import Table
-
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference, spread, written
@@ -25,6 +23,7 @@ from minrl.analysis.runs.settings import Switch, no_switch, switches
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.analysis.statistics.means import ALPHA
 from minrl.core.errors import ConfigError
+from minrl.core.text_table import Cell, Styled, TextTable
 
 # The rows of the table for minrl's trainer. For other runs, their headlines come first.
 TOLD = (
@@ -131,12 +130,9 @@ def sentence(found: Mapping[str, PairedDifference]) -> str:
     return f"{'; '.join(filter(None, (text, collapsed_variants([headline], names))))}."
 
 
-def settings_table(keys: Sequence[Difference], of: str, against: str) -> Table:
+def settings_table(keys: Sequence[Difference], of: str, against: str) -> TextTable:
     """One row for each setting in which the two variants differ, with both values."""
-    table = plain_table("setting", of, against)
-    for each in keys:
-        table.add_row(each.key, each.first, each.second)
-    return table
+    return TextTable(["setting", of, against], [(each.key, each.first, each.second) for each in keys])
 
 
 def in_order(found: Mapping[str, PairedDifference]) -> list[str]:
@@ -144,39 +140,37 @@ def in_order(found: Mapping[str, PairedDifference]) -> list[str]:
     return [*(name for name in found if name not in TOLD), *TOLD]
 
 
-def endpoints_table(found: Mapping[str, PairedDifference]) -> Table:
+def endpoints_table(found: Mapping[str, PairedDifference]) -> TextTable:
     """One row per endpoint: the difference, its interval, p and the number of pairs; dashes if there is no pair."""
     first, marked = next(iter(found.values())), _marked(found.values())
-    table = plain_table(f"{first.of} - {first.against}{first.budget.at_equal}", numbers=_NUMBERS, after=marked)
+    rows: list[Sequence[Cell]] = []
     for name in in_order(found):
         if (each := found.get(name)) is None:
-            table.add_row(ENDPOINTS["score" if name == END else name].heading, *"----")
+            rows.append([ENDPOINTS["score" if name == END else name].heading, *"----"])
             continue
         words = each.endpoint.removesuffix(first.budget.at_equal)
         heading = words if each.unit in ("", SHARE) else f"{words}, {each.unit}"
-        table.add_row(heading, *_numbers(each), *[each.marks] * len(marked))
-    return table
+        rows.append([heading, *_numbers(each), *[each.marks] * len(marked)])
+    return TextTable([f"{first.of} - {first.against}{first.budget.at_equal}", *_NUMBERS, *marked], rows, "lrrrrl")
 
 
-def switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> Table:
+def switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
     """One row for each pair of `switched`, with its effect in standard deviations of the paired differences."""
     marked = _marked(each for _, each in found)
-    table = plain_table("variants", numbers=(*_NUMBERS, "effect / sd"), after=("setting", *marked))
+    rows = []
     for pair, each in found:
         size = f"{each.standardised:+.2f}" if each.is_tested else "-"
-        table.add_row(f"{pair.of} - {pair.against}", *_numbers(each), size, _change(pair), *[each.marks] * len(marked))
-    return table
+        rows.append([f"{pair.of} - {pair.against}", *_numbers(each), size, _change(pair), *[each.marks] * len(marked)])
+    return TextTable(["variants", *_NUMBERS, "effect / sd", "setting", *marked], rows, "lrrrrrl")
 
 
-def narrow_switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> Table:
+def narrow_switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
     """The same for 80 columns: with the setting below the variants, and without the standardised effect."""
-    table = plain_table("variants and setting", numbers=_NUMBERS)
+    rows: list[Sequence[Cell]] = []
     for pair, each in found:
-        table.add_row(f"{pair.of} - {pair.against}", *_numbers(each))
-        table.add_row(_change(pair), style="dim")
-        if each.marks:
-            table.add_row(each.marks)
-    return table
+        rows += [[f"{pair.of} - {pair.against}", *_numbers(each)], [Styled(_change(pair), "dim")]]
+        rows += [[each.marks]] if each.marks else []
+    return TextTable(["variants and setting", *_NUMBERS], rows, "lr")
 
 
 def _marked(found: Iterable[PairedDifference]) -> tuple[str, ...]:
@@ -189,18 +183,6 @@ def _change(pair: Switch) -> str:
 
 
 _NUMBERS = ("difference", "95% interval", "p", "n")
-
-
-def plain_table(*words: str, numbers: Sequence[str] = (), after: Sequence[str] = ()) -> Table:
-    """A table without lines. Columns in `numbers` are right-aligned, and those in `after` follow them."""
-    table = Table(box=None, pad_edge=False, header_style="bold")
-    for word in words:
-        table.add_column(word, overflow="fold")
-    for name in numbers:
-        table.add_column(name, justify="right", overflow="fold")
-    for word in after:
-        table.add_column(word, overflow="fold")
-    return table
 
 
 def _numbers(found: PairedDifference) -> tuple[str, str, str, str]:

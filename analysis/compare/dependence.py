@@ -8,10 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from rich.table import Table
-
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.contrast import plain_table
 from minrl.analysis.compare.difference import written
 from minrl.analysis.compare.ranking import Ranked, are_single, ranking
 from minrl.analysis.measures.ends import STEADY
@@ -19,6 +16,7 @@ from minrl.analysis.measures.metric_words import is_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.slices import averaged_axes
+from minrl.core.text_table import TextTable
 from minrl.core.values import few
 
 # These show whether a difference moves. The final evaluation has no value at another budget, so its own noise would
@@ -73,7 +71,7 @@ def _size(ranked: Ranked) -> str:
     return f"{ranked.difference.effect:+.3f}{'*' if ranked.is_clear else ''}"
 
 
-def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Table]:
+def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[TextTable]:
     """One table for each axis that the comparisons average over: differences from `against` at each of its values.
 
     The last column counts the values at which a difference is significant. p-values are corrected for the number of
@@ -87,19 +85,15 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Tabl
         if not variants:
             continue
         words = next(each.difference.endpoint for at_one in ranked for each in at_one)
-        table = plain_table(
-            f"minus {against}", numbers=[f"{axis.rsplit('.', 1)[-1]} = {as_written(v)}" for v in values]
-        )
+        head = [f"minus {against}", *(f"{axis.rsplit('.', 1)[-1]} = {as_written(value)}" for value in values)]
         has_stars = not all(map(are_single, ranked))
         title = f"{words[:1].upper()}{words[1:]}, by {axis}{' (*: significant)' * has_stars}"
-        table.title, table.title_justify = title, "left"
-        if has_stars:
-            table.add_column("significant")
+        rows = []
         for variant in variants:
             cells = [at_one.get(variant) for at_one in found]
             count = _count([each for each in cells if each is not None])
-            table.add_row(variant, *map(_cell, cells), *[count] * has_stars)
-        tables.append(table)
+            rows.append([variant, *map(_cell, cells), *[count] * has_stars])
+        tables.append(TextTable(head + ["significant"] * has_stars, rows, f"l{'r' * len(values)}l", title))
     return tables
 
 

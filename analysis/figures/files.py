@@ -19,9 +19,9 @@ import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.page import PLOTLY, figure_page
-from minrl.core.escapes import to_csv
 from minrl.core.files import write_atomically
 from minrl.core.terminal import followed
+from minrl.core.text_table import to_csv
 
 NO_BROWSER = (
     "no pictures: no Chrome or Chromium found; install one with `apt-get install chromium` or `plotly_get_chrome`"

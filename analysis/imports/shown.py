@@ -4,37 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from rich.table import Table
-from rich.text import Text
-
 from minrl.analysis.imports.assemble import place_of
 from minrl.analysis.imports.study import Cell, Imported
+from minrl.core.text_table import TextTable
 from minrl.core.values import few
 
 MOST_SEEDS = 12  # columns; further seeds are only counted
 MOST_NAMES = 12
 
 
-def cells_table(cells: Sequence[Cell]) -> Table:
+def cells_table(cells: Sequence[Cell]) -> TextTable:
     """One row per variant, one column per seed, with the last step of each run."""
     seeds = sorted({cell.seed for cell in cells})
-    table = Table(box=None, pad_edge=False, header_style="bold")
     if all(cell.is_alone for cell in cells):
-        table.add_column("variant")
-        table.add_column("last step", justify="right")
-        for cell in cells:
-            table.add_row(Text(cell.point), str(cell.run.last_step))
-        return table
-    table.add_column("last step")
-    for seed in seeds[:MOST_SEEDS]:
-        table.add_column(f"seed {seed}", justify="right")
-    if len(seeds) > MOST_SEEDS:
-        table.add_column("further seeds", justify="right")
+        return TextTable(["variant", "last step"], [(cell.point, cell.run.last_step) for cell in cells], "lr")
+    shown, further = seeds[:MOST_SEEDS], set(seeds[MOST_SEEDS:])
+    rows = []
     for variant, found in place_of(cells).items():
-        steps = [str(found[seed].run.last_step) if seed in found else "-" for seed in seeds[:MOST_SEEDS]]
-        more = [str(len(set(found) & set(seeds[MOST_SEEDS:])))] if len(seeds) > MOST_SEEDS else []
-        table.add_row(Text(variant), *steps, *more)
-    return table
+        steps = [str(found[seed].run.last_step) if seed in found else "-" for seed in shown]
+        rows.append([variant, *steps, *[str(len(set(found) & further))] * bool(further)])
+    return TextTable(["last step", *(f"seed {seed}" for seed in shown), *["further seeds"] * bool(further)], rows, "lr")
 
 
 def metric_lines(study: Imported) -> Iterator[str]:

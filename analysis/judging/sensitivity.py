@@ -6,15 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from rich.table import Table
-
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison
 from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.sentences import holds_at
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.contrast import plain_table
 from minrl.analysis.compare.dependence import by_value
 from minrl.analysis.runs.frames import as_written
+from minrl.core.text_table import TextTable
 
 __all__ = ["at_value", "by_value", "depends_on", "values_tables", "with_values"]
 
@@ -42,7 +40,7 @@ def with_values(verdict: ClaimVerdict, axis: str, found: Sequence[tuple[Any, Cla
     return replace(verdict, by_value={**verdict.by_value, axis: tested})
 
 
-def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> list[Table]:
+def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> list[TextTable]:
     """One table for each axis on which verdicts depend: those at each value, and at how many of them a claim holds."""
     tables = []
     for axis in dict.fromkeys(axis for verdict in verdicts for axis in verdict.by_value):
@@ -54,10 +52,10 @@ def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> lis
         values = list(dict.fromkeys(value for _, found in shown for value in found))
         usual = as_written(catalogue.reference[axis]) if axis in catalogue.reference else None
         used = usual if usual in values else "means"
-        table = plain_table("claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at")
-        table.title, table.title_justify = f"Verdicts that change with {axis} (above: {used}):", "left"
+        head = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
+        rows = []
         for claim, found in shown:
             cells = [label(found[value], claim) if value in found else "-" for value in values]
-            table.add_row(str(claim.id), *cells, holds_at(found))
-        tables.append(table)
+            rows.append([str(claim.id), *cells, holds_at(found)])
+        tables.append(TextTable(head, rows, title=f"Verdicts that change with {axis} (above: {used}):"))
     return tables

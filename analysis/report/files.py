@@ -24,8 +24,9 @@ from minrl.analysis.report.page import page
 from minrl.analysis.runs.names import columns_of
 from minrl.analysis.statistics.forecast import MORE
 from minrl.analysis.statistics.means import as_float
-from minrl.core.escapes import for_markdown, to_csv
+from minrl.core.escapes import for_markdown
 from minrl.core.files import write_atomically
+from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
 
 CHANCES = {f"chance_{more}": more for more in MORE}  # of a verdict with this many new seeds
 VERDICT_COLUMNS = [
@@ -271,18 +272,16 @@ def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Pa
 # Renders the claims table as GitHub-flavoured Markdown, for documents and issues.
 
 
-HEAD = ("#", "Claim", "{}", "Test: difference (95% interval)", "Corrected p", HEADING.capitalize())
-
-
 def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     """The models and tasks of the runs, one row per claim with all of its tests, then what undecided claims show."""
     of = all_of(verdicts)
     above = filter(None, (of and f"Runs of {of}.", confirming(verdicts)))
-    head = f"| {' | '.join(HEAD)} |\n{'|---' * len(HEAD)}|".format(heading(verdicts).capitalize())
+    head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
+    table = TextTable([*head, HEADING.capitalize()], [*map(_row, verdicts)])
     undecided = [
         f"- Claim {each.claim.id}: {prose(found(each))}" for each in verdicts if each.status is ClaimStatus.undecided
     ]
-    return "\n\n".join(filter(None, [*above, "\n".join([head, *map(_row, verdicts)]), "\n".join(undecided)])) + "\n"
+    return "\n\n".join(filter(None, [*above, table.markdown(), "\n".join(undecided)])) + "\n"
 
 
 def prose(text: str) -> str:
@@ -291,21 +290,19 @@ def prose(text: str) -> str:
     return " ".join(filter(None, (part if place % 2 else for_markdown(part) for place, part in enumerate(parts))))
 
 
-def _row(verdict: ClaimVerdict) -> str:
-    tests = "<br>".join(_test(finding) for finding in verdict.findings if finding.n)
-    tests += "".join(f"<br>{for_markdown(each)}" for each in (verdict.marks, *unusual(verdict)) if tests and each)
-    shown = ", ".join(filter(None, (f"**{verdict.label}**", progress(verdict))))
-    cells = (
-        verdict.claim.id,
-        for_markdown(verdict.claim.statement),
-        shown,
-        tests or "-",
-        p_value(verdict.p),
-        cell(verdict),
-    )
-    return f"| {' | '.join(map(str, cells))} |"
+def with_commands(text: str) -> Cell:
+    """The same for the cell of a table."""
+    parts = re.split("`(minrl [^`\n]+)`", text)
+    return tuple(Styled(part, "code") if place % 2 else part for place, part in enumerate(parts))
+
+
+def _row(verdict: ClaimVerdict) -> list[Cell]:
+    lines = [_test(finding) for finding in verdict.findings if finding.n]
+    lines += [each for each in (verdict.marks, *unusual(verdict)) if lines and each]
+    tests: list[str | Styled] = [part for line in lines for part in (BREAK, line)][1:]
+    shown = (Styled(verdict.label, "bold"), f", {done}" if (done := progress(verdict)) else "")
+    return [verdict.claim.id, verdict.claim.statement, shown, tuple(tests) or "-", p_value(verdict.p), cell(verdict)]
 
 
 def _test(finding: Finding) -> str:
-    words = for_markdown(finding.comparison.words)
-    return f"{words}: {number(finding.effect, finding, signed=True)} ({interval(finding)})"
+    return f"{finding.comparison.words}: {number(finding.effect, finding, signed=True)} ({interval(finding)})"

@@ -8,8 +8,10 @@ from html import escape
 from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import all_of, heading
 from minrl.analysis.judging.literature import Judged, Statement, disagreements
+from minrl.analysis.report.files import with_commands
 from minrl.analysis.report.page import PAGE_STYLE, STYLE, badge, count_verdicts, prose
 from minrl.analysis.runs.tuning import TUNED
+from minrl.core.text_table import Cell, Styled, TextTable
 
 TITLE = "Papers' claims, and these runs"
 OWN_STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size: 12px; }"
@@ -34,15 +36,21 @@ def literature_markdown(judged: Mapping[str, Judged]) -> str:
     column = _heading(judged).capitalize()
     lines = [f"# {TITLE}", "", _told(judged), "", f"## {DISAGREE}"]
     for question, statements in disagreements(judged).items():
-        lines += ["", f"### {question}", "", f"| Claim | Paper | {column} |", "|---|---|---|"]
-        lines += [f"| {s.claim.statement} | {s.claim.paper} | {s.label}{_progress(s)}{_mark(s)} |" for s in statements]
+        rows: list[list[Cell]] = [
+            [s.claim.statement, s.claim.paper, f"{s.label}{_progress(s)}{_mark(s)}"] for s in statements
+        ]
+        lines += ["", f"### {question}", "", TextTable(["Claim", "Paper", column], rows).markdown()]
     for each in judged.values():
         lines += ["", f"## {each.catalogue.title}", "", _paper(each), ""]
-        lines += [f"| Claim | {column} | Difference |", "|---|---|---|"]
-        lines += [
-            f"| {s.claim.statement} ({s.claim.where}) | **{s.label}**{_progress(s)}{_mark(s)} | {s.said} |"
+        rows = [
+            [
+                f"{s.claim.statement} ({s.claim.where})",
+                (Styled(s.label, "bold"), _progress(s), _mark(s)),
+                with_commands(s.said),
+            ]
             for s in each.statements.values()
         ]
+        lines.append(TextTable(["Claim", column, "Difference"], rows).markdown())
         lines += [line for commands in _commands(each) for line in ("", f"`{commands}`")]
     return "\n".join(lines) + "\n"
 

@@ -33,6 +33,7 @@ from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counte
 from minrl.analysis.compare.accounts import merged
 from minrl.analysis.runs.replicates import seed_range
 from minrl.core.durations import rough_duration
+from minrl.core.text_table import TextTable
 from minrl.core.values import plural
 
 WIDE = 120  # columns of a terminal that leave space for p-values
@@ -138,13 +139,12 @@ def _next_steps(verdicts: Sequence[ClaimVerdict], width: int) -> Iterator[Render
 def _chances(outlooks: Mapping[int, Outlook], units: str) -> RenderableType:
     """One row for each number of new seeds, and one column for each claim."""
     first = next(iter(outlooks.values()))
-    table = Table(box=None, padding=(0, 0, 0, 2), header_style="bold")
-    for name in (units, *(["time"] if first.seconds else []), *(f"claim {n}" for n in outlooks)):
-        table.add_column(name, justify="right")
+    head = [units, *(["time"] if first.seconds else []), *(f"claim {n}" for n in outlooks)]
+    rows = []
     for more in first.chances:
         time = [rough_duration(first.seconds * more)] if first.seconds else []
-        table.add_row(str(more), *time, *(chances.percent(each.chances[more]) for each in outlooks.values()))
-    return table
+        rows.append([str(more), *time, *(chances.percent(each.chances[more]) for each in outlooks.values())])
+    return Padding.indent(TextTable(head, rows, "r"), 2)
 
 
 def _commands(verdict: ClaimVerdict) -> Iterator[RenderableType]:

@@ -18,8 +18,9 @@ from minrl.analysis.statistics.means import MANY_BASES
 from minrl.analysis.tables.benchmarks import as_text, benchmark_differences
 from minrl.analysis.tables.levels import final_table
 from minrl.core.escapes import for_markdown
+from minrl.core.text_table import TextTable
 
-__all__ = ["final_markdown", "final_table", "heading_lines", "markdown_row", "paper_markdown", "with_names"]
+__all__ = ["final_markdown", "final_table", "heading_lines", "paper_markdown", "with_names"]
 
 
 def with_names(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
@@ -41,9 +42,7 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
     is_tested = benchmarks(runs) and not is_tuning(runs)
     text = as_text(table, runs, benchmark_differences(Comparisons([runs], checks=False), against) if is_tested else {})
     lines = heading_lines(runs, "scores at the end" if is_imported(runs) else "held-out accuracy at the end")
-    head = [*map(for_markdown, text.head)] if is_imported(runs) else text.head
-    lines += [markdown_row(head), "|---" * len(head) + "|"]
-    lines += [markdown_row([for_markdown(name), *map(str.strip, cells)]) for name, *cells in text.rows]
+    lines.append(TextTable(text.head, text.rows, "lr").markdown())
     lines += ["", for_markdown(text.note) if is_imported(runs) else f"Share correct. {text.note}"]
     lines += [for_markdown(f"{line}.") for line in remarks(runs, against)]
     several = bases(runs)
@@ -62,12 +61,9 @@ def heading_lines(runs: Runs, title: str) -> list[str]:
 
 def paper_markdown() -> str:
     """The paper's table 1 as shares. It has one run per method, so no intervals."""
-    lines = [f"## The paper's table 1 ({ARXIV}): average@16, one run a method", ""]
-    lines += [markdown_row(["model", "method", *TABLE_1_SETS.values()]), "|---" * (len(TABLE_1_SETS) + 2) + "|"]
-    for row in table_1().to_dict("records"):
-        lines.append(markdown_row([row["model"], row["method"], *(f"{row[name]:.3f}" for name in TABLE_1_SETS)]))
-    return "\n".join(lines) + "\n"
-
-
-def markdown_row(cells: list[str]) -> str:
-    return "| " + " | ".join(cells) + " |"
+    rows = [
+        [row["model"], row["method"], *(f"{row[name]:.3f}" for name in TABLE_1_SETS)]
+        for row in table_1().to_dict("records")
+    ]
+    table = TextTable(["model", "method", *TABLE_1_SETS.values()], rows, "llr")
+    return f"## The paper's table 1 ({ARXIV}): average@16, one run a method\n\n{table.markdown()}\n"

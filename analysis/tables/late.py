@@ -21,6 +21,7 @@ from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases
 from minrl.analysis.statistics.estimators import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import for_markdown
+from minrl.core.text_table import TextTable
 
 
 def late_means(runs: Runs, key: str) -> pd.DataFrame:
@@ -43,13 +44,13 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
 
 def to_markdown(table: pd.DataFrame, digits: int = 3, marked: Mapping[str, str] | None = None) -> str:
     """The table as GitHub-flavoured Markdown, with dashes for missing values. marked: a remark for some points."""
-    lines = ["| variant | " + " | ".join(map(str, table.columns)) + " |", "|---" * (len(table.columns) + 1) + "|"]
+    rows = []
     scale = scale_of(table.to_numpy().ravel(), is_score=False)
     for name, row in table.iterrows():
         cells = [number(value, scale if scale < TINY or scale >= LARGE else 1.0, digits) for value in row]
         mark = f" ({marked[str(name)]})" if marked and name in marked else ""
-        lines.append(f"| {for_markdown(str(name))}{mark} | " + " | ".join(cells) + " |")
-    return "\n".join(lines)
+        rows.append([f"{name}{mark}", *cells])
+    return TextTable(["variant", *map(str, table.columns)], rows, "lr").markdown()
 
 
 def headline_metrics(runs: Runs) -> dict[str, str]:

@@ -11,8 +11,8 @@ from minrl.analysis.figures.spread import FEWEST, spreads
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.tables.final import heading_lines, markdown_row
-from minrl.core.escapes import for_markdown
+from minrl.analysis.tables.final import heading_lines
+from minrl.core.text_table import TextTable
 
 MOST_STEPS = 8  # columns; seed_spread.csv has all steps
 
@@ -26,12 +26,12 @@ def spread_markdown(runs: Runs) -> str | None:
     shown = np.linspace(0, len(table.columns) - 1, min(len(table.columns), MOST_STEPS)).round().astype(int)
     table, seeds = table.iloc[:, shown], found.groupby("point")["seeds"].agg(["min", "max"])
     lines = heading_lines(runs, "standard deviation of held-out accuracy between seeds")
-    lines += [markdown_row(["method", *(f"step {step:.0f}" for step in table.columns), "runs"])]
-    lines += ["|---" * (len(table.columns) + 2) + "|"]
+    rows = []
     for point, look in looks(runs.points).items():
         if point in table.index:
             cells = ["-" if math.isnan(sd) else f"{sd:.3f}" for sd in table.loc[point].to_numpy()]
             count = "-".join(map(str, dict.fromkeys(seeds.loc[point])))
-            lines.append(markdown_row([for_markdown(look.name), *cells, count]))
+            rows.append([look.name, *cells, count])
+    lines.append(TextTable(["method", *(f"step {step:.0f}" for step in table.columns), "runs"], rows, "lr").markdown())
     lines += ["", f"It includes the noise of sampling the responses. A dash: fewer than {FEWEST} runs have this step."]
     return "\n".join(lines) + "\n"

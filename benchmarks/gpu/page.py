@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 from benchmarks.machine import read_machine
+from minrl.core.text_table import TextTable
 
 TITLES = {
     "tests": "Tests marked `gpu`",
@@ -43,13 +44,12 @@ def text(folder: Path, on_card: bool) -> str:
 
 def section(title: str, kept: Path, outcome: dict[str, str]) -> str:
     rows = json.loads(kept.read_text()) if kept.is_file() else []
-    lines = ["| what | value | unit |", "| --- | --- | --- |"] if rows else []
-    lines += [f"| {_plain(what)} | {_plain(value)} | {_plain(unit)} |" for what, value, unit in rows]
+    table = TextTable(["what", "value", "unit"], [[*map(_plain, row)] for row in rows]).markdown() if rows else ""
     told = "" if outcome["state"] == "ended" else f"{outcome['state'].capitalize()}: {outcome['said'] or 'no words'}."
-    return "\n\n".join(each for each in (f"## {title}", told, "\n".join(lines)) if each)
+    return "\n\n".join(each for each in (f"## {title}", told, table) if each)
 
 
 def _plain(value: float | str) -> str:
     if isinstance(value, str):
-        return value.replace("|", "/")
+        return value
     return f"{value:,.0f}" if value >= 1000 or value == int(value) else f"{value:.3g}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,10 +10,9 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.result_options import write_figures
 from minrl.core.escapes import for_markdown
 from minrl.core.files import write_atomically
+from minrl.core.text_table import TextTable
 
 if TYPE_CHECKING:
-    from rich.table import Table
-
     from minrl.analysis.compare.beside import Column
     from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.ranking import Ranked
@@ -60,8 +58,8 @@ def print_all(
     from minrl.analysis.compare.beside import beside, beside_frame, beside_tables, findings, note, run_notes
     from minrl.analysis.compare.dependence import changes
     from minrl.analysis.measures.benchmarks import MEAN
-    from minrl.core.escapes import to_csv
     from minrl.core.terminal import open_console
+    from minrl.core.text_table import to_csv
 
     found = beside(comparisons, against, metrics)
     names = {variant: variant for variant in comparisons.variants}
@@ -88,7 +86,7 @@ def print_all(
     console.print()
     if has_benchmarks and not is_first:
         _print_benchmarks(comparisons, against, markdown, found)
-    _by_value(comparisons, against, found[0].endpoint)
+    _by_value(comparisons, against, found[0].endpoint, markdown)
     _print_noise(comparisons, [each.difference.of for each in found[0].ranked if each.difference.is_tested], against)
     if csv is not None:
         write_atomically(csv, to_csv(beside_frame(found)))
@@ -98,7 +96,6 @@ def print_all(
 def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[Column]) -> None:
     """Every variant on every benchmark. It names the runs that the table of `columns` does not name."""
     from minrl.analysis.compare.beside import run_notes
-    from minrl.analysis.compare.contrast import plain_table
     from minrl.analysis.tables.benchmarks import as_text, benchmark_differences, benchmark_notes, benchmark_table
     from minrl.core.terminal import open_console
 
@@ -107,10 +104,8 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
     console = open_console(highlight=False)
     width = console.width - 1 if console.is_terminal and not markdown else 100 * WIDEST if markdown else WIDEST
     for part in _parts([text.head, *text.rows], width):
-        table = plain_table(text.head[0], numbers=[text.head[at] for at in part])
-        for row in text.rows:
-            table.add_row(row[0], *(row[at] for at in part))
-        _print(table, markdown)
+        head, *rows = ([line[at] for at in (0, *part)] for line in (text.head, *text.rows))
+        _print(TextTable(head, rows, "lr"), markdown)
         console.print()
     is_named = any(column.family > 1 for column in columns)
     lines = [] if is_named else [line for line in benchmark_notes(found) if line not in run_notes(columns)]
@@ -131,7 +126,7 @@ def _parts(rows: Sequence[Sequence[str]], width: int) -> list[list[int]]:
     return parts
 
 
-def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[Table]:
+def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[TextTable]:
     """As few tables as possible that fit `width`."""
     from minrl.analysis.compare.beside import beside_tables
     from minrl.core.terminal import open_console
@@ -191,7 +186,7 @@ def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png
     _say(f"\n{note([*found.values()])}", markdown, "dim")
     _print_not_shown(comparisons, [*found], markdown)
     console.print()
-    _by_value(comparisons, against, next(iter(found)))
+    _by_value(comparisons, against, next(iter(found)), markdown)
     _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
     write_figures([drawing], folder, png=png)
 
@@ -203,12 +198,13 @@ def _print_next_step(comparisons: Comparisons, ranked: Sequence[Ranked], markdow
         _say(line, markdown)
 
 
-def _by_value(comparisons: Comparisons, against: str, endpoint: str) -> None:
+def _by_value(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
     from minrl.analysis.compare.dependence import by_value
     from minrl.core.terminal import open_console
 
     for table in by_value(comparisons, against, endpoint):
-        open_console(highlight=False).print(table, "", sep="\n")
+        _print(table, markdown)
+        open_console().print()
 
 
 def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
@@ -225,30 +221,14 @@ def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> N
         open_console(highlight=False).print(line)
 
 
-def _print(table: Table, markdown: bool) -> None:
-    from rich import box
-    from rich.table import Table
-
+def _print(table: TextTable, markdown: bool) -> None:
     from minrl.core.terminal import open_console
 
-    if markdown:
-        escaped = Table(box=box.MARKDOWN, header_style=table.header_style)
-        for column in table.columns:
-            escaped.add_column(_as_markdown(str(column.header)), justify=column.justify)
-        for row in zip(*(column.cells for column in table.columns), strict=True):
-            escaped.add_row(*(_as_markdown(str(cell)) for cell in row))
-        table = escaped
     console = open_console()
-    is_fitted = console.is_terminal and not markdown
-    (console if is_fitted else open_console(width=100 * WIDEST if markdown else WIDEST)).print(table)
-
-
-def _as_markdown(cell: str) -> str:
-    """A cell in which names stay text. The star of a difference, or the space in its place, stays as it is."""
-    text = (
-        cell.removesuffix(" *").rstrip() if re.match(r"[-+]?\d[\d.e+-]*(?: ± [\d.e+-]+)?(?: \*| *)$|- ", cell) else cell
-    )
-    return for_markdown(text) + cell[len(text) :]
+    if markdown:
+        console.print(f"\n{table.markdown(padded=True)}\n", soft_wrap=True, highlight=False)
+    else:
+        (console if console.is_terminal else open_console(width=WIDEST)).print(table)
 
 
 def _say(text: str, markdown: bool, style: str = "") -> None:

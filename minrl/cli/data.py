@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from minrl.cli.options import command_group
+from minrl.core.text_table import TextTable
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -116,7 +117,6 @@ def prepare_command(
 
 
 def _show(console: Console, manifest: dict[str, object], out: Path) -> None:
-    from rich.table import Table
 
     from minrl.trainer.prepare.counts import DOUBTFUL, Counts, reasons, shown
     from minrl.trainer.prepare.sets import DATA_SETS
@@ -127,12 +127,8 @@ def _show(console: Console, manifest: dict[str, object], out: Path) -> None:
     rows = {"read": counts.read, **reasons(counts), "kept": counts.kept}
     if counts.doubtful:
         rows[DOUBTFUL] = counts.doubtful
-    table = Table(title=f"{manifest['set']} from {manifest['source']}", title_justify="left", show_header=False)
-    table.add_column()
-    table.add_column(justify="right")
-    for reason, number in rows.items():
-        table.add_row(reason, f"{number:,}")
-    console.print(table)
+    lines = [(reason, f"{number:,}") for reason, number in rows.items()]
+    console.print(TextTable(["", ""], lines, "lr", f"{manifest['set']} from {manifest['source']}", framed=True))
     named = manifest["rows"]
     assert isinstance(named, dict)
     for row in named.get("unparsable_gold", [])[:MOST_NAMED]:

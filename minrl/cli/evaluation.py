@@ -12,10 +12,10 @@ import torch
 from rich.console import Console
 from rich.console import Group as Shown
 from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
-from rich.table import Table
 from rich.text import Text
 
 from minrl.core.durations import clock
+from minrl.core.text_table import TextTable
 from minrl.trainer.config.device import on_gpu
 from minrl.trainer.config.sampling import PLAIN, evaluation_sampling
 from minrl.trainer.evaluation.measures import ALL, Measures
@@ -194,13 +194,12 @@ def _named_rows(by: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]
 
 def _table(title: str, columns: Sequence[str], lines: Sequence[tuple[str, Sequence[str]]]) -> Shown:
     """A table without a frame, which would need too much width. Numbers are never cut, and long names wrap."""
-    table = Table(box=None, pad_edge=False, header_style="bold")
     headings = [_folded(column, [cells[number] for _, cells in lines]) for number, column in enumerate(columns)]
-    table.add_column("", max_width=max(12, WIDTH - sum(width + 2 for _, width in headings)), overflow="fold")
-    for heading, _ in headings:
-        table.add_column(heading, justify="right", no_wrap=True)
-    for label, cells in lines:
-        table.add_row(Text(label), *cells)
+    head = ["", *(heading for heading, _ in headings)]
+    table = TextTable(head, [(label, *cells) for label, cells in lines], "lr").terminal()
+    table.columns[0].max_width = max(12, WIDTH - sum(width + 2 for _, width in headings))
+    for column in table.columns[1:]:
+        column.no_wrap = True
     return Shown(Text(f"\n{title}", "italic"), table)
 
 

@@ -220,8 +220,8 @@ def _write(
     from minrl.analysis.tables.final import final_markdown, final_table, with_names
     from minrl.analysis.tables.late import late_report
     from minrl.analysis.tables.spread import spread_markdown
-    from minrl.core.escapes import to_csv
     from minrl.core.files import write_atomically
+    from minrl.core.text_table import to_csv
 
     pictures = pictures if pictures and browser() is not None else []
     files = write_drawings(drawings, folder, "" if x is XAxis.step else f"_by_{x}", pictures, width)

@@ -8,9 +8,8 @@ from functools import partial
 from pathlib import Path
 
 from rich.console import Console
-from rich.table import Table
-from rich.text import Text
 
+from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.sweeps.ledger import CachedLedger, TrialRow, read_ledger
 from minrl.sweeps.plan import read_plan
 from minrl.sweeps.progress.history import history
@@ -23,11 +22,11 @@ from minrl.sweeps.storage.shared_folder import SharedFolder
 
 def print_sweeps(runs_dir: Path, console: Console) -> None:
     """Prints all sweeps, newest first, with their purpose and notes."""
-    table = Table("submitted", "sweep", "trials", "notes", box=None, pad_edge=False, padding=(0, 2, 0, 0))
+    rows: list[list[Cell]] = []
     for past in history(runs_dir):
-        trials = Text(past.problem, "red") if past.problem else Text(count_states(past.rows))
-        table.add_row(past.date, Text(past.name), trials, Text("\n".join(filter(None, [past.about, *past.notes]))))
-    console.print(table)
+        trials = Styled(past.problem, "red") if past.problem else count_states(past.rows)
+        rows.append([past.date, past.name, trials, "\n".join(filter(None, [past.about, *past.notes]))])
+    console.print(TextTable(["submitted", "sweep", "trials", "notes"], rows))
 
 
 def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:

@@ -8,39 +8,28 @@ from __future__ import annotations
 import html
 import re
 import zlib
-from typing import TYPE_CHECKING
 
 from minrl.core.terminal import escape_controls
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 LONGEST_LABEL = 60  # characters of a label in a figure
 LONGEST_FILE_NAME = 200  # bytes; file systems allow 255
 _NOT_IN_A_FILE_NAME = re.compile(r"^[.-]|[^\w .,+=()%:#-]")
+# Underscores within a word, and backslashes before a letter, are no markup.
+_MARKDOWN = re.compile(r"[|\[\]`*~]|\\(?![^\W_])|(?<![^\W_])_|_(?![^\W_])")
 _FORMULA = re.compile(r"[=+\-@\t\r]")
 _NUMBER = re.compile(r"[-+]?(?:\d[\d.,]*|\.\d+)(?:[eE][-+]?\d+)?%?")
 
 
 def for_markdown(text: str) -> str:
-    """Text for a table cell, which cannot end the cell and contains no HTML or links."""
+    """Text for a table cell or a line. It cannot end the cell, and has no markup or control characters."""
     plain = html.escape(" ".join(text.split()), quote=False)
-    return re.sub(r"([|\[\]`*])", r"\\\1", plain)
+    return escape_controls(_MARKDOWN.sub(r"\\\g<0>", plain))
 
 
 def for_spreadsheet(value: object) -> object:
     """The value with an apostrophe before text that a spreadsheet would take for a formula. Numbers stay numbers."""
     is_formula = isinstance(value, str) and _FORMULA.match(value) and not _NUMBER.fullmatch(value)
     return f"'{value}" if is_formula else value
-
-
-def to_csv(table: pd.DataFrame) -> str:
-    """The table as CSV that is safe to open in any spreadsheet."""
-    guarded = table.rename(columns=for_spreadsheet)
-    for place, column in enumerate(table.columns):
-        if table.dtypes.iloc[place].kind not in "biufcmM":
-            guarded.isetitem(place, list(map(for_spreadsheet, table[column])))
-    return str(guarded.to_csv(index=False))
 
 
 def for_chat(text: str) -> str:

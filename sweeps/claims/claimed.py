@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from rich.console import Console
-from rich.table import Table
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim
 from minrl.analysis.claims.reading import find_claims, load_claims
@@ -22,6 +21,7 @@ from minrl.analysis.runs.pool import pool
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.untrained import MARK
 from minrl.core.errors import ConfigError
+from minrl.core.text_table import TextTable
 from minrl.sweeps.estimate.needs import describe_cost
 from minrl.sweeps.plan import Trial, describe, expand
 from minrl.sweeps.reuse.sharing import finished
@@ -51,10 +51,8 @@ def print_asked(given: str, sweeps: Sequence[str], runs_dir: Path, console: Cons
         raise ConfigError(f"{path}: no claim names its sweeps: add `sweeps: [...]`, or name sweep files before --check")
     plans = {spec.name: (spec, expand(spec, missing=[], runs_dir=runs_dir)) for spec in _specs(named)}
     found = asked(catalogue, [_planned(*plan) for plan in plans.values()], str(path))
-    table = Table("claim", "", "trials", "units", title=catalogue.title, title_justify="left")
-    for each in found:
-        table.add_row(str(each.claim.id), each.claim.statement, str(len(each.trials)), str(each.units))
-    console.print(table)
+    rows = [(each.claim.id, each.claim.statement, len(each.trials), each.units) for each in found]
+    console.print(TextTable(["claim", "", "trials", "units"], rows, title=catalogue.title, framed=True))
     trials = {trial.identity.trial_id: trial for _, plan in plans.values() for trial in plan}
     needed = {name: trials[name] for each in found for name in sorted(each.trials)}
     done = finished(list(needed.values()), runs_dir)

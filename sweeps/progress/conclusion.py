@@ -15,6 +15,7 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.core.commands import command
+from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.plan import Trial, differences
 from minrl.sweeps.progress.late import HELD_OUT, Late, late_means
@@ -190,14 +191,14 @@ def _table(late: Late, marks: Mapping[str, str]) -> list[str]:
     logged = {key: None for metrics in late.values() for key in metrics}
     headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}") for key in logged]
     rows = [_row(point, metrics, list(logged), marks.get(point)) for point, metrics in late.items()]
-    head = ["variant", "seeds", *map(plain, headings)]
-    return [f"| {' | '.join(head)} |", "|---" + "|---:" * (len(head) - 1) + "|", *_fitting(rows)]
+    head, rule, *lines = TextTable(["variant", "seeds", *headings], rows, "lr").markdown().split("\n")
+    return [head, rule, *_fitting(lines)]
 
 
-def _row(point: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None) -> str:
+def _row(point: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None) -> list[Cell]:
     seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
     cells = [f"{statistics.fmean(metrics[key]):.3f}" if key in metrics else "-" for key in logged]
-    return f"| {' | '.join([plain(point), seeds, *cells])} |"
+    return [Styled(plain(point), "markdown"), seeds, *cells]  # `plain` also prevents mentions and bare links
 
 
 def _differences(differing: Mapping[str, Mapping[str, str]]) -> list[str]:

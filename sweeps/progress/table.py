@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rich.console import Console
-from rich.table import Table
 from rich.text import Text
 
 from minrl.core import keys
 from minrl.core.durations import duration
+from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.core.values import few
 from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.progress.late import HELD_OUT, SHOWN, late_means
@@ -24,24 +24,23 @@ LONG_STEP_S = 10.0  # after this time in a step, a running trial is shown with i
 NAMED = 4  # maximum number of trials that are described individually
 
 
-def trial_table(rows: Sequence[TrialRow]) -> Table:
+def trial_table(rows: Sequence[TrialRow]) -> TextTable:
     """One row per trial: state, step, the newest accuracy, entropy and KL, and the time left."""
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
-    table.add_column("\nvariant", overflow="fold")
-    for column in ("\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"):
-        table.add_column(column, justify="left" if column == "\nstate" else "right")
+    head = ["\nvariant", "\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"]
     if any(row.standing is TrialState.running for row in rows):
-        table.add_column("\ntime left", justify="right")
-    for row in rows:
-        table.add_row(
-            Text(row.label),
-            str(row.seed),
-            Text(_state(row), COLOURS.get(row.standing, "dim")),
+        head.append("\ntime left")
+    lines: list[list[Cell]] = [
+        [
+            row.label,
+            row.seed,
+            Styled(_state(row), COLOURS.get(row.standing, "dim")),
             row.progress,
             *(metric(row.metrics.get(key)) for key in SHOWN),
             *([duration(row.seconds_left)] if row.standing is TrialState.running else []),
-        )
-    return table
+        ]
+        for row in rows
+    ]
+    return TextTable(head, lines, "lrlr")
 
 
 def _state(row: TrialRow) -> str:
@@ -68,32 +67,27 @@ class Outcome:
     marks: Mapping[str, str] = field(default_factory=dict)
 
 
-def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> Table:
+def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> TextTable:
     """One row per variant: means over finished seeds of held-out accuracy before and after, entropy and KL."""
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
-    table.add_column("\nvariant", overflow="fold")
-    columns: list[str | Text] = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
+    numbers = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
     if outcome is not None:
-        columns.insert(3, Text(f"minus\n{outcome.against}"))
-    for column in columns:
-        table.add_column(column, justify="right")
+        numbers.insert(3, f"minus\n{outcome.against}")
     marks = {**not_done(rows), **(outcome.marks if outcome else {})}
-    if marks:
-        table.add_column("\nruns")
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
         by_label[row.label] += [row] if row.standing in FINISHED else []
     late = late_means(rows) if outcome is None else {}
     is_final = all(_is_evaluated(row) for ended in by_label.values() for row in ended)
+    lines = []
     for label, ended in by_label.items():
         if outcome is None:
             values = [*map(metric, _levels(ended, late.get(label, {}), is_final))]
         else:
             accuracy, *others = map(metric, outcome.levels.get(label, [None] * len(SHOWN)))
             values = [accuracy, outcome.differences.get(label, ""), *others]
-        mark = [Text(marks.get(label, ""))] if marks else []
-        table.add_row(Text(label), str(len(ended)), metric(mean(map(_before, ended))), *values, *mark)
-    return table
+        mark = [marks.get(label, "")] if marks else []
+        lines.append([label, str(len(ended)), metric(mean(map(_before, ended))), *values, *mark])
+    return TextTable(["\nvariant", *numbers, *["\nruns"] * bool(marks)], lines, f"l{'r' * len(numbers)}l")
 
 
 def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
@@ -129,10 +123,7 @@ def print_differences(by_variant: Mapping[str, Mapping[str, str]], console: Cons
         return
     console.print("settings that differ", style="italic")
     if console.is_terminal:
-        table = Table.grid(padding=(0, 2, 0, 0))
-        for label, own in told.items():
-            table.add_row("", Text(label), Text(own or "-"))
-        console.print(table)
+        console.print(TextTable(["", "", ""], [("", label, own or "-") for label, own in told.items()]))
         return
     width = max(map(len, told))
     for label, own in told.items():  # files get complete lines

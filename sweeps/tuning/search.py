@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from rich.console import Console
-from rich.table import Table
 from rich.text import Text
 
 from minrl.analysis.measures.benchmarks import MEAN
@@ -28,6 +27,7 @@ from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
+from minrl.core.text_table import TextTable
 from minrl.core.values import plural, written
 from minrl.sweeps.ledger import FINISHED
 from minrl.sweeps.plan import as_override, expand, read_plan
@@ -125,13 +125,9 @@ def _is_valid(spec: SweepSpec) -> bool:
 def _print_chosen(
     grid: Grid, chosen: Mapping[str, Point], means: Mapping[str, Mapping[Point, float]], console: Console
 ) -> None:
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
-    for heading in ("variant", *(f"best {key}" for key in grid), "accuracy"):
-        table.add_column(Text(heading), justify="left" if heading == "variant" else "right", overflow="fold")
-    for variant, point in chosen.items():
-        table.add_row(Text(variant), *map(written, point), f"{means[variant][point]:.3f}")
+    rows = [(variant, *map(written, point), f"{means[variant][point]:.3f}") for variant, point in chosen.items()]
     console.print()
-    console.print(table)
+    console.print(TextTable(["variant", *(f"best {key}" for key in grid), "accuracy"], rows, "lr"))
     for place, (key, values) in enumerate(grid.items()):
         if ends := [variant for variant, point in chosen.items() if values.is_end(point[place])]:
             told = f"{key} of {', '.join(ends)} is still at an end of the grid: a better value may be beyond it"

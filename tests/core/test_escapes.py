@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import io
-
-import pandas as pd
 import pytest
 
-from minrl.core.escapes import for_chat, for_figure, for_markdown, for_spreadsheet, to_csv
+from minrl.core.escapes import for_chat, for_figure, for_markdown, for_spreadsheet
 
 
 @pytest.mark.parametrize(
@@ -34,9 +31,6 @@ def test_text_is_no_formula_in_a_spreadsheet_and_numbers_stay_numbers() -> None:
         "+1.5e-3": "+1.5e-3",
     }
     assert {value: for_spreadsheet(value) for value in values} == values
-    table = pd.DataFrame({"=x": [-1.5, 2.0], "variant": ["+3-1", "grpo"]})
-    found = pd.read_csv(io.StringIO(to_csv(table)))
-    assert found.to_dict("list") == {"'=x": [-1.5, 2.0], "variant": ["'+3-1", "grpo"]}
 
 
 def test_a_message_to_a_chat_calls_nobody_and_holds_no_control_character() -> None:

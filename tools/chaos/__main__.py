@@ -24,6 +24,7 @@ from itertools import count, cycle, islice
 from pathlib import Path
 
 from benchmarks.machine import this_machine
+from minrl.core.text_table import Cell, Styled, TextTable
 from tests.command import SERVER
 from tools.chaos.kinds import KINDS, available
 from tools.chaos.rounds import ENDS, WRONG, one_round, prepare
@@ -33,12 +34,13 @@ OWN_MOUNTS = "MINRL_CHAOS_MOUNTS"
 
 
 def table(ended: Counter[tuple[str, str]], kinds: Sequence[str]) -> str:
-    lines = ["| What is done to a run | rounds | " + " | ".join(ENDS) + " |", "|---|---:|" + "---:|" * len(ENDS)]
+    rows: list[list[Cell]] = []
     for kind in kinds:
         counts = [ended[kind, end] for end in ENDS]
-        lines.append(f"| {KINDS[kind].told} | {sum(counts)} | {' | '.join(map(str, counts))} |")
+        rows.append([Styled(KINDS[kind].told, "markdown"), sum(counts), *counts])
     sums = [sum(ended[kind, end] for kind in kinds) for end in ENDS]
-    return "\n".join([*lines, f"| **together** | {sum(sums)} | {' | '.join(map(str, sums))} |"])
+    rows.append([Styled("together", "bold"), sum(sums), *sums])
+    return TextTable(["What is done to a run", "rounds", *ENDS], rows, "lr").markdown()
 
 
 def write_table(page: Path, told: str) -> None:

@@ -8,6 +8,8 @@ from functools import cache
 from itertools import pairwise
 from pathlib import Path
 
+from minrl.core.text_table import Styled, TextTable
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -49,11 +51,6 @@ def linked(text: str) -> str:
     return re.sub(r"arXiv (\d{4}\.\d{5})", r"[\1](https://arxiv.org/abs/\1)", text)
 
 
-def cell(text: str) -> str:
-    """Fit for a cell of a table."""
-    return text.replace("|", "\\|").replace("\n", " ")
-
-
 def table(head: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
-    lines = [head, tuple("---" for _ in head), *(tuple(map(cell, row)) for row in rows)]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+    """A table of cells that are written in Markdown, as the texts in the source are."""
+    return TextTable(head, [[Styled(cell, "markdown") for cell in row] for row in rows]).markdown()

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from rich.table import Table
-
+from minrl.core.text_table import TextTable
 from minrl.trainer.forecast.estimate import RESERVED_GIB, TrialEstimate
 from minrl.trainer.forecast.memory import GIB
 
@@ -37,51 +36,51 @@ _WRITTEN = {  # parts of what a trial writes, with remarks
 }
 
 
-def base_table(report: Mapping[str, Any]) -> Table:
+def base_table(report: Mapping[str, Any]) -> TextTable:
     """The table of a base model's report.json, with one row per difficulty."""
     rows = {name: row for name, row in report.items() if isinstance(row, Mapping)}
     return _table(f"base model of {report['parameters']:,} parameters", rows)
 
 
-def estimate_table(needs: TrialEstimate, title: str) -> Table:
+def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
     """Memory of the fullest GPU (or of the process), and the work and time of a step.
 
     Parts that are zero are left out.
     """
     memory, work, seconds = needs.memory, needs.work, needs.seconds
-    table = Table("", "estimate", "", title=title, title_justify="left")
+    rows: list[list[str]] = []
     reserved = f"of one {needs.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
     where = reserved if needs.accelerator else "of the process"
-    table.add_row("parameters", count(needs.parameters))
+    rows.append(["parameters", count(needs.parameters)])
     source = "of the task's problems" if needs.prompt_known else "as rollout.max_prompt_length and the model allow"
-    table.add_row("longest prompt", f"{needs.prompt_tokens:,} tokens", source)
-    table.add_row("memory", size(memory.peak), where)
+    rows.append(["longest prompt", f"{needs.prompt_tokens:,} tokens", source])
+    rows.append(["memory", size(memory.peak), where])
     for name, remark in _PARTS.items():
         if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
             lent = _REUSED if name == "generator" and memory.lent else remark
-            table.add_row(f"  {name}", size(getattr(memory, name)), lent)
+            rows.append([f"  {name}", size(getattr(memory, name)), lent])
     if not memory.process:
         offloaded = "a copy of a checkpoint" + (", the averaged weights" if memory.average else "")
         offloaded += ", and what is offloaded" if memory.host else ""
         of_all = f"{offloaded}, all ranks" if needs.ranks > 1 else offloaded
-        table.add_row("host memory", size(memory.host + memory.average + memory.checkpoint * needs.ranks), of_all)
+        rows.append(["host memory", size(memory.host + memory.average + memory.checkpoint * needs.ranks), of_all])
     disk = needs.disk
-    table.add_row("disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards")
+    rows.append(["disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards"])
     for name, remark in _WRITTEN.items():
-        table.add_row(f"  {name}", size(getattr(disk, name)), remark)
+        rows.append([f"  {name}", size(getattr(disk, name)), remark])
     mean = f"assumed: {needs.lengths.response:,.0f} tokens each, prompts {needs.lengths.prompt:,.0f}"
-    table.add_row("a step's responses", f"{work.responses:,}", mean)
+    rows.append(["a step's responses", f"{work.responses:,}", mean])
     for name in ("sample", "score", "update"):
         operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"
-        table.add_row(f"  {name}", operations, _seconds(getattr(seconds, name)) if seconds else "")
+        rows.append([f"  {name}", operations, _seconds(getattr(seconds, name)) if seconds else ""])
     if seconds:
         ranks = f"on {needs.ranks} x {needs.accelerator}"
-        table.add_row("a step's time", _seconds(seconds.step), ranks)
-        table.add_row("an evaluation", _seconds(seconds.evaluation), ranks)
+        rows.append(["a step's time", _seconds(seconds.step), ranks])
+        rows.append(["an evaluation", _seconds(seconds.evaluation), ranks])
         if seconds.final:
-            table.add_row("the final evaluation", _seconds(seconds.final), ranks)
-        table.add_row("checkpoints and policies", _seconds(seconds.saving), "time that training waits")
-    return table
+            rows.append(["the final evaluation", _seconds(seconds.final), ranks])
+        rows.append(["checkpoints and policies", _seconds(seconds.saving), "time that training waits"])
+    return TextTable(["", "estimate", ""], rows, title=title, framed=True)
 
 
 def size(count: float) -> str:
@@ -101,12 +100,11 @@ def count(value: float) -> str:
     return f"{value:,.0f} "
 
 
-def _table(title: str, rows: Mapping[str, Mapping[str, float]]) -> Table:
-    table = Table(title=title, title_justify="left")
-    table.add_column("difficulty")
+def _table(title: str, rows: Mapping[str, Mapping[str, float]]) -> TextTable:
     columns = list(next(iter(rows.values())))
-    for column in columns:
-        table.add_column(HEADINGS.get(column, column.replace("_at_", "@")), justify="right")
-    for name, row in rows.items():
-        table.add_row(name, *(f"{row[key]:.0f}" if key == "problems" else f"{row[key]:.3f}" for key in columns))
-    return table
+    head = ["difficulty", *(HEADINGS.get(column, column.replace("_at_", "@")) for column in columns)]
+    lines = [
+        [name, *(f"{row[key]:.0f}" if key == "problems" else f"{row[key]:.3f}" for key in columns)]
+        for name, row in rows.items()
+    ]
+    return TextTable(head, lines, "lr", title, framed=True)

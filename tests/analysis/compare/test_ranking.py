@@ -69,7 +69,7 @@ def test_a_table_that_is_split_keeps_the_order_of_its_rows() -> None:
     first = Column("late accuracy", 0.3, [ranked("a", 0.02, 0.01), ranked("b", 0.01, 0.01)])
     second = Column("late entropy", 0.1, [ranked("b", 0.4, 0.01), ranked("a", 0.2, 0.01)])
     tables = beside_tables([first, second], NAMES, most=1)
-    assert [[*table.columns[0].cells] for table in tables] == [["GRPO", "RAFT", "RAFT++"]] * 2
+    assert [[row[0] for row in table.rows] for table in tables] == [["GRPO", "RAFT", "RAFT++"]] * 2
 
 
 def test_each_difference_is_that_of_compare_and_p_is_of_all_together() -> None:

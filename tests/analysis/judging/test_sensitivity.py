@@ -18,8 +18,6 @@ from minrl.analysis.runs.pool import pool
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:
-    from rich.table import Table
-
     from tests.analysis.conftest import Planted
 
 GAINS = {0.0001: 0.05, 0.0003: 0.05, 0.001: -0.05}
@@ -34,14 +32,10 @@ def sources(planted: Planted) -> list[Runs]:
     ]
 
 
-def rows(table: Table) -> list[tuple[str, ...]]:
-    return [tuple(map(str, row)) for row in zip(*(column.cells for column in table.columns), strict=True)]
-
-
 def test_a_comparison_shows_at_which_values_it_holds(sources: list[Runs]) -> None:
     comparisons = Comparisons(sources)
     [table] = by_value(comparisons, "grpo", "score")
-    [(variant, *cells, count)] = rows(table)
+    [(variant, *cells, count)] = table.rows
     assert (variant, count) == ("mine", "above at 2 and below at 1 of 3")
     found = [comparisons.difference("mine", "grpo", "score", {"optim.lr": rate}).effect for rate in GAINS]
     assert found == pytest.approx([*GAINS.values()], abs=0.005)
@@ -61,7 +55,7 @@ def test_a_verdict_shows_at_which_values_the_claim_holds(sources: list[Runs]) ->
         assert not second.by_value
         [table] = values_tables([first, second], catalogue)
         assert table.title == f"Verdicts that change with optim.lr (above: {used}):"
-        assert rows(table) == [("1", "supported", "supported", "contradicted", "2 of 3")]
+        assert table.rows == [["1", "supported", "supported", "contradicted", "2 of 3"]]
 
 
 def test_the_figure_has_a_line_for_each_variant(sources: list[Runs]) -> None:

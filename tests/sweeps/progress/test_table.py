@@ -49,7 +49,7 @@ def test_a_step_that_takes_long_is_shown_with_what_it_does() -> None:
     row = replace(ROW, doing="step 4: updating 2 of 4")
     for silent, state, at in ((2.0, "running", "step 3/80"), (30.0, row.doing, row.doing)):
         shown = replace(row, updated_at=time.time() - silent)
-        assert [str(cell) for cell in trial_table([shown]).columns[2].cells] == [state]
+        assert [str(cell) for cell in trial_table([shown]).terminal().columns[2].cells] == [state]
         assert [line.plain for line in details([shown])] == [f"running: grpo, seed 0: {at}"]
 
 

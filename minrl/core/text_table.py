@@ -1,0 +1,152 @@
+"""A table as plain data, and its forms for the terminal, Markdown and CSV.
+
+Callers never escape a cell. Each form does that itself, so that text from users stays text.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from minrl.core.escapes import for_markdown, for_spreadsheet
+from minrl.core.terminal import escape_controls
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from rich.table import Table
+    from rich.text import Text
+
+
+@dataclass(frozen=True)
+class Styled:
+    """Text with a style: "bold", "code", or one that only a terminal shows, such as "dim" or "red".
+
+    The style "markdown" marks text that already is Markdown. Never use it for text from users.
+    """
+
+    text: str
+    style: str
+
+
+BREAK = Styled("\n", "break")  # a new line also in Markdown, where other newlines become spaces
+Cell = str | float | Styled | tuple[str | Styled, ...]
+
+
+@dataclass(frozen=True)
+class TextTable:
+    """A head, and rows that may be shorter than it. A Rich console prints it as it is.
+
+    align: "l" or "r" for each column. The last letter also holds for all further columns.
+    framed: whether the terminal draws lines. It leaves out a head without any text.
+    """
+
+    head: Sequence[str]
+    rows: Sequence[Sequence[Cell]]
+    align: str = "l"
+    title: str = ""
+    framed: bool = False
+
+    def terminal(self) -> Table:
+        """For a Rich console. Cells that do not fit are wrapped, and never cut."""
+        from rich import box  # here, because it takes time that `minrl --version` does not need
+        from rich.table import Table
+
+        table = Table(
+            title=_for_terminal(Styled(self.title, "table.title")) if self.title else None,
+            title_justify="left",
+            box=box.HEAVY_HEAD if self.framed else None,
+            pad_edge=self.framed,
+            show_header=any(self.head),
+        )
+        head, *rows = ([*map(_for_terminal, line)] for line in self._lines())
+        for heading, is_right in zip(head, self._right(), strict=True):
+            table.add_column(heading, justify="right" if is_right else "left", overflow="fold")
+        for row in rows:
+            table.add_row(*row)
+        return table
+
+    def __rich__(self) -> Table:
+        return self.terminal()
+
+    def markdown(self, padded: bool = False) -> str:
+        """GitHub-flavoured Markdown, without a final newline. padded: columns also line up in the source."""
+        lines = [
+            [_for_markdown(cell) if padded else _for_markdown(cell).strip() for cell in it] for it in self._lines()
+        ]
+        widths = [max(map(len, column)) if padded else 0 for column in zip(*lines, strict=True)]
+        columns = [*zip(widths, self._right(), strict=True)]
+        rule = "|".join("-" * max(3, width + 2 - is_right) + ":" * is_right for width, is_right in columns)
+        head, *rows = (
+            " | ".join(
+                cell.rjust(width) if is_right else cell.ljust(width)
+                for cell, (width, is_right) in zip(line, columns, strict=True)
+            )
+            for line in lines
+        )
+        title = [for_markdown(self.title), ""] if self.title else []
+        return "\n".join([*title, f"| {head} |", f"|{rule}|", *(f"| {row} |" for row in rows)])
+
+    def csv(self) -> str:
+        """CSV that is safe to open in any spreadsheet. It has neither title nor styles."""
+        file = io.StringIO()
+        writer = csv.writer(file, lineterminator="\n")
+        for line in self._lines():
+            cells = (
+                "".join(it.text for it in _parts(cell)) if isinstance(cell, Styled | tuple) else cell for cell in line
+            )
+            writer.writerow(map(for_spreadsheet, cells))
+        return file.getvalue()
+
+    def _lines(self) -> list[Sequence[Cell]]:
+        """The head and the rows, all of one length."""
+        if any(len(row) > len(self.head) for row in self.rows):
+            raise ValueError(f"a row has more cells than the head {self.head}")
+        return [self.head, *([*row, *[""] * (len(self.head) - len(row))] for row in self.rows)]
+
+    def _right(self) -> list[bool]:
+        return [side == "r" for side in self.align.ljust(len(self.head), self.align[-1])[: len(self.head)]]
+
+
+def to_csv(frame: pd.DataFrame) -> str:
+    """`TextTable.csv` of a data frame, without its index. Missing values are empty."""
+    columns = (
+        ["" if is_missing else value for value, is_missing in zip(column.array, column.isna(), strict=True)]
+        for _, column in frame.items()
+    )
+    return TextTable([*frame.columns], [*zip(*columns, strict=True)]).csv()
+
+
+def _parts(cell: Cell) -> list[Styled]:
+    parts = cell if isinstance(cell, tuple) else (cell,)
+    return [part if isinstance(part, Styled) else Styled(str(part), "") for part in parts]
+
+
+def _for_terminal(cell: Cell) -> Text:
+    from rich.text import Text
+
+    return Text.assemble(*((escape_controls(part.text), part.style) for part in _parts(cell)))
+
+
+def _for_markdown(cell: Cell) -> str:
+    return "".join(map(_markdown_part, _parts(cell)))
+
+
+def _markdown_part(part: Styled) -> str:
+    if part == BREAK:
+        return "<br>"
+    text = re.sub(r"\s", " ", part.text)
+    if part.style == "markdown":
+        return re.sub(r"(?<!\\)\|", r"\\|", text)
+    if not (words := text.strip()):
+        return text
+    if part.style == "code":
+        fence, space = "`" * (1 + max(map(len, re.findall("`*", words)))), " " * ("`" in words)
+        return fence + space + escape_controls(words).replace("|", r"\|") + space + fence
+    if part.style == "bold":
+        return text.replace(words, f"**{for_markdown(words)}**")
+    words = words.removesuffix(" *").rstrip()  # the star of a significant difference; after a space it is no markup
+    return text.replace(words, for_markdown(words), 1)
