@@ -74,12 +74,10 @@ class TextTable:
 
     def markdown(self, padded: bool = False) -> str:
         """GitHub-flavoured Markdown, without a final newline. padded: columns also line up in the source."""
-        lines = [
-            [_for_markdown(cell) if padded else _for_markdown(cell).strip() for cell in it] for it in self._lines()
-        ]
+        lines = [[*map(_for_markdown, line)] for line in self._lines()]
         widths = [max(map(len, column)) if padded else 0 for column in zip(*lines, strict=True)]
         columns = [*zip(widths, self._right(), strict=True)]
-        rule = "|".join("-" * max(3, width + 2 - is_right) + ":" * is_right for width, is_right in columns)
+        rule = "|".join("-" * (width + 2 - is_right if padded else 3) + ":" * is_right for width, is_right in columns)
         head, *rows = (
             " | ".join(
                 cell.rjust(width) if is_right else cell.ljust(width)
@@ -132,7 +130,7 @@ def _for_terminal(cell: Cell) -> Text:
 
 
 def _for_markdown(cell: Cell) -> str:
-    return "".join(map(_markdown_part, _parts(cell)))
+    return "".join(map(_markdown_part, _parts(cell))).strip()
 
 
 def _markdown_part(part: Styled) -> str:
