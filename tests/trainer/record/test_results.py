@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,7 +15,8 @@ from minrl.trainer.record.directory import TrialIdentity, TrialRecord
 from minrl.trainer.record.results import VERSIONS, code_hash, computed_otherwise, toy_base_hash
 from minrl.trainer.run import run_trial
 
-RECORDED = Path(__file__).with_name("recorded_steps.json")  # by this very test, which writes it where it is missing
+RECORDED = Path(__file__).with_name("recorded_steps.json")
+RECORD = "`RECORD_STEPS=1 pytest tests/trainer/record/test_results.py`"
 PRESETS = ("grpo", "raftpp", "reinforce_rej", "dapo")
 CHECKED = (
     *(keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K3, keys.ACTOR_GRAD_NORM, keys.ACTOR_PG_LOSS),
@@ -33,15 +35,18 @@ def test_a_few_steps_give_the_recorded_numbers(
         list(run_trial(config, TrialIdentity("s", preset, 3, "0" * 16), path, bases_dir, None))
         lines = TrialRecord(path).metric_lines()
         found[preset] = [{key: line.metrics[key] for key in CHECKED if key in line.metrics} for line in lines]
-    if not RECORDED.exists():
+    if os.environ.get("RECORD_STEPS") == "1":
         RECORDED.write_text(json.dumps({"results": code_hash(), "steps": found}, indent=1) + "\n")
+        pytest.skip(f"wrote {RECORDED.name}, and compared nothing")
+    assert RECORDED.exists(), f"{RECORDED.name} is missing: restore it with git, or write it with {RECORD}"
     recorded = json.loads(RECORDED.read_text())
-    assert recorded["results"] == code_hash(), f"remove {RECORDED.name} and run this test: it records today's results"
+    assert recorded["results"] == code_hash(), f"the results have a new version: record them with {RECORD}"
+    assert [*recorded["steps"]] == [*PRESETS]
     for preset, steps in recorded["steps"].items():
         for step, (then, now) in enumerate(zip(steps, found[preset], strict=True)):
             assert now == pytest.approx(then, rel=2e-3, abs=1e-5), (
                 f"{preset}, step {step}: the trainer computes other numbers. If that is meant, add a version to "
-                f"trainer/record/results.py with the reason, remove {RECORDED.name}, and run this test again"
+                f"trainer/record/results.py with the reason, and run {RECORD}"
             )
 
 
