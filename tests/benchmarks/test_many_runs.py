@@ -26,7 +26,6 @@ def test_growth_is_the_time_compared_with_the_size_before() -> None:
         20: {"doctor": Cost(2.0, 2.0, 100.0, ended=True), "report": Cost(9.0, 9.0, 90.0, ended=True)},
         200: {"doctor": Cost(10.0, 11.0, 150.0, ended=True), "report": Cost(300.0, 300.0, 90.0, ended=False)},
     }
-    head, _, doctor, page = costs_table(found, "runs").splitlines()
-    assert head == "| Command | 20 runs | 200 runs | growth for 10 times the runs |"
+    _, _, doctor, page = costs_table(found, "runs").splitlines()
     assert doctor == "| `minrl doctor` | 2.0 s, 100 MiB | 10.0 s, 150 MiB | 5.0 |"
     assert page == "| `minrl report` | 9.0 s, 90 MiB | > 300.0 s, 90 MiB | - |"

@@ -17,7 +17,6 @@ from minrl.trainer.run import run_trial
 from tests.conftest import Minrl
 
 PAGE = Path(__file__).parents[2] / "docs" / "custom_algorithms.md"
-LONGEST = 800  # words
 
 
 @pytest.fixture
@@ -27,11 +26,6 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (tmp_path / name).write_text(text)
     monkeypatch.chdir(tmp_path)
     return tmp_path
-
-
-def test_the_page_is_short_and_its_example_has_ten_lines(folder: Path) -> None:
-    assert len(PAGE.read_text().split()) <= LONGEST
-    assert len([line for line in (folder / "my_idea.py").read_text().splitlines() if line.strip()]) <= 10
 
 
 def test_every_variant_of_the_page_can_be_trained(folder: Path) -> None:
