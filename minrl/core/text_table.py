@@ -44,7 +44,7 @@ class TextTable:
     framed: whether the terminal draws lines. It leaves out a head without any text.
     """
 
-    head: Sequence[str]
+    head: Sequence[Cell]
     rows: Sequence[Sequence[Cell]]
     align: str = "l"
     title: str = ""

@@ -53,4 +53,5 @@ def linked(text: str) -> str:
 
 def table(head: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
     """A table of cells that are written in Markdown, as the texts in the source are."""
-    return TextTable(head, [[Styled(cell, "markdown") for cell in row] for row in rows]).markdown()
+    first, *others = ([Styled(cell, "markdown") for cell in line] for line in (head, *rows))
+    return TextTable(first, others).markdown()
