@@ -28,4 +28,4 @@ def test_growth_is_the_time_compared_with_the_size_before() -> None:
     }
     _, _, doctor, page = costs_table(found, "runs").splitlines()
     assert doctor == "| `minrl doctor` | 2.0 s, 100 MiB | 10.0 s, 150 MiB | 5.0 |"
-    assert page == "| `minrl report` | 9.0 s, 90 MiB | > 300.0 s, 90 MiB | - |"
+    assert page == "| `minrl report` | 9.0 s, 90 MiB | &gt; 300.0 s, 90 MiB | - |"
