@@ -1,4 +1,4 @@
-"""Describes where a benchmark ran: hardware, package versions and commit. Needs no torch."""
+"""Describes where a benchmark ran: hardware, package versions and commit."""
 
 from __future__ import annotations
 

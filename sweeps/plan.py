@@ -1,4 +1,4 @@
-"""Turns a sweep file into trials, and stores the plan of each submission. Needs neither Ray nor torch.
+"""Turns a sweep file into trials, and stores the plan of each submission.
 
 Trials are ordered by seed, so that a sweep that stops halfway has all variants for its first seeds.
 """

@@ -31,8 +31,6 @@ from minrl.trainer.tracking.store import Tracking
 if TYPE_CHECKING:
     from minrl.sweeps.reuse.archives import Archived
 
-PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
-
 
 @dataclass(frozen=True)
 class Confirmation:
@@ -134,16 +132,18 @@ def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: 
     if not changed:
         return
     reasons = filter(None, {computed_otherwise(TrialRecord(row.path).environment()) for row in changed})
-    console.print(f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", **PLAIN)
+    console.print(
+        f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", soft_wrap=True
+    )
     if len(again) < len(changed):
         console.print(
             f"{len(changed) - len(again)} will resume with this version: add --rerun-changed to train from the start",
-            **PLAIN,
+            soft_wrap=True,
         )
     if again:
         set_aside(again, submission.spec.name, submission.uri)
         aside = submission.sweep_dir / SUPERSEDED
-        console.print(f"{len(again)} start again from step 0: their records are kept in {aside}", **PLAIN)
+        console.print(f"{len(again)} start again from step 0: their records are kept in {aside}", soft_wrap=True)
 
 
 def announce(submission: Submission, trials: Sequence[Trial], of: str) -> Tracking | None:

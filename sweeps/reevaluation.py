@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 
@@ -27,7 +26,6 @@ from minrl.trainer.record.reevaluation import FILE, asked
 from minrl.trainer.tasks import load_task
 from minrl.trainer.tasks.verify import close
 
-PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 WAIT_S = 0.5
 
 
@@ -86,7 +84,7 @@ def reevaluate(
             left = [row for row in ended if asked(TrialRecord(row.path)) != size.plain()]
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
             counted = f"{len(ended)} trials are done, {len(left)} to evaluate{others}"
-            console.print(f"{sweep}: {counted}", **PLAIN)
+            console.print(f"{sweep}: {counted}", soft_wrap=True)
             common = (size, runs_dir.resolve(), tuple(allowed_code), looked_beside(), storage)
             jobs = [Job(row.path.resolve(), *common) for row in left]
             errors = _run(jobs, left, concurrency, address, stop, console) if jobs else 0
@@ -144,7 +142,7 @@ def _run(
             left = (time.monotonic() - begun) / done * (len(jobs) - done) if done else None
             told = "" if left is None else f", about {duration(left)} left"
             shown.update(f"{done} of {len(jobs)} trials evaluated{told}")
-    console.print(f"{len(jobs) - errors} trials evaluated in {duration(time.monotonic() - begun)}", **PLAIN)
+    console.print(f"{len(jobs) - errors} trials evaluated in {duration(time.monotonic() - begun)}", soft_wrap=True)
     return errors
 
 
@@ -157,10 +155,10 @@ def _report(row: TrialRow, result: object, console: Console) -> int:
     except ray.exceptions.RayError as error:
         cause = getattr(error, "cause", None) or error
         reason = str(cause).strip().splitlines() or [type(cause).__name__]
-        console.print(f"{row.name} was not evaluated: {reason[0]}", **PLAIN)
+        console.print(f"{row.name} was not evaluated: {reason[0]}", soft_wrap=True)
         return 1
     for line in warnings:
-        console.print(f"warning: {line}", **PLAIN)
+        console.print(f"warning: {line}", soft_wrap=True)
     return 0
 
 

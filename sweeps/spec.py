@@ -1,4 +1,4 @@
-"""Reads and checks sweep files. Needs neither Ray nor torch, and writes nothing.
+"""Reads and checks sweep files. Writes nothing.
 
 docs/sweep_file.md is generated from `KEYS`.
 """

@@ -23,7 +23,7 @@ from minrl.sweeps.estimate.gpu_sharing import gpus_to_reserve
 from minrl.sweeps.estimate.needs import print_cautions
 from minrl.sweeps.ledger import FINISHED, CachedLedger, TrialRow
 from minrl.sweeps.plan import Trial, argument, bases_of, entries, first_wanted, of_what
-from minrl.sweeps.preparation import PLAIN, Submission, announce, check_machine, job_of, settle_changed
+from minrl.sweeps.preparation import Submission, announce, check_machine, job_of, settle_changed
 from minrl.sweeps.progress.conclusion import end_run, print_end, with_error
 from minrl.sweeps.progress.notice import news, tell
 from minrl.sweeps.progress.pace import at_once
@@ -111,14 +111,14 @@ def _submit_locked(
     to_run = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
     of = of_what(trials)
     counted = f"{plural(len(trials), 'trial')}, {len(trials) - len(to_run)} done before, {len(to_run)} to run"
-    console.print(f"{submission.spec.name}: {counted}", highlight=False)
-    console.print(of, highlight=False, markup=False, soft_wrap=True)
+    console.print(f"{submission.spec.name}: {counted}")
+    console.print(of, soft_wrap=True)
     tracking = announce(submission, trials, of)
     if submission.address is None:
         print_cautions(to_run, console)
     left = [row for row in rows if submission.has_to_run(row)]
     for line in what_was_left([row for row in left if not (row.other_code and submission.rerun_changed)]):
-        console.print(line, highlight=False, markup=False, soft_wrap=True)
+        console.print(line, soft_wrap=True)
     settle_changed(left, submission, console)
     taken = _take_finished(submission, to_run, archived, console)
     shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
@@ -152,9 +152,11 @@ def _take_finished(
 
         taken |= restore(archived, to_run, submission.sweep_dir)
     elif submission.reuse:
-        console.print(f"no finished trial in {' or '.join(submission.reuse)} has the settings of this sweep", **PLAIN)
+        console.print(
+            f"no finished trial in {' or '.join(submission.reuse)} has the settings of this sweep", soft_wrap=True
+        )
     for source, number in Counter(taken.values()).items():
-        console.print(f"{number} of them are done in {source}, and are taken over from there", **PLAIN)
+        console.print(f"{number} of them are done in {source}, and are taken over from there", soft_wrap=True)
     return taken.keys()
 
 
@@ -189,7 +191,7 @@ def _run(
     """Trains the base models and runs the trials, while showing their progress. Returns errors by trial id."""
     expected = submission.seconds(to_run)
     if expected is not None:
-        console.print(submission.describe_time(to_run, expected), highlight=False)
+        console.print(submission.describe_time(to_run, expected))
     at_a_time = submission.concurrency or submission.spec.concurrency
     gpus = gpus_to_reserve(to_run, submission.address is not None, console)
     if submission.address is None:

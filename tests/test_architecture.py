@@ -82,6 +82,35 @@ def test_configuration_names_and_pure_parts_import_without_torch() -> None:
     assert heavy_ones(*configuration, *records, *pure, *others, allowed={"hydra"}) == {}
 
 
+# By folder, in addition to all of minrl/core.
+LIGHT = {
+    "analysis/measures": "x_axis",
+    "minrl/cli": "data model",
+    "sweeps/estimate": "needs",
+    "sweeps": "plan spec",
+    "sweeps/program": "spec",
+    "trainer/algorithm": "advantage batch custom preference",
+    "trainer/config": (
+        "accelerators compose effect machine preset_files pretrained program sampling schema shell shell_code validate"
+    ),
+    "trainer/evaluation": "settings size",
+    "trainer/forecast": "estimate fitting memory placement shapes work",
+    "trainer/policy": "folder lengths packing prompts sharing tree",
+    "trainer/record": "contents environment identity inputs own_code results sources stop_request task_sources",
+    "trainer": "rollout",
+    "trainer/tasks": "__init__ majority overlap prepared sample",
+}
+
+
+def test_light_modules_import_without_torch_ray_and_mlflow() -> None:
+    """Python cannot import a name that is None in `sys.modules`, and its traceback shows who has tried."""
+    paths = [ROOT / folder / f"{name}.py" for folder, names in LIGHT.items() for name in names.split()]
+    modules = ["benchmarks.machine", *map(module_of, [*paths, *sources("minrl/core")])]
+    script = f"import sys; sys.modules.update(torch=None, ray=None, mlflow=None); import {', '.join(modules)}"
+    result = subprocess.run([sys.executable, "-c", script], cwd=ROOT, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+
+
 # What draws tables and bars, what reads: imported by commands when they run.
 SHOWING = (
     "minrl.trainer.display.progress",

@@ -1,4 +1,4 @@
-"""Defines problems, sampled responses and groups of responses. Pure data: no torch.
+"""Defines problems, sampled responses and groups of responses.
 
 Letters for dimensions in the whole package: P problems in a step, n responses per problem (a group), G = P * n
 responses, L tokens in a padded row, T tokens in one response, V entries in the vocabulary.

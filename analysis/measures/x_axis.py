@@ -1,4 +1,4 @@
-"""The possible x axes of curves. Imports nothing heavy, so that the command line can list them."""
+"""The possible x axes of curves."""
 
 from __future__ import annotations
 

@@ -66,11 +66,11 @@ def submit_command(
         options = [*options, ALLOW_COMMAND]
     console, client = open_console(), connect(address)
     job = submit_job(client, spec, None if built_in else path, runs_dir, options, requirements)
-    console.print(f"{spec.name} runs at {address} as {job}", highlight=False, soft_wrap=True)
+    console.print(f"{spec.name} runs at {address} as {job}", soft_wrap=True)
     code = follow(client, job, console) if wait else None
     if code is None:
         told = f"it continues there: `minrl logs {spec.name} --address {address}` follows it, `minrl stop` ends it"
-        console.print(told, highlight=False, soft_wrap=True)
+        console.print(told, soft_wrap=True)
     elif code:
         raise typer.Exit(code)
 

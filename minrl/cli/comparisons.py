@@ -36,7 +36,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     is_plain = len(leading(comparisons.runs)) == 1 and not (metrics or is_single)
     if (why is not None or not is_plain) and len(comparisons.variants) > 1:
         if why is not None and not is_imported(comparisons.runs):
-            console.print(f"{why}; so here is every variant minus one:\n", highlight=False)
+            console.print(f"{why}; so here is every variant minus one:\n")
         print_all(comparisons, reference(comparisons.runs), markdown, metrics)
         return
     found, left_out = switched(comparisons)
@@ -63,7 +63,7 @@ def print_all(
 
     found = beside(comparisons, against, metrics)
     names = {variant: variant for variant in comparisons.variants}
-    console = open_console(highlight=False)
+    console = open_console()
     width = WIDEST if markdown or not console.is_terminal else console.width
     has_benchmarks = bool(comparisons.benchmarks) and not metrics and comparisons.budget is XAxis.step
     is_first = found[0].endpoint == MEAN
@@ -101,7 +101,7 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
 
     runs, found = comparisons.runs, benchmark_differences(comparisons, against)
     text = as_text(benchmark_table(comparisons), runs, found, {point: point for point in runs.points}, intervals=False)
-    console = open_console(highlight=False)
+    console = open_console()
     width = console.width - 1 if console.is_terminal and not markdown else 100 * WIDEST if markdown else WIDEST
     for part in _parts([text.head, *text.rows], width):
         head, *rows = ([line[at] for at in (0, *part)] for line in (text.head, *text.rows))
@@ -218,7 +218,7 @@ def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> N
     from minrl.core.terminal import open_console
 
     if (line := comparisons.noise(of, against)) is not None:
-        open_console(highlight=False).print(line)
+        open_console().print(line)
 
 
 def _print(table: TextTable, markdown: bool) -> None:
@@ -226,7 +226,7 @@ def _print(table: TextTable, markdown: bool) -> None:
 
     console = open_console()
     if markdown:
-        console.print(f"\n{table.markdown(padded=True)}\n", soft_wrap=True, highlight=False)
+        console.print(f"\n{table.markdown(padded=True)}\n", soft_wrap=True)
     else:
         (console if console.is_terminal else open_console(width=WIDEST)).print(table)
 
@@ -236,4 +236,4 @@ def _say(text: str, markdown: bool, style: str = "") -> None:
     from minrl.core.terminal import open_console
 
     for line in text.split("\n"):
-        open_console(highlight=False).print(for_markdown(line) if markdown else line, style=style)
+        open_console().print(for_markdown(line) if markdown else line, style=style)

@@ -58,7 +58,7 @@ def dashboard_command(
     console = open_console()
     if export is not None:
         write_page(shown, export)
-        console.print(f"{export}, {export.stat().st_size / 1e6:.1f} MB", soft_wrap=True, highlight=False)
+        console.print(f"{export}, {export.stat().st_size / 1e6:.1f} MB", soft_wrap=True)
         return
     shown.check()
     chosen = free_port(port, DEFAULT_PORT)

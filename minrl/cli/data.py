@@ -1,4 +1,4 @@
-"""`minrl data prepare`: published data sets as problems to train and evaluate on. Imports nothing heavy."""
+"""`minrl data prepare`: published data sets as problems to train and evaluate on."""
 
 from __future__ import annotations
 

@@ -33,17 +33,17 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     trials = submission.trials(missing)
     rows = submission.rows(trials)
     title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
-    console.print(title, style="bold", highlight=False)
+    console.print(title, style="bold")
     external = submission.spec.program is not None
     of = "; ".join(filter(None, (of_what(trials), "" if external else f"scale {submission.spec.scale}")))
     bases = describe_bases(bases_of(trials), submission.bases_dir)
     for line in filter(None, (of, bases)):
-        console.print(line, highlight=False, markup=False, soft_wrap=True)
+        console.print(line, soft_wrap=True)
     left = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
     shared = {*finished(left, submission.runs_dir, but=submission.spec.name), *submission.archived(left)}
     to_run = [trial for trial in left if trial.identity.trial_id not in shared]
     done = f"{len(rows) - len(left)} done" + (f", {len(shared)} done in other sweeps" if shared else "")
-    console.print(f"{len(to_run)} to run, {done}; nothing was written", highlight=False)
+    console.print(f"{len(to_run)} to run, {done}; nothing was written")
     needs = _print_needs(trials, to_run, submission, missing, there, console)
     console.print(matrix(rows, console.width))
     print_differences(differences(trials), console)
@@ -55,8 +55,8 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
 def _print_command(trial: Trial, submission: Submission, console: Console) -> None:
     """Prints the command of one trial as the shell gets it, without line breaks that would spoil a copy."""
     identity, path = trial.identity, (submission.sweep_dir / trial.directory).resolve()
-    console.out(f"{identity.run_name} runs in {trial.config.program.folder}:", style="italic", highlight=False)
-    console.out(command_of(trial.config, identity.variant, path), highlight=False)
+    console.out(f"{identity.run_name} runs in {trial.config.program.folder}:", style="italic")
+    console.out(command_of(trial.config, identity.variant, path))
 
 
 def _print_needs(
@@ -69,7 +69,7 @@ def _print_needs(
 ) -> Mapping[TrialEstimate, Sequence[str]]:
     """Prints time, memory and disk in a few lines, with warnings. Returns the estimates of a trial."""
     if submission.spec.program is not None:
-        console.print("the memory and time of a custom trainer are not known", highlight=False)
+        console.print("the memory and time of a custom trainer are not known")
         return {}
     concurrency = submission.concurrency or submission.spec.concurrency
     if machine is not None:
@@ -87,13 +87,13 @@ def _print_time_here(to_run: Sequence[Trial], submission: Submission, console: C
     """Prints how long the trials take on this machine, and what their GPUs cost."""
     seconds = submission.seconds(to_run)
     unknown = f"no estimate of the time yet: it needs a finished trial of scale {submission.spec.scale}"
-    console.print(unknown if seconds is None else submission.describe_time(to_run, seconds), highlight=False)
+    console.print(unknown if seconds is None else submission.describe_time(to_run, seconds))
     hours, price = gpu_hours(to_run, submission.runs_dir), submission.spec.price
     if hours is not None:
         cost = f", {price.of(hours)}" if price else ""
-        console.print(f"about {hours:,.{0 if hours >= 10 else 1}f} GPU-hours{cost}", highlight=False)
+        console.print(f"about {hours:,.{0 if hours >= 10 else 1}f} GPU-hours{cost}")
     elif price:
-        console.print("no estimate of the cost: no trial reserves a GPU of known speed", highlight=False)
+        console.print("no estimate of the cost: no trial reserves a GPU of known speed")
 
 
 def _print_power(trials: Sequence[Trial], submission: Submission, console: Console) -> None:
@@ -103,4 +103,4 @@ def _print_power(trials: Sequence[Trial], submission: Submission, console: Conso
     from minrl.sweeps.claims.power import describe_power  # only here, because pandas takes a second to import
 
     if (text := describe_power(submission, trials)) is not None:
-        console.print(text, highlight=False, soft_wrap=True)
+        console.print(text, soft_wrap=True)

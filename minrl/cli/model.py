@@ -1,4 +1,4 @@
-"""`minrl model`: downloads a model before it is needed, and merges a LoRA adapter. Imports nothing heavy."""
+"""`minrl model`: downloads a model before it is needed, and merges a LoRA adapter."""
 
 from __future__ import annotations
 

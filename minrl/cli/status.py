@@ -53,9 +53,9 @@ def print_archive(given: str, runs_dir: Path, trials: bool, as_json: bool, conso
 
 def print_rows(name: str, of: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
     """Prints the trials of a sweep, or the runs of an imported study. `of` describes their models and tasks."""
-    console.print(f"{name}: {count_states(rows)}", style="bold", highlight=False)
+    console.print(f"{name}: {count_states(rows)}", style="bold")
     if of:
-        console.print(of, style="dim", highlight=False, markup=False, soft_wrap=True)
+        console.print(of, style="dim", soft_wrap=True)
     console.print(trial_table(rows) if trials else matrix(rows, console.width))
     print_details(rows, console)
 

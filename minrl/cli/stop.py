@@ -57,7 +57,7 @@ def stop_command(
                 "To stop a sweep on this machine, press Ctrl-C where it runs"
             )
         they = "1 worker ends after its" if ended == 1 else f"{ended} workers end after their"
-        console.print(f"{they} current step: run `minrl work` again to resume", highlight=False)
+        console.print(f"{they} current step: run `minrl work` again to resume")
         return
     if address is not None and (trial is None or sweep not in sweep_names(runs_dir)):
         from minrl.sweeps.clusters.jobs import connect, job_of, run_there, stop_job
@@ -74,4 +74,4 @@ def stop_command(
     row = find_trial(read_ledger(shared.path), trial)
     with shared.changing(row.path):
         said = resume_trial(row) if undo else stop_trial(row, reason)
-    console.print(said, highlight=False, markup=False, soft_wrap=True)
+    console.print(said, soft_wrap=True)

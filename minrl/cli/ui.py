@@ -100,7 +100,7 @@ def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
 
 def _tell(console: Console, text: str) -> None:
     """Prints on one line, even on a narrow terminal, so that addresses can be copied."""
-    console.print(text, soft_wrap=True, markup=False, highlight=False)
+    console.print(text, soft_wrap=True)
 
 
 def _check_store(uri: str) -> None:

@@ -1,4 +1,4 @@
-"""Creates, parses and shows addresses of MLflow stores. Imports without MLflow."""
+"""Creates, parses and shows addresses of MLflow stores."""
 
 from __future__ import annotations
 

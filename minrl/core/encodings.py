@@ -1,4 +1,4 @@
-"""Decodes text files from editors and spreadsheets, whatever their encoding. Imports without torch."""
+"""Decodes text files from editors and spreadsheets, whatever their encoding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Errors that a user or the machine causes, not a bug in minrl. Imports without torch."""
+"""Errors that a user or the machine causes, not a bug in minrl."""
 
 from __future__ import annotations
 

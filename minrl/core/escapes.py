@@ -1,4 +1,4 @@
-"""Escapes text from users, data and models, so that documents show it as it was written. Imports without torch.
+"""Escapes text from users, data and models, so that documents show it as it was written.
 
 `core.terminal` does the same for terminal output.
 """

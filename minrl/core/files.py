@@ -1,4 +1,4 @@
-"""Writes files and folders atomically, and JSON objects in them. Imports without torch.
+"""Writes files and folders atomically, and JSON objects in them.
 
 `sealed` files have a checksum, because disks can return other bytes than were written.
 """

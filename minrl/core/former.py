@@ -1,4 +1,4 @@
-"""Names of earlier releases. They keep working, and the first use of each prints its current name. Imports no torch.
+"""Names of earlier releases. They keep working, and the first use of each prints its current name.
 
 Each kind has one table: `core.keys.FORMER` for metrics, and `analysis.claims.former` for keys of claims files. If a
 setting is renamed, add its table here. `tests/compatibility/` has the names of earlier releases and tests them.

@@ -2,7 +2,7 @@ r"""Prints text from users, data and models without executing the control sequen
 
 A problem's id, a note or an exception may contain sequences that clear the screen, write to the clipboard or reverse a
 line. `guarded` prints them escaped (``\x1b``), wherever in the program they come from. This includes
-colours: minrl's own are styles of `open_console`, and never part of a text. Imports without torch.
+colours: minrl's own are styles of `open_console`, and never part of a text.
 """
 
 from __future__ import annotations
@@ -48,9 +48,10 @@ def _named(character: str) -> str:
 def open_console(**options: Any) -> Console:
     """Rich's console for everything that a command prints. It escapes the text, and then adds minrl's colours.
 
-    It reads no markup and no emoji codes, because a folder may be named ``runs [old]``, and a variant ``a:b:c``.
+    It reads no markup and no emoji codes, because a folder may be named ``runs [old]``, and a variant ``a:b:c``. It
+    does not colour numbers and paths by itself.
     """
-    return _console_class()(markup=False, emoji=False, **options)
+    return _console_class()(**{"markup": False, "emoji": False, "highlight": False} | options)
 
 
 @cache

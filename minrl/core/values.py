@@ -1,4 +1,4 @@
-"""Reads YAML files of users, and writes each value as one text. Imports without torch.
+"""Reads YAML files of users, and writes each value as one text.
 
 YAML is read with the core schema of version 1.2. PyYAML reads version 1.1, where ``1:30`` is 90, ``010`` is 8, ``no``
 is false and ``1e-6`` is text.

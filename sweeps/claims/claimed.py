@@ -61,7 +61,7 @@ def print_asked(given: str, sweeps: Sequence[str], runs_dir: Path, console: Cons
     if left:
         commands = ", ".join(f"minrl sweep {name}" for name in named)
         told += f"; the others take about {describe_cost(left, runs_dir)}: {commands}"
-    console.print(told, highlight=False, markup=False, soft_wrap=True)
+    console.print(told, soft_wrap=True)
 
 
 def asked(catalogue: Catalogue, sources: Sequence[Runs], place: str) -> list[ClaimTrials]:

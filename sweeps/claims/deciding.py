@@ -86,7 +86,7 @@ def submit_until_decided(
             text = with_commands(
                 f"with {size} seeds, claim {verdict.claim.id}: {said}", submission.runs_dir, submission.uri
             )
-            console.print(text, highlight=False, markup=False, soft_wrap=True)
+            console.print(text, soft_wrap=True)
         if not any(verdict.status is ClaimStatus.undecided for verdict in asked):
             break
     return 0
@@ -120,7 +120,7 @@ def _choose(source: Runs, asked: Sequence[ClaimVerdict], console: Console) -> Si
     if not responses:
         return None
     text = f"{responses} responses to each problem take less time than more seeds: evaluating all trials"
-    console.print(text, highlight=False, soft_wrap=True)
+    console.print(text, soft_wrap=True)
     return Size(responses, problems_to_ask(source))
 
 

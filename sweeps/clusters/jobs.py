@@ -160,7 +160,7 @@ def follow(client: JobSubmissionClient, job: str, console: Console) -> int | Non
 
     async def tell() -> None:
         async for lines in client.tail_job_logs(job):
-            console.print(lines, end="", highlight=False, markup=False, soft_wrap=True)
+            console.print(lines, end="", soft_wrap=True)
 
     try:
         asyncio.run(tell())
@@ -192,7 +192,7 @@ def run_there(client: JobSubmissionClient, name: str, sweep: str, options: Seque
     with console.status("asking the cluster"):
         _wait(client, asked)
     _, _, said = client.get_job_logs(asked).partition(shlex.join(command) + "\n")  # Ray prints the command first
-    console.print(said, end="", highlight=False, markup=False, soft_wrap=True)
+    console.print(said, end="", soft_wrap=True)
     return _exit_code(client, asked)
 
 

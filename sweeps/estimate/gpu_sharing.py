@@ -38,7 +38,6 @@ def gpus_to_reserve(trials: Sequence[Trial], on_cluster: bool, console: Console)
         console.print(
             f"{trials_on_one_gpu(asked)} trials do not fit on one GPU of {memory:.0f} GiB: "
             f"{trials_on_one_gpu(fitting)} at a time run there. `--dry-run` shows settings that help",
-            highlight=False,
             soft_wrap=True,
         )
     return reserved

@@ -55,7 +55,7 @@ def print_machine_plan(
     shares = [to_reserve(trial.config, needs[name].gpu_share) for name, trial in _kinds(there).items()]
     sharing = max(map(trials_on_one_gpu, filter(None, shares)))
     where = f", up to {min(sharing, together)} on each GPU" if min(sharing, together) > 1 else ""
-    console.print(f"{machine}: {together} of {len(trials)} trials run at a time{where}", highlight=False)
+    console.print(f"{machine}: {together} of {len(trials)} trials run at a time{where}")
     if left:
         print_disk(left, grouped, min(together, len(left)), None, console)
         _print_time([_on(machine, trial) for trial in left], needs, together, price, console)
@@ -80,8 +80,8 @@ def _print_time(
         takes, used = f"{takes} to {alone}, because trials that share a GPU slow each other", f"at most {used}"
     cost = f", {price.of(hours)}" if price else ""
     to_run = f"{plural(len(left), 'trial')} to run {'takes' if len(left) == 1 else 'take'}"
-    console.print(f"{to_run} about {takes}; {used}{cost}", highlight=False, soft_wrap=True)
-    console.print(ASSUMED, highlight=False, soft_wrap=True)
+    console.print(f"{to_run} about {takes}; {used}{cost}", soft_wrap=True)
+    console.print(ASSUMED, soft_wrap=True)
 
 
 def _on(machine: Machine, trial: Trial) -> Trial:

@@ -1,4 +1,4 @@
-"""Estimates what a sweep's trials need, for `minrl sweep --dry-run`. Needs no Ray, and no torch for toy models."""
+"""Estimates what a sweep's trials need, for `minrl sweep --dry-run`."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def print_needs(
     if needs:
         most = max(needs, key=lambda found: found.memory.peak)
         where = f"on each {most.accelerator}" if most.accelerator else "of memory"
-        console.print(f"a trial needs {'up to ' * (len(needs) > 1)}{size(most.memory.peak)} {where}", highlight=False)
+        console.print(f"a trial needs {'up to ' * (len(needs) > 1)}{size(most.memory.peak)} {where}")
     return needs
 
 
@@ -63,7 +63,7 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
         of = "every trial" if len(needs) == 1 else ", ".join(labels)
         console.print(estimate_table(found, f"estimate of {of}"))
         if found.seconds is not None:
-            console.print(f"a trial takes about {duration(found.seconds.trial)}, with its evaluations", highlight=False)
+            console.print(f"a trial takes about {duration(found.seconds.trial)}, with its evaluations")
 
 
 def print_disk(
@@ -83,7 +83,7 @@ def print_disk(
         return
     after = sum(disk.after for disk in disks)
     most = after + together * max(disk.peak - disk.after for disk in disks)
-    console.print(f"they write {size(after)} in all, and up to {size(most)} while they run", highlight=False)
+    console.print(f"they write {size(after)} in all, and up to {size(most)} while they run")
     if runs_dir is None:
         return
     there = next(folder for folder in (runs_dir.absolute(), *runs_dir.absolute().parents) if folder.is_dir())
@@ -224,4 +224,4 @@ def no_gpus(trials: Sequence[Trial]) -> list[str]:
 
 
 def warn(text: str, console: Console) -> None:
-    console.print(Text.assemble(("warning:", "yellow"), " ", text), highlight=False, soft_wrap=True)
+    console.print(Text.assemble(("warning:", "yellow"), " ", text), soft_wrap=True)

@@ -1,4 +1,4 @@
-"""Checks a sweep file's keys for custom trainers: `command` and those that need it. Needs neither Ray nor torch."""
+"""Checks a sweep file's keys for custom trainers: `command` and those that need it."""
 
 from __future__ import annotations
 

@@ -56,9 +56,9 @@ def print_end(
     test: the arguments of minrl that test the claims, if the sweep is a confirmation.
     """
     sweep = rows[0].path.parent.name
-    console.print(f"{sweep}: {count_states(rows)}", style="bold", highlight=False)
+    console.print(f"{sweep}: {count_states(rows)}", style="bold")
     final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
-    console.print(with_final(of, final), style="dim", highlight=False, markup=False, soft_wrap=True)
+    console.print(with_final(of, final), style="dim", soft_wrap=True)
     console.print(summary_table(rows, outcome))
     print_details(rows, console)
     if outcome is not None:
@@ -66,18 +66,16 @@ def print_end(
     failed = any(row.standing is TrialState.failed for row in rows)
     left = sum(row.standing not in FINISHED for row in rows)
     if stop.exit_code is not None:
-        console.print(
-            f"stopped with {left} of {len(rows)} trials left: run the same command again to resume", highlight=False
-        )
+        console.print(f"stopped with {left} of {len(rows)} trials left: run the same command again to resume")
         return stop.exit_code
     if stop.over_budget and left:
         console.print(
             f"the budget is used up with {left} of {len(rows)} trials left: run the same command again to resume"
         )
     elif failed:
-        console.print("next: read the logs, then run the same command again for the failed trials", highlight=False)
+        console.print("next: read the logs, then run the same command again for the failed trials")
     elif left:
-        console.print(f"{left} of {len(rows)} trials left: run the same command again to resume", highlight=False)
+        console.print(f"{left} of {len(rows)} trials left: run the same command again to resume")
     elif test is not None:
         sync = [] if uri else [(f"sync {sweep}", "sends the results to MLflow")]
         print_next([*sync, (test, "the verdicts")], runs_dir, uri, console)
@@ -89,10 +87,10 @@ def print_end(
 def print_finding(outcome: Outcome, console: Console) -> None:
     """Prints what the signs of the table mean, and what the table shows."""
     if outcome.is_tested:
-        console.print(LEGEND, style="dim", highlight=False)
-    console.print(f"\n{outcome.finding}", style="bold", highlight=False, markup=False)
+        console.print(LEGEND, style="dim")
+    console.print(f"\n{outcome.finding}", style="bold")
     if outcome.caveat is not None:
-        console.print(outcome.caveat, highlight=False, markup=False)
+        console.print(outcome.caveat)
     console.print()
 
 
@@ -137,7 +135,7 @@ def print_next(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None
     """Prints each command on one line, so that it can be copied."""
     commands = {command(arguments, runs_dir, uri): what for arguments, what in steps}
     width = max(map(len, commands))
-    console.print("next:", highlight=False)
+    console.print("next:")
     for text, what in commands.items():
         console.print(Text.assemble("  ", (text.ljust(width), "bold"), (f"  # {what}", "dim")), soft_wrap=True)
 

@@ -127,7 +127,7 @@ def print_differences(by_variant: Mapping[str, Mapping[str, str]], console: Cons
         return
     width = max(map(len, told))
     for label, own in told.items():  # files get complete lines
-        console.print(f"  {label:{width}}  {own or '-'}", highlight=False, markup=False, soft_wrap=True)
+        console.print(f"  {label:{width}}  {own or '-'}", soft_wrap=True)
 
 
 def common_and_own(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str]:

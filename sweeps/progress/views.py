@@ -123,7 +123,7 @@ class LiveView:
         self._doing = doing
 
     def notice(self, text: str) -> None:
-        self._console.print(text, highlight=False, markup=False)
+        self._console.print(text)
 
     def _draw(self) -> RenderableType:
         rows = self._following.rows()
@@ -167,7 +167,7 @@ class PlainView:
             self.notice(" · ".join(filter(None, (self._following.headline(), doing, self._following.of))))
 
     def notice(self, text: str) -> None:
-        self._console.print(text, highlight=False, markup=False, soft_wrap=True)
+        self._console.print(text, soft_wrap=True)
 
     def _tell_ended(self, rows: Sequence[TrialRow]) -> None:
         """Prints trials that have ended. One that failed earlier is printed again after this submission has run it."""

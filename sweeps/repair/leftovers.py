@@ -93,7 +93,7 @@ def without_orphans(read: ReadRows, console: Console) -> list[TrialRow]:
             assert status is not None
             raise ConfigError(f"{running[0].path} is still being run {describe_owner(status, running[0].path)}")
         if not told:
-            console.print(f"waiting for {len(running)} trials of an earlier run to end", highlight=False)
+            console.print(f"waiting for {len(running)} trials of an earlier run to end")
             told = True
         time.sleep(0.5)
 

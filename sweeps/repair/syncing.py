@@ -50,7 +50,7 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
                     line += f"; {_count(log_policies(uri, wanted), 'new model')}"
         except SweepRunningError as running:
             line, left = f"{name}: {running}", 1
-        console.print(line, highlight=False, markup=False, soft_wrap=True)
+        console.print(line, soft_wrap=True)
         whole &= not left
     return 0 if whole else 1
 

@@ -10,7 +10,6 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 from rich.text import Text
@@ -41,7 +40,6 @@ from minrl.sweeps.tuning.grid import Grid, Point, best, grid_of, widened
 
 LEARNING_RATE: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
 SEEDS = (1000, 1001)
-PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 
 
 def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec:
@@ -101,7 +99,7 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
         for key, values in wider.items():
             if added := [written(value) for value in values.tried if value not in grid[key].tried]:
                 told = f"\na best value is at an end of the grid: all variants are also trained at {key}="
-                console.print(told + ", ".join(added), **PLAIN)
+                console.print(told + ", ".join(added), soft_wrap=True)
         grid = wider
     settings = {variant: dict(zip(grid, point, strict=True)) for variant, point in chosen.items()}
     written_as = as_override if spec.program is None else setting
@@ -131,7 +129,7 @@ def _print_chosen(
     for place, (key, values) in enumerate(grid.items()):
         if ends := [variant for variant, point in chosen.items() if values.is_end(point[place])]:
             told = f"{key} of {', '.join(ends)} is still at an end of the grid: a better value may be beyond it"
-            console.print(told, **PLAIN)
+            console.print(told, soft_wrap=True)
 
 
 def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
@@ -139,8 +137,8 @@ def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
     spent = [plural(int(tuned.cost["trials"]), "trial")]
     spent += [f"{tokens:,} generated tokens"] if tokens is not None else []
     spent += [f"{duration(seconds)} of training"] if seconds is not None else []
-    console.print(f"\ntuning has cost {', '.join(spent)}", **PLAIN)
-    console.print("to train and compare the tuned variants with new seeds:", **PLAIN)
+    console.print(f"\ntuning has cost {', '.join(spent)}", soft_wrap=True)
+    console.print("to train and compare the tuned variants with new seeds:", soft_wrap=True)
     console.print(Text.assemble("  ", (next_command, "bold")), soft_wrap=True)
 
 

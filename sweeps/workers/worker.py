@@ -59,7 +59,7 @@ def work(submission: Submission, console: Console) -> int:
         missing.clear()
         trials = submission.trials(missing)  # includes seeds that were added elsewhere
     if all(row.standing in FINISHED for row in submission.rows(trials)):
-        console.print(f"{spec.name}: all {len(trials)} trials have ended, so nothing is left to train", highlight=False)
+        console.print(f"{spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
         return 0
     check_machine(submission, trials)
     if missing:
@@ -104,7 +104,7 @@ def _leave(
     if others := len(workers(shared)):
         left = sum(row.standing not in FINISHED for row in rows)
         they = "another" if others == 1 else f"{others} others"
-        console.print(f"this worker ends: {left} of {len(rows)} trials are left to {they}", highlight=False)
+        console.print(f"this worker ends: {left} of {len(rows)} trials are left to {they}")
         return stop.exit_code or int(failed)
     with turn(submission.uri):
         return conclude(submission, trials, rows, of, tracking, stop, console)

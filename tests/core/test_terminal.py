@@ -108,7 +108,7 @@ def say(when):
         write(f"{when} {way} " + sys.argv[1])
 
 with guarded():
-    console = open_console(highlight=False)
+    console = open_console()
     say("before")
     with Live(Text("live " + sys.argv[1], "green"), console=console, transient=True):
         say("during")

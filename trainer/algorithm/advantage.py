@@ -1,4 +1,4 @@
-"""Turns verdicts into advantages: rewards, group filter, baseline, normalization, sign. Pure; no torch at run time.
+"""Turns verdicts into advantages: rewards, group filter, baseline, normalization, sign.
 
 One function covers all algorithms of the paper (arXiv 2504.11343, sections 2 and 4) and related ones. Each variant is a
 value of `AlgorithmConfig`, and has no code of its own.

@@ -1,4 +1,4 @@
-"""Splits groups into mini-batches, and only then drops rejected samples. Pure; no torch.
+"""Splits groups into mini-batches, and only then drops rejected samples.
 
 This order gives all variants of a seed the same prompts in each update, and the same number of updates.
 """

@@ -1,7 +1,4 @@
-"""Loads the functions that `algorithm.advantage` and `algorithm.loss` name, with their parameters.
-
-Imports without torch.
-"""
+"""Loads the functions that `algorithm.advantage` and `algorithm.loss` name, with their parameters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chooses the two responses of a group that iterative DPO compares: the best and the worst. Pure; no torch.
+"""Chooses the two responses of a group that iterative DPO compares: the best and the worst.
 
 Verdicts have only two ranks, so the best is any correct response, and the worst any other. They are drawn at random
 with the trial's seed. A group that is all correct or all wrong has no pair. The pairs are on-policy, because they come

@@ -1,4 +1,4 @@
-"""Types of GPUs with their makers' figures, and machines with such GPUs. Imports without torch."""
+"""Types of GPUs with their makers' figures, and machines with such GPUs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Composes a trial's configuration from presets and a list of Hydra overrides. Imports without torch."""
+"""Composes a trial's configuration from presets and a list of Hydra overrides."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether this machine has what a configuration needs: packages, a compiler, GPUs, a model. No torch.
+"""Whether this machine has what a configuration needs: packages, a compiler, GPUs, a model.
 
 This is separate from `validate`, because a configuration can also be checked on a machine that cannot run it.
 """

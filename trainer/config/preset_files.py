@@ -1,4 +1,4 @@
-"""Finds the preset files, and composes them with Hydra. Imports without torch."""
+"""Finds the preset files, and composes them with Hydra."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Models of the Hugging Face Hub that have a short name in minrl. No torch."""
+"""Models of the Hugging Face Hub that have a short name in minrl."""
 
 from __future__ import annotations
 

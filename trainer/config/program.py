@@ -1,4 +1,4 @@
-"""A training command that runs instead of minrl's trainer. Imports without torch."""
+"""A training command that runs instead of minrl's trainer."""
 
 from __future__ import annotations
 

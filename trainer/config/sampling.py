@@ -1,4 +1,4 @@
-"""How tokens are sampled, in training and in evaluations. Imports without torch."""
+"""How tokens are sampled, in training and in evaluations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""All settings of a trial. docs/settings.md is generated from the text below each field. Imports without torch.
+"""All settings of a trial. docs/settings.md is generated from the text below each field.
 
 A configuration is composed once (`trainer.config.compose`), turned into the dataclasses below, validated
 (`trainer.config.validate`), and never changed afterwards.

@@ -1,4 +1,4 @@
-"""Finds the quotes around each placeholder of a shell command, and the words of its commands. Imports without torch.
+"""Finds the quotes around each placeholder of a shell command, and the words of its commands.
 
 It reads the syntax that dash and bash share. Where they may differ, it gives up (`Script.unknown`) and does not guess.
 """

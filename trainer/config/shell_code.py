@@ -1,4 +1,4 @@
-"""Finds the placeholders of a shell command whose values would be read as code. Imports without torch.
+"""Finds the placeholders of a shell command whose values would be read as code.
 
 No quotes protect a value that `eval`, `ssh` or `python -c` parses again. Any program can do that with its arguments:
 this module knows the common ones.

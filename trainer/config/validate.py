@@ -1,4 +1,4 @@
-"""Checks a trial's configuration where more than one field matters. Imports without torch.
+"""Checks a trial's configuration where more than one field matters.
 
 A combination is rejected if it has no meaning, not if it is unwise: ablations need unwise combinations.
 """

@@ -1,4 +1,4 @@
-"""Converts a trial's configuration to DeepSpeed's, as DeepSpeed documents it. Imports without torch."""
+"""Converts a trial's configuration to DeepSpeed's, as DeepSpeed documents it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chooses the task of an evaluation and the response length. Imports without torch."""
+"""Chooses the task of an evaluation and the response length."""
 
 from __future__ import annotations
 

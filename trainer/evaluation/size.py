@@ -1,4 +1,4 @@
-"""How large an evaluation is. Imports without torch."""
+"""How large an evaluation is."""
 
 from __future__ import annotations
 

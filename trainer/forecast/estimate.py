@@ -1,4 +1,4 @@
-"""Estimates what one trial needs, and warns about what does not fit. Imports without torch.
+"""Estimates what one trial needs, and warns about what does not fit.
 
 On a GPU, `RESERVED_GIB` is added to the estimate, for the driver and for fragmented memory.
 """

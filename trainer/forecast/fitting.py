@@ -1,4 +1,4 @@
-"""Finds settings that make a trial fit its GPU. Imports without torch."""
+"""Finds settings that make a trial fit its GPU."""
 
 from __future__ import annotations
 

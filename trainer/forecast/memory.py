@@ -1,4 +1,4 @@
-"""Estimates a trial's memory from sizes alone, before anything runs. Imports without torch.
+"""Estimates a trial's memory from sizes alone, before anything runs.
 
 The estimate is for the fullest GPU, which is that of rank 0, because it may sample alone. It includes:
 

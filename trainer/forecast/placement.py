@@ -1,4 +1,4 @@
-"""Calculates how many trials run at the same time on a machine with GPUs. Imports without torch.
+"""Calculates how many trials run at the same time on a machine with GPUs.
 
 Ray starts trials on the same GPU as long as their reserved shares add up to at most 1. Each trial reserves at least the
 share of the memory that it needs (`Estimate.gpu_share`), so that all of them fit.

@@ -1,4 +1,4 @@
-"""A decoder's sizes, and what follows from them: parameters, operations and bytes per token. Imports without torch.
+"""A decoder's sizes, and what follows from them: parameters, operations and bytes per token.
 
 The formulas are for Qwen2 and Llama in Hugging Face's implementation, and the number of parameters is exact. For other
 families, `parameters_on_meta` builds the model on torch's meta device, which needs no memory.

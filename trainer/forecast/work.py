@@ -1,4 +1,4 @@
-"""Estimates a trial's operations and time before anything runs. Imports without torch.
+"""Estimates a trial's operations and time before anything runs.
 
 The time assumes that trainers reach the shares of a GPU's published figures below, that responses are half as long as
 allowed, and that nothing is rejected. A prompt counts once for each response, although passes may share it. Not

@@ -1,4 +1,4 @@
-"""How long prompts may be, and which prompts of a task are longer. Imports without torch."""
+"""How long prompts may be, and which prompts of a task are longer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chooses which sequences go through the network together, within a budget of tokens. Pure functions without torch."""
+"""Chooses which sequences go through the network together, within a budget of tokens."""
 
 from __future__ import annotations
 

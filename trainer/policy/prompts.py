@@ -1,4 +1,4 @@
-"""Turns problems into the tokens that every generator starts from. Imports without torch."""
+"""Turns problems into the tokens that every generator starts from."""
 
 from __future__ import annotations
 

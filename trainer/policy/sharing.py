@@ -1,4 +1,4 @@
-"""Chooses which responses share one copy of their prompt in a pass. Pure functions without torch."""
+"""Chooses which responses share one copy of their prompt in a pass."""
 
 from __future__ import annotations
 

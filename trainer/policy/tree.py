@@ -1,7 +1,7 @@
 """Finds the tokens that sequences have in common from their start, so that the network computes them only once.
 
 The state of a token depends only on the tokens before it. Responses to one problem share their prompt, prompts share a
-system text, and short responses often begin alike or are equal. No torch.
+system text, and short responses often begin alike or are equal.
 """
 
 from __future__ import annotations

@@ -2,8 +2,7 @@
 
 A cached hash is valid while the file's size, times and inode stay the same. Because file systems round times, a second
 change shortly after the first can leave them the same. So the hash of a file that has just changed is not cached. If
-two processes write the cache at the same time, one entry may be lost, and that file is read again. Imports without
-torch.
+two processes write the cache at the same time, one entry may be lost, and that file is read again.
 """
 
 from __future__ import annotations

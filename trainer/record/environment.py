@@ -1,4 +1,4 @@
-"""What a trial runs on and with: versions, hardware, host and commit. Imports without torch."""
+"""What a trial runs on and with: versions, hardware, host and commit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ids of trials and base models: hashes of everything that can change their numbers. Imports without torch."""
+"""Ids of trials and base models: hashes of everything that can change their numbers."""
 
 from __future__ import annotations
 

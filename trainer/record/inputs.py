@@ -1,7 +1,6 @@
 """Hashes a trial's data and custom code when its sweep starts, and compares them when the trial starts.
 
-Hours may lie between the two. If a file changed in between, the trial's id would no longer match its data. Imports
-without torch.
+Hours may lie between the two. If a file changed in between, the trial's id would no longer match its data.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Remembers which custom code has run in trials, by its hash, so that the user is asked only once about the same code.
 
 The environment.json of a trial holds, under `CODE`, the hash of each module outside the trainer that its task runs.
-Imports without torch.
 """
 
 from __future__ import annotations

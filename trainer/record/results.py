@@ -2,7 +2,7 @@
 
 Editing the trainer's source invalidates no trials: only the last entry of `VERSIONS` counts. If a change alters what a
 trial computes beyond rounding, `tests/trainer/record/test_results.py` fails. Then either correct the change, or add an
-entry here with a reason that users understand. Imports without torch.
+entry here with a reason that users understand.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Hashes custom Python code by what it does. Imports without torch.
+"""Hashes custom Python code by what it does.
 
 The hash of a definition covers its syntax tree and what the names in it refer to. The file that it is in, docstrings,
 comments and layout do not count, so editing a comment invalidates no trials.

@@ -1,6 +1,6 @@
 """A user's request to stop one trial for good: a file in the trial's folder, which its process reads after each step.
 
-A trial with this file does not start either. Imports without torch.
+A trial with this file does not start either.
 """
 
 from __future__ import annotations

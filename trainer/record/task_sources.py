@@ -1,4 +1,4 @@
-"""Hashes a custom task: its module, and the modules next to it that it imports. Imports without torch.
+"""Hashes a custom task: its module, and the modules next to it that it imports.
 
 "Next to it" is the folder from which Python imports the module. For an installed module, it is only its package. Other
 imports do not count: the trainer has its own version, and other packages belong to the machine, like torch. Imports by

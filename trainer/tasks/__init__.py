@@ -3,8 +3,7 @@
 A task is a class whose constructor takes the values in `task.params`. There are two ways to name it: by its entry point
 in the group ``minrl.tasks`` (``task.name=arithmetic``), or, without installing anything, as ``module:Class``
 (``task.name=parity:Parity``). The module must be in the current directory or on Python's path. The name is used only if
-it is a class with the methods of a task. `trainer.tasks.permission` decides which modules a file may name. This file
-imports without torch.
+it is a class with the methods of a task. `trainer.tasks.permission` decides which modules a file may name.
 
 Some attributes of the class affect the ids of its trials:
 

@@ -1,4 +1,4 @@
-"""majority@k: is the most frequent answer among k the right one? Imports without torch.
+"""majority@k: is the most frequent answer among k the right one?
 
 Answers count as equal if the task returns equal text for them. This is stricter than the answer checker, which may
 accept different texts as equal. So votes for the same answer, right or wrong, can be split, and the measure is a lower

@@ -1,4 +1,4 @@
-"""Ensures that no held-out problem is also a training problem, which would make its accuracy meaningless. No torch."""
+"""Ensures that no held-out problem is also a training problem, which would make its accuracy meaningless."""
 
 from __future__ import annotations
 

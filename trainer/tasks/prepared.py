@@ -1,8 +1,7 @@
 """Reads and writes prepared data sets: folders with problems.parquet and manifest.json.
 
 The manifest records where the problems come from, what they ask for, what was left out and why, and which versions
-checked the answers. It also has the SHA-256 of the Parquet file, which represents the data set in ids. Imports without
-torch.
+checked the answers. It also has the SHA-256 of the Parquet file, which represents the data set in ids.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Selects held-out problems if not all are used. Imports without torch."""
+"""Selects held-out problems if not all are used."""
 
 from __future__ import annotations
 

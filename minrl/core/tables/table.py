@@ -1,4 +1,4 @@
-"""The common form of all tables, and the comparison of column names. Imports without torch."""
+"""The common form of all tables, and the comparison of column names."""
 
 from __future__ import annotations
 
