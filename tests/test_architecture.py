@@ -115,7 +115,7 @@ def test_light_modules_import_without_torch_ray_and_mlflow() -> None:
 SHOWING = (
     "minrl.trainer.display.progress",
     "minrl.trainer.display.tables",
-    "minrl.cli.evaluation",
+    "minrl.trainer.display.evaluation",
     "minrl.cli.responses",
 )
 

@@ -115,7 +115,7 @@ def _teller(name: str, console: Console) -> OnProgress:
         now = time.monotonic()
         if now - told >= LINE_EVERY_S:
             told = now
-            console.out(f"{name}: {standing_line(standing, now - since)}", highlight=False)
+            console.out(f"{name}: {standing_line(standing, now - since)}")
 
     return tell
 
