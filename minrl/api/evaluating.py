@@ -44,7 +44,7 @@ def evaluated(asked: EvaluationRequest, console: Console) -> tuple[EvaluationPla
     """Samples and grades the responses, and shows the settings and the progress."""
     planned = plan(asked)
     for line in describe(planned):
-        console.out(line, highlight=False)
+        console.out(line)
     with shown_standing(console, planned) as listen:
         return planned, run_evaluation(planned, listen)
 

@@ -1,4 +1,4 @@
-"""The command `minrl base`. Heavy imports wait until it runs."""
+"""The command `minrl base`."""
 
 from __future__ import annotations
 

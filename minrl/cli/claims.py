@@ -1,4 +1,4 @@
-"""The command `minrl claims`. Heavy packages are imported only when it runs."""
+"""The command `minrl claims`."""
 
 from __future__ import annotations
 
@@ -132,15 +132,15 @@ def claims_command(
         typer.echo(verdicts_as_json(verdicts), nl=False)
     else:
         console = open_console()
-        console.print(catalogue.title, style="bold", highlight=False)
+        console.print(catalogue.title, style="bold")
         here = [
             replace(each, more_seeds=each.more_seeds and with_commands(each.more_seeds, runs_dir, tracking_uri))
             for each in verdicts
         ]
         console.print((terminal_table if details else overview)(here, console.width), "", crop=False)
         for table in values_tables(verdicts, catalogue):
-            console.print(table, "", sep="\n", highlight=False)
-        console.print(NOTE if details else footer(verdicts), style="dim", highlight=False)
+            console.print(table, "", sep="\n")
+        console.print(NOTE if details else footer(verdicts), style="dim")
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
     first, *others = write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label)

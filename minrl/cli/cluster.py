@@ -1,4 +1,4 @@
-"""The commands `minrl submit` and `logs`. Heavy packages are imported only when a command runs."""
+"""The commands `minrl submit` and `logs`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `minrl compare`. Heavy packages are imported only when it runs."""
+"""The command `minrl compare`."""
 
 from __future__ import annotations
 

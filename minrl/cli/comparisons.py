@@ -1,4 +1,4 @@
-"""Prints the tables and sentences of `minrl compare`. Heavy packages are imported only when it runs."""
+"""Prints the tables and sentences of `minrl compare`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `minrl evaluate`. Heavy imports wait until it runs."""
+"""The command `minrl evaluate`."""
 
 from __future__ import annotations
 
@@ -133,4 +133,4 @@ def _evaluate(asked: EvaluationRequest, show: int, out: Path | None, as_json: bo
         except OSError as error:  # the disk may be full by now, or gone
             print(f"error: --out {out} could not be written: {error.strerror or error}", file=sys.stderr)
             raise typer.Exit(1) from error
-        console.out(out, highlight=False)
+        console.out(out)

@@ -1,4 +1,4 @@
-"""The command `minrl export`. Heavy packages are imported only when it runs."""
+"""The command `minrl export`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `minrl figures`. Heavy packages are imported only when it runs."""
+"""The command `minrl figures`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `minrl import`. Heavy packages are imported only when it runs."""
+"""The command `minrl import`."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def import_command(
     with progress_bar("reading runs") as progress:
         found = read_files(sources, reading, title, "import", progress)
     print_reading(found.lines, [*found.warnings, *found.study.plan["imported"]["warnings"]])
-    console = open_console(highlight=False)
+    console = open_console()
     console.print(cells_table(found.study.cells))
     for line in metric_lines(found.study):
         console.print(line, soft_wrap=True)

@@ -1,4 +1,4 @@
-"""The command `minrl literature`. Heavy packages are imported only when it runs."""
+"""The command `minrl literature`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `minrl reevaluate`. Heavy packages are imported only when it runs."""
+"""The command `minrl reevaluate`."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def doctor_command(
         found += 1
         failure = repair(fault) if fix else None
         left += failure is not None or not fix
-        console.print(f"{fault.path} {fault.what}: {failure or fault.remedy}", soft_wrap=True, highlight=False)
+        console.print(f"{fault.path} {fault.what}: {failure or fault.remedy}", soft_wrap=True)
     if left:
         console.print(f"{left} problems: `minrl doctor --fix` repairs them" if not fix else f"{left} problems are left")
         raise typer.Exit(1)

@@ -59,7 +59,7 @@ def status_command(
     names = sweep_names(runs_dir) if shared is None else [shared.path.name]
     imported = sorted(file.stem for file in (runs_dir / IMPORTED).glob("*.zip")) if sweep is None else []
     if imported and not as_json:
-        console.print(f"imported: {', '.join(imported)}", highlight=False, markup=False)
+        console.print(f"imported: {', '.join(imported)}")
     if not names and not imported:
         raise no_sweep(runs_dir)
     if sweep is None and (trials or watch):

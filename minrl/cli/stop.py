@@ -1,4 +1,4 @@
-"""The command `minrl stop`. Heavy packages are imported only when it runs."""
+"""The command `minrl stop`."""
 
 from __future__ import annotations
 

@@ -105,7 +105,7 @@ def sweep_command(
     if file is None:
         for name in shipped_specs():
             line = Text.assemble((f"{name:18}", "bold"), " ", what_for(find_spec(name)))
-            console.print(line, highlight=False, soft_wrap=True)
+            console.print(line, soft_wrap=True)
         return
     request = SweepRequest(
         file=file,

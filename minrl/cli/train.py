@@ -1,4 +1,4 @@
-"""The command `minrl train`. Heavy imports wait until it runs."""
+"""The command `minrl train`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `minrl tune`. Heavy packages are imported only when it runs."""
+"""The command `minrl tune`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `minrl work`. Heavy packages are imported only when it runs."""
+"""The command `minrl work`."""
 
 from __future__ import annotations
 
