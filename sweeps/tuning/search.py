@@ -10,10 +10,8 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
-from rich.table import Table
 from rich.text import Text
 
 from minrl.analysis.measures.benchmarks import MEAN
@@ -26,13 +24,14 @@ from minrl.analysis.runs import ALL_KEYS, Runs, is_custom
 from minrl.analysis.runs.source import open_source
 from minrl.core import keys
 from minrl.core.commands import command
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
+from minrl.core.text_table import TextTable
 from minrl.core.values import plural, written
 from minrl.sweeps.ledger import FINISHED
 from minrl.sweeps.plan import as_override, expand, read_plan
 from minrl.sweeps.preparation import Submission
 from minrl.sweeps.program.spec import setting
-from minrl.sweeps.progress.table import duration
 from minrl.sweeps.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.spec_values import Tuned
 from minrl.sweeps.submission import submit
@@ -41,7 +40,6 @@ from minrl.sweeps.tuning.grid import Grid, Point, best, grid_of, widened
 
 LEARNING_RATE: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
 SEEDS = (1000, 1001)
-PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 
 
 def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec:
@@ -101,7 +99,7 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
         for key, values in wider.items():
             if added := [written(value) for value in values.tried if value not in grid[key].tried]:
                 told = f"\na best value is at an end of the grid: all variants are also trained at {key}="
-                console.print(told + ", ".join(added), **PLAIN)
+                console.print(told + ", ".join(added), soft_wrap=True)
         grid = wider
     settings = {variant: dict(zip(grid, point, strict=True)) for variant, point in chosen.items()}
     written_as = as_override if spec.program is None else setting
@@ -125,17 +123,13 @@ def _is_valid(spec: SweepSpec) -> bool:
 def _print_chosen(
     grid: Grid, chosen: Mapping[str, Point], means: Mapping[str, Mapping[Point, float]], console: Console
 ) -> None:
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
-    for heading in ("variant", *(f"best {key}" for key in grid), "accuracy"):
-        table.add_column(Text(heading), justify="left" if heading == "variant" else "right", overflow="fold")
-    for variant, point in chosen.items():
-        table.add_row(Text(variant), *map(written, point), f"{means[variant][point]:.3f}")
+    rows = [(variant, *map(written, point), f"{means[variant][point]:.3f}") for variant, point in chosen.items()]
     console.print()
-    console.print(table)
+    console.print(TextTable(["variant", *(f"best {key}" for key in grid), "accuracy"], rows, "lr"))
     for place, (key, values) in enumerate(grid.items()):
         if ends := [variant for variant, point in chosen.items() if values.is_end(point[place])]:
             told = f"{key} of {', '.join(ends)} is still at an end of the grid: a better value may be beyond it"
-            console.print(told, **PLAIN)
+            console.print(told, soft_wrap=True)
 
 
 def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
@@ -143,8 +137,8 @@ def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
     spent = [plural(int(tuned.cost["trials"]), "trial")]
     spent += [f"{tokens:,} generated tokens"] if tokens is not None else []
     spent += [f"{duration(seconds)} of training"] if seconds is not None else []
-    console.print(f"\ntuning has cost {', '.join(spent)}", **PLAIN)
-    console.print("to train and compare the tuned variants with new seeds:", **PLAIN)
+    console.print(f"\ntuning has cost {', '.join(spent)}", soft_wrap=True)
+    console.print("to train and compare the tuned variants with new seeds:", soft_wrap=True)
     console.print(Text.assemble("  ", (next_command, "bold")), soft_wrap=True)
 
 

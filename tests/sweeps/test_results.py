@@ -15,12 +15,15 @@ from minrl import open_study
 from minrl.core import keys
 from minrl.sweeps.ledger import read_ledger
 from minrl.sweeps.preparation import Submission
+from minrl.sweeps.progress.late import late_means
 from minrl.sweeps.running.job import Job
 from minrl.sweeps.spec import load_spec
 from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune
 from minrl.trainer.record.directory import TrialRecord
 from tests.analysis.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
+
+SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
 
 Minrl = Callable[..., tuple[int, str]]
 WriteSpec = Callable[..., Path]
@@ -30,7 +33,7 @@ def evaluated(job: Job) -> None:
     """RAFT reaches 0.5 and GRPO 0.25. Both are 0.125 worse with another learning rate."""
     recorded(job)
     accuracy = (0.5 if job.identity.variant == "raft" else 0.25) - 0.125 * (job.config.optim.lr_scale != 1)
-    record, score = TrialRecord(job.path), {keys.val(keys.VAL_ALL, keys.average_at(4)): accuracy}
+    record, score = TrialRecord(job.path), {SCORE: accuracy}
     record.replace_metrics([replace(line, metrics={**line.metrics, **score}) for line in record.metric_lines()])
 
 
@@ -44,6 +47,8 @@ def test_results_after_an_offline_sweep(runs_dir: Path, minrl: Minrl, write_spec
     code, printed = minrl("sweep", str(write_spec(seeds=[0, 1])), "--offline")
     assert (code, "+0.250" in printed) == (0, True), printed
     assert open_study("small", runs_dir).compare("raft", "grpo").effect == 0.25
+    found = late_means(read_ledger(runs_dir / "small"))  # for the description in MLflow
+    assert {variant: means[SCORE] for variant, means in found.items()} == {"grpo": [0.25] * 2, "raft": [0.5] * 2}
     assert minrl("export", "small", "small.zip")[0] == 0
     assert open_study(runs_dir.parent / "small.zip").compare("raft", "grpo").effect == 0.25
     assert not (runs_dir / "mlflow.db").exists()
