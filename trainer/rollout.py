@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 from minrl.core.errors import ConfigError, nearest
 
@@ -56,6 +56,13 @@ class Graded:
         return cls(verdict, sum(value * given.get(name, 1.0) for name, value in parts.items()), parts)
 
 
+class Turn(NamedTuple):
+    """A message of a chat. `role` is as chat templates name it: "user", "assistant", "tool", "system"."""
+
+    role: str
+    content: str
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """One question with its reference answer.
@@ -65,6 +72,7 @@ class Problem:
     - `chat`: True for a message that needs the model's chat template, after the `system` text if there is one; models
       without a template are rejected. False for plain text to continue. None for the model's template if it has one.
     - `expects`, `tolerance`: see `trainer.answers.Reference`, for an answer checker that uses them
+    - `turns`: the earlier messages of a chat, between `system` and `prompt`
     """
 
     id: str
@@ -76,6 +84,13 @@ class Problem:
     chat: bool | None = None
     expects: str = ""
     tolerance: str = ""
+    turns: tuple[Turn, ...] = ()
+
+    @property
+    def messages(self) -> list[dict[str, str]]:
+        """The whole chat, as chat templates take it. `prompt` is the user's last message."""
+        system = [] if self.system is None else [("system", self.system)]
+        return [{"role": role, "content": text} for role, text in (*system, *self.turns, ("user", self.prompt))]
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,6 +57,8 @@ GROUP_MIXED = "group/mixed_frac"
 """Share of groups with both. Methods with a group baseline, such as GRPO, learn from these only."""
 VERIFY_UNPARSABLE = "verify/unparsable_frac"
 """Share of responses in which no answer was found."""
+VERIFY_UNCLOSED_THINKING = "verify/unclosed_thinking_frac"
+"""Share of responses that never close their thinking part, and so have no answer. Missing if no response thinks."""
 VERIFY_TIMEOUT = "verify/timeout_frac"
 """Share of responses whose check ran out of time or memory."""
 RESPONSE_LENGTH_MEAN = "response_length/mean"
@@ -133,6 +135,7 @@ LEVEL = "level_"
 SCORE = "score"
 PART = f"{SCORE}_"  # followed by the name of a part of the score, in metrics and recorded samples
 PROBLEMS = "problems"
+UNCLOSED_THINKING = "unclosed_thinking_frac"
 HELDOUT = {  # val/<set>/<name>
     "average_at_<k>": "Accuracy: share of correct responses among `evaluation.k` for each problem.",
     "pass_at_<j>": "Share of problems with a correct response among j, for j = 2, 4, 8, ... and `evaluation.k`.",

@@ -134,7 +134,7 @@ def check_framing(folder: Path, problems: Sequence[Problem]) -> None:
 def _rendered(folder: Path, problem: Problem) -> str | None:
     """`_frame` from the model's files alone; None if they are not enough to render the template."""
     try:
-        return rendered(folder, _messages(problem))
+        return rendered(folder, problem.messages)
     except RefusedError as error:
         raise _refused(problem, str(folder), str(error)) from error
 
@@ -146,7 +146,7 @@ def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> 
 
     try:
         template = _with_fixed_date(str(tokenizer.get_chat_template()))
-        messages = _messages(problem)
+        messages = problem.messages
         return str(
             tokenizer.apply_chat_template(messages, chat_template=template, add_generation_prompt=True, tokenize=False)
         )
@@ -172,11 +172,6 @@ def _check_told(problem: Problem, model: str, frame: Callable[[Problem], str | N
         raise _refused(problem, model, "it leaves the prompt itself out")
     if problem.system is not None and text == frame(replace(problem, system=f"{problem.system}.")):
         raise _refused(problem, model, "it leaves the system text out")
-
-
-def _messages(problem: Problem) -> list[dict[str, str]]:
-    system = [] if problem.system is None else [{"role": "system", "content": problem.system}]
-    return [*system, {"role": "user", "content": problem.prompt}]
 
 
 def _refused(problem: Problem, model: str, said: str) -> ConfigError:

@@ -12,7 +12,7 @@ import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from minrl.core.errors import ConfigError
 from minrl.core.tables import name_key
@@ -20,25 +20,34 @@ from minrl.trainer.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.answers.dates import is_date
 from minrl.trainer.answers.reader import read_reference
 from minrl.trainer.answers.readings import Clock, Quantity
+from minrl.trainer.rollout import Turn
 from minrl.trainer.tasks.values import answer_text, text_of
 
 WORKED_OUT = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
 DECIMAL_COMMA = "a decimal comma"
 GROUND_TRUTH = "reward_model.ground_truth"
+CONVERSATIONS = ("messages", "conversations")
 # The first group with a column in the table counts. Two columns of the same group are ambiguous.
 QUESTIONS = (
     ("question", "problem"),
     ("prompt", "query"),
     ("instruction", "input", "text", "body"),
-    ("messages", "conversations"),
+    CONVERSATIONS,
 )
 ANSWERS = (
     ("answer", "final_answer", "ground_truth", GROUND_TRUTH, "expected_answer", "reference_answer", "correct_answer"),
     ("target", "gold", "label", "result"),
     ("solution", "output", "response", "completion"),
 )
+SYSTEMS = (("system", "system_prompt", "system_message"),)
 SHOWN, LONGEST = 2, 30  # for messages: number of first rows, and characters of a cell
 
+_ROLES = {
+    **dict.fromkeys(("system", "developer"), "system"),
+    **dict.fromkeys(("user", "human"), "user"),
+    **dict.fromkeys(("assistant", "gpt", "model", "bot"), "assistant"),
+    **dict.fromkeys(("tool", "observation"), "tool"),
+}
 _IN_BRACKETS = re.compile(r"\(\s*\$?\s*[\d.,]+\s*\)")
 # Requests for a form of answer that data sets put around a question. They are removed, because minrl adds its own
 # `instruction`, and the two would contradict each other. From the scripts that create the data sets of verl and DAPO,
@@ -58,19 +67,49 @@ _FRAMES = (
 )  # fmt: skip
 
 
-def question_text(value: object) -> str | None:
-    """The question in a cell: its text, or the user's only message in a list. A system message is left out.
+class Chat(NamedTuple):
+    """What a row asks, with the fields of a `Problem`. `question` is the user's last message; None if it is empty."""
 
-    Raises TypeError for a conversation of several turns, and for anything else.
+    system: str | None
+    turns: tuple[Turn, ...]
+    question: str | None
+
+
+def read_chat(value: object, system: object = None, *, solved: bool = False) -> Chat:
+    """The system message, the earlier turns and the question in a cell, which has a text or a list of messages.
+
+    - `system`: the row's cell in a column of system messages (`SYSTEMS`)
+    - `solved`: whether a last message of the assistant is the solution (`has_solutions`). It is then left out.
+
+    Raises TypeError for what cannot be a prompt: images, tool calls, two different system messages, no question.
     """
+    given = text_of(system)
     messages = _messages(value)
     if messages is None:
-        text = text_of(value)
-    else:
-        asked = [message for message in messages if message.get("role", message.get("from")) in ("user", "human")]
-        if len(asked) != 1:
-            raise TypeError(f"{len(asked)} messages of the user instead of one")
-        text = text_of(asked[0].get("content", asked[0].get("value")))
+        return Chat(given, (), text_of(value))
+    turns = [_turn(message) for message in messages]
+    if turns[0].role == "system":
+        own = turns.pop(0).content
+        if given is not None and given != own.strip():
+            raise TypeError("two different system messages, in the messages and in a column, instead of one")
+        given = own
+    if solved and turns and turns[-1].role == "assistant":
+        turns.pop()
+    if turns and turns[-1].role == "assistant":
+        raise TypeError("a last message of the assistant, which minrl cannot continue, instead of the user's question")
+    if not turns or turns[-1].role != "user":
+        raise TypeError("messages that do not end with the user's question")
+    return Chat(given, tuple(turns[:-1]), text_of(turns[-1].content))
+
+
+def has_solutions(column: str) -> bool:
+    """Whether a column has whole conversations, as data sets for SFT do, and not only prompts."""
+    return bool(choose([column], [CONVERSATIONS]))
+
+
+def question_text(value: object) -> str | None:
+    """The question in a cell, without a request for a form of answer around it."""
+    text = read_chat(value, solved=True).question
     frame = next((found for pattern in _FRAMES if text and (found := pattern.fullmatch(text))), None)
     return frame[1] if frame else text
 
@@ -169,13 +208,31 @@ def unclear(what: str, found: Sequence[str], shown: str, where: str) -> ConfigEr
 
 def _messages(value: object) -> list[Mapping[str, Any]] | None:
     value = _structure(value)
-    if (
-        isinstance(value, list)
-        and value
-        and all((isinstance(each, Mapping) and "role" in each) or "from" in each for each in value)
-    ):
-        return value
-    return None
+    if not isinstance(value, list | tuple) or not value:
+        return None
+    is_chat = all(isinstance(each, Mapping) and ("role" in each or "from" in each) for each in value)
+    return list(value) if is_chat else None
+
+
+def _turn(message: Mapping[str, Any]) -> Turn:
+    """A message in the form of OpenAI (role, content) or of ShareGPT (from, value)."""
+    role = str(message.get("role") or message.get("from")).lower()
+    if role not in _ROLES:
+        raise TypeError(f"a message with the role {role!r} instead of system, user, assistant or tool")
+    if message.get("tool_calls") or message.get("function_call"):
+        raise TypeError("a message with tool calls instead of a text")
+    content = message.get("value") if message.get("content") is None else message["content"]
+    parts = content if isinstance(content, list | tuple) else [content]
+    return Turn(_ROLES[role], "".join(map(_part, parts)))
+
+
+def _part(part: object) -> str:
+    """A message's text, or one of its parts, such as ``{"type": "text", "text": "1+1?"}``. White space stays."""
+    if isinstance(part, Mapping):
+        if part.get("type") not in (None, "text", "input_text", "output_text") or "text" not in part:
+            raise TypeError(f"a message with a part of the type {part.get('type')!r} instead of a text")
+        part = part["text"]
+    return part.encode(errors="replace").decode() if isinstance(part, str) else text_of(part) or ""
 
 
 def _structure(value: object) -> object:
