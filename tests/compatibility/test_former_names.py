@@ -14,6 +14,7 @@ from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.plan import expand
 from minrl.sweeps.spec import load_spec
+from minrl.trainer.config.compose import compose
 from tests.compatibility.conftest import Stored
 
 CLAIMS = """
@@ -73,3 +74,7 @@ def test_an_export_of_a_renamed_metric(stored: Stored, tmp_path: Path) -> None:
         stored.minrl("export", "fin", tmp_path / "runs.zip", "--force", "--keys", keys)
         (runs,) = read_archive(tmp_path / "runs.zip")
         assert runs.logged == ("trained/entropy",)
+
+
+def test_the_first_release_took_huge_learning_rates() -> None:
+    assert compose(["optim.lr=1e30", "optim.grad_clip=1e30"]).optim.lr == 1e30

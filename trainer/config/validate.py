@@ -34,7 +34,10 @@ from minrl.trainer.config.pretrained import hub_name
 from minrl.trainer.config.schema import AlgorithmConfig, EvaluationConfig, ModelConfig, TrialConfig, is_given
 
 LARGEST = 2**31 - 1  # of counts; some parts of torch accept no more
-LARGEST_OF = {"threads": 1024, "seed": 2**63 - 1, "base_seed": 2**63 - 1}  # by the last part of a key
+LARGEST_OF = {  # by the last part of a key
+    **{"threads": 1024, "seed": 2**63 - 1, "base_seed": 2**63 - 1},
+    **{"lr": 1e30, "grad_clip": 1e30},  # float32 still holds them; sweep files of the first release may have them
+}
 
 
 def validate(config: TrialConfig) -> None:
