@@ -4,6 +4,7 @@ docs/sweep_file.md is generated from `KEYS`.
 """
 
 from __future__ import annotations
+from minrl.trainer.custom_code import names_in
 
 import itertools
 import re
@@ -85,7 +86,7 @@ OPTIONAL = tuple(key for key in KEYS if key not in REQUIRED)
 # Other names in a runs folder: runs of `minrl train`, downloaded models, MLflow's store, and results of the analysis.
 RESERVED = ("single", "models", "mlflow.db", "mlartifacts", "claims", "compare", "reports")
 ENDINGS = (".zip", ".yaml", ".yml")  # commands recognise archives and sweep files by these endings
-NAME_CODE = ("task.name", "algorithm.advantage", "algorithm.loss")  # settings that may name custom code
+NAME_CODE = ("task.name", "task.reward", "algorithm.advantage", "algorithm.loss")  # may name custom code
 
 Scalar = str | int | float | bool | None
 
@@ -137,7 +138,7 @@ class SweepSpec:
         overrides = [*self.overrides, *itertools.chain.from_iterable(self.variants.values())]
         given = [value for key, _, value in (each.partition("=") for each in overrides) if key in NAME_CODE]
         on_axes = [value for key in NAME_CODE for value in self.axes.get(key, ())]
-        return [str(name).strip("'\"") for name in (*given, *on_axes)]
+        return [name for value in (*given, *on_axes) for name in names_in(str(value))]
 
 
 def shipped_specs() -> list[str]:

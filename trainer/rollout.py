@@ -121,7 +121,8 @@ class Group:
     """The n responses to one problem with their verdicts, in sample order, and `scores` if the task grades.
 
     `parts` are the named parts of each score, if the task returns any. `greedy` is a group with only the greedy
-    response, for algorithms that use it as a baseline.
+    response, for algorithms that use it as a baseline. `unscored` are the responses for which all reward functions
+    returned None: they count as unparsable, have the score 0, and are not trained on.
 
     Example: with n = 4 and verdicts (correct, wrong, wrong, unparsable), `num_correct` is 1 and `mixed` is True.
     """
@@ -132,6 +133,7 @@ class Group:
     scores: tuple[float, ...] | None = None
     greedy: Group | None = None
     parts: tuple[Mapping[str, float], ...] = ()
+    unscored: frozenset[int] = frozenset()
 
     @property
     def num_correct(self) -> int:

@@ -27,6 +27,7 @@ from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.evaluation import average_power
 from minrl.trainer.generators.evaluating import evaluating
+from minrl.trainer.custom_code import custom_errors
 from minrl.trainer.loop import Clock, train_step
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.assemble import build_parts
@@ -109,7 +110,7 @@ def run_owned(
     base = base or base_hash(config)
     trial = _Trial(config, record, bases_dir, tracking, launcher or LocalLauncher(), status, on_phase, base)
     try:
-        with heartbeat(path) as note:
+        with heartbeat(path) as note, custom_errors():
             yield from trial.run(note)
     except GeneratorExit:
         trial.interrupt()
@@ -270,7 +271,7 @@ class _Trial:
             sampler = evaluating(parts.generator, self._config)
             if step == 0:
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
-            result = evaluate(sampler, parts.engine, parts.task, heldout, seed, self._config)
+            result = evaluate(sampler, parts.engine, parts.task, heldout, seed, self._config, step)
         rollouts = [rollout for group in result.scored for rollout in group.rollouts]
         check_sync(rollouts, result.scores, self._progress)  # also after the last update; the first call sets the floor
         rows = recorded_samples(step, result, self._config, self._tokenizer)

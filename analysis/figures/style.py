@@ -43,6 +43,7 @@ _KNOWN = {
     "reinforce_batch_mean": ("Reinforce + batch mean", GREY, "dash"),
     "reinforce_rej_batch_mean": ("Reinforce-Rej + batch mean", BLUE, "dash"),
     "reinforce_random_removal": ("Reinforce + random removal", GREY, "dot"),
+    "random_reward": ("Random rewards", GREY, "longdash"),
     "ppo": ("PPO", SKY, "solid"),
     "dpo": ("Iterative DPO", PURPLE, "solid"),
     "rloo": ("RLOO", VERMILLION, "dash"),

@@ -24,6 +24,7 @@ from minrl.core.errors import ConfigError, MachineError
 from minrl.core.moved import OWN
 from minrl.core.signals import repeat_lost_interrupts, signals_blocked
 from minrl.core.terminal import guarded
+from minrl.trainer.custom_code import custom_errors
 
 CALL, RESULT = "call", "result"  # files in a folder that only this user can read
 
@@ -119,7 +120,7 @@ def _serve(folder: Path, ended: int) -> None:
     function, arguments, options = pickle.loads((folder / CALL).read_bytes())
     module, _, name = function.partition(":")
     try:
-        with guarded():
+        with guarded(), custom_errors():
             found = getattr(importlib.import_module(module), name)(*arguments, **options)
     except (ConfigError, MachineError, OSError) as error:
         found = error

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import typer
 
+from minrl.trainer.custom_code import names_in
+from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.own_code import file_in, may_run, remember
 
 
@@ -32,6 +34,12 @@ def with_consent(allowed: Sequence[str], names: Iterable[str], runs_dir: Path, b
             remember(module, file, runs_dir)
         found.append(module)
     return found
+
+
+def recorded_code(records: Iterable[TrialRecord]) -> list[str]:
+    """The tasks and reward functions that these trials name."""
+    tasks = [record.config().task for record in records if record.exists]
+    return [name for task in tasks for name in (task.name, *names_in(task.reward or ""))]
 
 
 def _agreed(file: Path) -> bool:

@@ -26,7 +26,7 @@ from minrl.core.moved import own_module
 from minrl.core.values import read_yaml, scalar
 from minrl.sweeps.plan import as_override
 from minrl.sweeps.spec import LABEL, NAME_CODE
-from minrl.trainer.custom_code import module_file, package_spec
+from minrl.trainer.custom_code import is_file_name, module_file, package_spec
 from minrl.trainer.evaluation.place import check_out
 from minrl.trainer.record.directory import State, TrialRecord
 from minrl.trainer.record.reevaluation import all_lines
@@ -341,10 +341,14 @@ def _folders(lines: Iterable[str]) -> list[Path]:
     """The folders of custom code that these settings name and the caller can import, such as that of its script."""
     keys = "|".join(map(re.escape, NAME_CODE))
     found = []
-    for module in re.findall(rf"(?:{keys})\W+([\w.]+):\w", "\n".join(lines)):
+    values = re.findall(rf"(?:{keys})\b((?:\W+[\w./~-]+:\w+)+)", "\n".join(lines))
+    for module in re.findall(r"([\w./~-]+):\w", " ".join(values)):
         if module == "__main__":
             raise ConfigError(f"trials run in other processes and cannot import {module}: move the code to a file")
-        if is_module_name(module) and own_module(module) is None and module_file(module, Path()) is None:
+        if is_file_name(module):
+            script = Path(sys.path[0] or ".")
+            found += [script] if module_file(module, Path()) is None and module_file(module, script) else []
+        elif is_module_name(module) and own_module(module) is None and module_file(module, Path()) is None:
             spec = package_spec(module.partition(".")[0])
             place = spec and next(iter(spec.submodule_search_locations or ()), spec.origin)
             if place and not Path(place).is_relative_to(sys.prefix) and not Path(place).is_relative_to(sys.base_prefix):

@@ -157,8 +157,11 @@ def main() -> None:
 
 
 def _run() -> None:
+    from minrl.trainer.custom_code import custom_errors  # needs only the standard library
+
     try:
-        app(prog_name="minrl")
+        with custom_errors():
+            app(prog_name="minrl")
     except ValueError as error:
         from minrl.core.errors import ConfigError, brief  # not above: `minrl --help` needs none of the packages
 

@@ -23,6 +23,7 @@ from minrl.core.moved import OWN, PACKAGES
 from minrl.sweeps.clusters.checks import check_reachable
 from minrl.sweeps.spec import SweepSpec
 from minrl.trainer.config.program import scripts
+from minrl.trainer.custom_code import module_file
 from minrl.trainer.record.environment import COMMIT, git_state
 
 FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
@@ -128,6 +129,13 @@ def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
                 shutil.copy2(each, folder)
             elif (each / "__init__.py").is_file():
                 shutil.copytree(each, Path(folder, each.name), ignore=shutil.ignore_patterns("__pycache__"))
+        for name in (name.partition(":")[0] for name in spec.code_names if file):
+            code = module_file(name, spec.folder)
+            if code is not None and (inside := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
+                for each in code.parent.rglob("*.py"):
+                    copy = Path(folder, inside, each.relative_to(code.parent))
+                    copy.parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copy2(each, copy)
         for name, script in (
             (scripts(spec.program) | scripts(replace(spec.program, command=spec.program.evaluate))).items()
             if spec.program and file

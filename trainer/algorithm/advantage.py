@@ -13,11 +13,13 @@ from __future__ import annotations
 import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import compress
 from math import sqrt
 from statistics import fmean, stdev
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from minrl.core.errors import ConfigError
+from minrl.core.seeds import derive
 from minrl.trainer.algorithm.custom import custom_advantages
 from minrl.trainer.algorithm.preference import pairs
 from minrl.trainer.config import AlgorithmConfig
@@ -26,6 +28,8 @@ from minrl.trainer.rollout import Group, Verdict
 
 if TYPE_CHECKING:
     from torch import Tensor
+
+T = TypeVar("T")
 
 NO_SCORES = "its task returns only verdicts: set algorithm.reward=pm1, or give a custom task a `threshold` for scores"
 VARIANCE_EPSILON = 1e-8
@@ -70,11 +74,69 @@ class Credit:
 def assign(
     groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int, penalties: Sequence[float] = ()
 ) -> list[Credit]:
-    """One `Credit` per group. `seed` affects only which groups random_removal removes and which pairs DPO compares.
+    """One `Credit` per group. `seed` affects only random rewards, random_removal, and which pairs DPO compares.
 
     The batch's mean and standard deviation are over the samples of the groups that pass the filter. `penalties`, one
-    per response, are subtracted from the rewards.
+    per response, are subtracted from the rewards. Unscored responses are not kept, and count in no baseline.
     """
+    groups = [as_rewarded(group, algorithm, seed) for group in groups]
+    if not any(group.unscored for group in groups):
+        return _assign(groups, algorithm, seed, penalties)
+    has_score = [i not in group.unscored for group in groups for i in range(len(group.verdicts))]
+    scored = [each for group in groups if (each := _scored(group)).verdicts]
+    credits = iter(_assign(scored, algorithm, seed, list(compress(penalties, has_score))))
+    return [_with_unscored(next(credits) if _scored(group).verdicts else Credit((), (), ()), group, bool(penalties)) for group in groups]
+
+
+def as_rewarded(group: Group, algorithm: AlgorithmConfig, seed: int) -> Group:
+    """The group as the algorithm sees it: with `random_reward`, its verdicts and scores are drawn (arXiv 2506.10947).
+
+    A draw depends only on `seed`, the problem and the response's place. Metrics of accuracy use the true group.
+    """
+    if algorithm.random_reward is None:
+        return group
+    rng = random.Random(derive(seed, "random reward", group.problem.id))
+    drawn = [rng.random() < algorithm.random_reward for _ in group.verdicts]
+    return replace(
+        group,
+        verdicts=tuple(Verdict.correct if each else Verdict.wrong for each in drawn),
+        scores=tuple(map(float, drawn)),
+        greedy=group.greedy and as_rewarded(group.greedy, algorithm, derive(seed, "greedy")),
+        parts=(),
+        unscored=frozenset(),
+    )
+
+
+def _scored(group: Group) -> Group:
+    """The group without its unscored responses."""
+    keep = [i not in group.unscored for i in range(len(group.verdicts))]
+    return replace(
+        group,
+        rollouts=tuple(compress(group.rollouts, keep)),
+        verdicts=tuple(compress(group.verdicts, keep)),
+        scores=group.scores and tuple(compress(group.scores, keep)),
+        parts=tuple(compress(group.parts, keep)),
+        unscored=frozenset(),
+    )
+
+
+def _with_unscored(credit: Credit, group: Group, penalised: bool) -> Credit:
+    """The credit of `_scored(group)` for the whole group."""
+
+    def filled(values: Sequence[T], missing: T) -> tuple[T, ...]:
+        each = iter(values)
+        return tuple(missing if i in group.unscored else next(each) for i in range(len(group.verdicts)))
+
+    return replace(
+        credit,
+        rewards=filled(credit.rewards, 0.0),
+        advantages=filled(credit.advantages, 0.0),
+        kept=filled(credit.kept, False),
+        penalties=filled(credit.penalties, 0.0) if penalised else (),
+    )
+
+
+def _assign(groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int, penalties: Sequence[float]) -> list[Credit]:
     earned = [rewards_of(group, algorithm) for group in groups]
     if algorithm.objective is Objective.dpo:
         return [_preference(*each) for each in zip(earned, pairs(groups, seed), strict=True)]
@@ -143,7 +205,8 @@ def _filter(groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int) -> l
 
 
 def passes_filter(group: Group, algorithm: AlgorithmConfig) -> bool:
-    """Whether keep_all_correct and keep_all_wrong allow training on a group."""
+    """Whether keep_all_correct and keep_all_wrong allow training on a group, given `as_rewarded`."""
+    group = _scored(group) if group.unscored else group
     return (algorithm.keep_all_correct or not group.all_correct) and (algorithm.keep_all_wrong or not group.all_wrong)
 
 

@@ -169,7 +169,7 @@ def base_report(
 ) -> Report:
     """The content of report.json: the number of parameters, and a summary of "all" problems and of each difficulty."""
     sampled = _generator(model, tokenizer, config).sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
-    groups = verify(task, sampled, config.task)
+    groups = verify(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:
         by_difficulty.setdefault(group.problem.difficulty, []).append(group)

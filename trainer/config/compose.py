@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from omegaconf import DictConfig
 
 BASE_SEED = "model.base_seed"  # null means the trial's own seed
+REWARD = "task.reward"
 
 _RECORDED: dict[str, TrialConfig] = {}  # by recorded content without seeds, because OmegaConf is slow
 _KEY = re.compile(r"^[+~]{0,2}([A-Za-z_][\w./]*)")
@@ -37,7 +38,8 @@ def compose(overrides: Sequence[str]) -> TrialConfig:
 
     Later overrides win. A dictionary such as ``task.params={bits: 10}`` is merged with the preset's, like the single
     key ``task.params.bits=10``. ``~task.params.levels`` removes a key. ``model.base_seed=null`` means the trial's own
-    seed if its base model is trained, so that each seed has its own base. Raises `ConfigError` for an unknown preset,
+    seed if its base model is trained, so that each seed has its own base. ``task.reward`` changes two defaults:
+    ``algorithm.reward=score``, and ``task=data`` if data files are named. Raises `ConfigError` for an unknown preset,
     key or value, and for combinations that `validate` rejects.
     """
     return _validated(_composed(overrides))
@@ -142,6 +144,11 @@ def _composed(overrides: Sequence[str]) -> DictConfig:
     for override in overrides:
         _check_key(override)
     choices = {key: override.partition("=")[2] for override in overrides if (key := key_of(override)) in GROUPS}
+    keys = set(map(key_of, overrides))
+    has_data = any(re.match(r"task\.params\.(train|eval)\b", key) for key in keys)
+    rewards = [each.partition("=")[2] for each in overrides if key_of(each) == REWARD]
+    if rewards and rewards[-1] != "null" and has_data and "task.name" not in keys:
+        choices.setdefault("task", "data")
     try:
         content = cast("DictConfig", OmegaConf.merge(composed(choices)))
         of_preset = content.model.lora_rank
@@ -150,8 +157,10 @@ def _composed(overrides: Sequence[str]) -> DictConfig:
                 _apply(content, override)
     except OmegaConfBaseException as error:
         raise ConfigError(_one_line(error)) from error
-    if content.model.lora_rank and not of_preset and "optim.lr" not in map(key_of, overrides):
+    if content.model.lora_rank and not of_preset and "optim.lr" not in keys:
         content.optim.lr = float(f"{content.optim.lr * LORA_LR:.12g}")  # removes the rounding error of the product
+    if content.task.reward is not None and "algorithm.reward" not in keys:
+        content.algorithm.reward = "score"
     _name_on_hub(content.model)
     return content
 
@@ -204,6 +213,8 @@ def _apply(content: Any, text: str) -> None:
         value = override.value()
         if override.key_or_group == BASE_SEED and value is None:
             value = "${seed}"  # resolved to the trial's seed later
+        if override.key_or_group == REWARD and isinstance(value, list):
+            value = ",".join(map(str, value))
         if type(value) is int and value not in (0, 1) and isinstance(defaults().get(override.key_or_group), bool):
             raise ConfigError(f"override {text!r}: {override.key_or_group} is true or false")
         OmegaConf.update(content, override.key_or_group, value, merge=True, force_add=True)
@@ -354,7 +365,7 @@ def _one_line(error: Exception) -> str:
 
 
 FREE_FORM = (
-    *("task.params", "trainer.stop_at", "trainer.stop_below"),
+    *("task.params", "task.reward_params", "trainer.stop_at", "trainer.stop_below"),
     *("algorithm.advantage_params", "algorithm.loss_params"),
 )
 

@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.trainer.config.choices import GeneratorBackend, Schedule
 from minrl.trainer.config.compose import key_of
-from minrl.trainer.config.schema import TrialConfig, is_given
+from minrl.trainer.config.schema import REWARD_SETTINGS, TrialConfig, is_given
 
 _NOT_TRAINED = "no policy is trained, so leave it out"
 _NOT_SCHEDULED = "it is for the scheduler of `minrl sweep`, so leave it out"
@@ -68,6 +68,8 @@ def unread_in(config: TrialConfig) -> Unread:
         found["optim.min_lr_ratio"] = "the learning rate does not fall: set optim.schedule=cosine or linear, too"
     if config.trainer.updates_per_step == 1:
         found["trainer.shuffle_responses"] = "a step has only one update: raise trainer.updates_per_step, too"
+    if config.task.reward is None:
+        found |= {f"task.{name}": "it is for a reward function: set task.reward, too" for name in REWARD_SETTINGS[1:]}
     if not config.model.lora_rank:
         found |= dict.fromkeys(LORA[1:], "it is for LoRA: set model.lora_rank, too")
     if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus <= 0:

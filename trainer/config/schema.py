@@ -163,6 +163,8 @@ class AlgorithmConfig:
     """Custom loss function as `module:function`, in place of the clipped ratio."""
     loss_params: dict[str, Any] = field(default_factory=dict)
     """Its parameters: `algorithm.loss_params.NAME=VALUE`."""
+    random_reward: float | None = None
+    """Control: reward each response as correct with this probability, whatever it says; null for true rewards."""
 
 
 @dataclass
@@ -174,11 +176,24 @@ class TaskConfig:
     params: dict[str, Any] = field(default_factory=dict)
     """Arguments of the task, as `task.params.<argument>`."""
     concurrency: int = field(default=128, metadata=OPERATIONAL)
-    """Calls of a custom `verify` at the same time, if it is `async` or `threaded`."""
+    """Calls of a reward function or a custom `verify` at the same time, if it is `async` or `threaded`."""
     timeout_s: float = field(default=60.0, metadata=OPERATIONAL)
     """Time limit of one such call, in seconds."""
     retries: int = field(default=8, metadata=OPERATIONAL)
     """How often such a call is repeated after a network error. 8 take about a minute."""
+    reward: str | None = None
+    """Reward function as `file.py:function` or `module:function`, in place of the answer checker; commas for several."""
+    reward_weights: list[float] | None = None
+    """The weight of each reward function, in order; null for 1 each."""
+    reward_params: dict[str, Any] = field(default_factory=dict)
+    """More arguments of the reward functions: `task.reward_params.NAME=VALUE`."""
+    correct_by: str | None = None
+    """The function or key of a result that decides if a response is correct; null for `acc` if returned, else `score`."""
+    correct_from: float = 1.0
+    """A response is correct if that value is at least this."""
+
+
+REWARD_SETTINGS = ("reward", "reward_weights", "reward_params", "correct_by", "correct_from")  # of `TaskConfig`
 
 
 @dataclass

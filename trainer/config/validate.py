@@ -371,6 +371,10 @@ def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
         "algorithm.positive_weight (lambda) belongs to algorithm.reward=weighted: set both or neither",
     )
     refuse(
+        a.random_reward is not None and not 0 <= a.random_reward <= 1,
+        "algorithm.random_reward must be a probability from 0 to 1: 0.5 is usual, null gives the true rewards",
+    )
+    refuse(
         a.positive_weight is not None and a.positive_weight <= 0,
         "algorithm.positive_weight must be above 0",
     )

@@ -18,7 +18,7 @@ from minrl.trainer.generators.transformers_generator import TransformersGenerato
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.tasks import Task
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.tasks.verify import TrainerState, verify
 
 PROBLEMS = 128  # problems per chunk if responses are sampled independently; each chunk waits for its longest response
 
@@ -71,7 +71,7 @@ def respond(
             own = derive(seed, "evaluate", number if by_batch else 0)
             sampled = _sample(sampler, [problems[row] for row in rows], k, at_once, own)
             tell("checking")
-            judged.update(zip(rows, verify(task, sampled, config.task), strict=True))
+            judged.update(zip(rows, verify(task, sampled, config.task, TrainerState.at_end(config)), strict=True))
         tell("done")
     finally:
         generator.close()

@@ -12,6 +12,7 @@ from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.compose import compose, compose_on, key_of
 from minrl.trainer.config.effect import UNREAD_BY_EVALUATE, note_unread, unread_in
 from minrl.trainer.config.validate import sampling_errors, validate
+from minrl.trainer.custom_code import names_in
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.tasks import module_of
 from minrl.trainer.tasks.permission import check_code
@@ -33,12 +34,14 @@ def configure(
     note_unread(overrides, UNREAD_BY_EVALUATE)
     if data:
         _refuse_beside_data(overrides)
-        if trial is None or not _is_math(trial.config().task):
-            overrides = ["task=math", *overrides]
+        own = TaskConfig() if trial is None else trial.config().task
+        if not (_is_math(own) or own.name == "data"):
+            rewarded = "task.reward" in map(key_of, overrides)
+            overrides = ["task=data" if rewarded else "task=math", *overrides]
     config = compose(overrides) if trial is None else compose_on(trial.config(), overrides)
     if trial is not None:
         check_recorded(config.task, overrides, allowed_code)
-    if _is_math(config.task):
+    if _is_math(config.task) or (data and config.task.name == "data"):
         config = replace(config, task=_heldout_only(config.task, data))
     validate(config)
     note_unread(overrides, {key: said for key, said in unread_in(config).items() if not key.startswith("model")})
@@ -65,7 +68,8 @@ def check_recorded(task: TaskConfig, overrides: Sequence[str], allowed_code: Seq
 
     The record may come from anybody. The command line comes from the user, and so does a task's name in `overrides`.
     """
-    named = [each.partition("=")[2].strip("'\"") for each in overrides if key_of(each) == "task.name"]
+    given = [each.partition("=")[2] for each in overrides if key_of(each) in ("task.name", "task.reward")]
+    named = [name for value in given for name in names_in(value)]
     check_code(task, [*allowed_code, *(name.partition(":")[0] for name in named if ":" in name)])
 
 

@@ -18,10 +18,11 @@ from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.machine import model_folder
 from minrl.trainer.config.pretrained import COPIES, COPY_RECORD
 from minrl.trainer.config.program import scripts
-from minrl.trainer.config.schema import defaults, operational_settings
+from minrl.trainer.config.schema import REWARD_SETTINGS, defaults, operational_settings
+from minrl.trainer.custom_code import names_in
 from minrl.trainer.record.contents import file_hash, files_in, hashes
 from minrl.trainer.record.results import sft_hash, toy_base_hash
-from minrl.trainer.record.task_sources import algorithm_code, foreign_source_hash, task_packages, task_source_hash
+from minrl.trainer.record.task_sources import algorithm_code, foreign_source_hash, reward_code, task_packages, task_source_hash
 from minrl.trainer.tasks import data_parameters, foreign_modules, module_of, one_name
 
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
@@ -103,6 +104,9 @@ def ids_of(config: TrialConfig) -> Ids:
     base = _base_hash(config, content)
     if functions := algorithm_code(config.algorithm):
         source["algorithm_source"] = functions
+    if code := reward_code(config.task):  # hashes replace the names of files, which may move
+        named = (name.partition(":") for name in names_in(config.task.reward or ""))
+        content["task"]["reward"] = [f"{code.get(module, module)}:{function}" for module, _, function in named]
     del content["resources"], content["scale"]
     for name in SPREADING:
         del content["engine"][name]
@@ -138,15 +142,16 @@ def base_hash(config: TrialConfig) -> str:
 def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
     given = given_hash(config.model)
     module = module_of(config.task.name)
+    task = {key: value for key, value in content["task"].items() if key not in REWARD_SETTINGS}
     if given is None:
         model = {
             key: value for key, value in content["model"].items() if key not in ("path", *IN_THE_BASE, *ON_THE_BASE)
         }
         sources = toy_base_hash(module)
-        return digest({"model": model, "task": content["task"], "sources": sources, **_task_source(config)})
+        return digest({"model": model, "task": task, "sources": sources, **_task_source(config)})
     if not is_trained_first(config.model):
         return given
-    made = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": content["task"]}
+    made = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": task}
     return digest({"from": given, **made, "sources": sft_hash(module), **_task_source(config), **_device(config)})
 
 
@@ -190,6 +195,7 @@ def _content(config: TrialConfig) -> dict[str, Any]:
     for name in ("advantage", "loss"):
         if name in content["algorithm"]:
             content["algorithm"][name] = stored_name(content["algorithm"][name])
+    _drop(content, "task.reward_params", [{}])
     _drop(content, "program.values", [{}])
     _drop(content, "trainer.stop_below", [{}])
     task = content["task"]

@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import module_file
-from minrl.trainer.record.task_sources import foreign_source_hash, task_source_hash
+from minrl.trainer.record.task_sources import foreign_source_hash, reward_code, task_source_hash
 from minrl.trainer.tasks import foreign_modules, module_of
 
 CODE = "task_code"
@@ -24,6 +24,7 @@ def code_of(task: TaskConfig) -> dict[str, str]:
     """The hash of each module outside the trainer that a task runs. Imports the task's module."""
     own = task_source_hash(task.name)
     found = {} if own is None else {str(module_of(task.name)): own}
+    found |= reward_code(task)
     return found | {module: foreign_source_hash(module, file) for module, file in foreign_modules(task).items()}
 
 

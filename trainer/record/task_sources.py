@@ -11,7 +11,7 @@ import ast
 import hashlib
 import sys
 import sysconfig
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
@@ -19,8 +19,8 @@ from pathlib import Path
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.installation import install_command
 from minrl.core.moved import OWN, PACKAGES, own_module
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.custom_code import custom_file, module_file
+from minrl.trainer.config import AlgorithmConfig, TaskConfig
+from minrl.trainer.custom_code import custom_file, import_name, import_root, is_file_name, module_file, names_in
 from minrl.trainer.record.sources import modules_hash, parsed
 from minrl.trainer.tasks import module_of, task_class
 
@@ -36,6 +36,8 @@ def task_source_hash(name: str) -> str | None:
     """
     task_class(name)
     module = module_of(name) or ""
+    if is_file_name(module):
+        return _sources_hash(*custom_file(name), f"task.name={name}")
     file = getattr(sys.modules.get(module), "__file__", None)
     if own_module(module) or file is None or not Path(file).is_file():
         return None
@@ -67,14 +69,22 @@ def algorithm_code(algorithm: AlgorithmConfig) -> dict[str, str]:
 
     Nothing is imported. Raises `ConfigError` for a missing module.
     """
-    named = (name for name in (algorithm.advantage, algorithm.loss) if name is not None)
-    own = [custom_file(name) for name in named if own_module(name.partition(":")[0]) is None]
+    return _code([name for name in (algorithm.advantage, algorithm.loss) if name is not None])
+
+
+def reward_code(task: TaskConfig) -> dict[str, str]:
+    """`algorithm_code` for `task.reward`."""
+    return _code(names_in(task.reward)) if task.reward else {}
+
+
+def _code(names: Sequence[str]) -> dict[str, str]:
+    own = [custom_file(name) for name in names if is_file_name(each := name.partition(":")[0]) or not own_module(each)]
     return {module: foreign_source_hash(module, file) for module, file in own}
 
 
 def _sources_hash(module: str, file: Path, told: str) -> str:
     try:
-        files = _reached(module, file)
+        files = _reached(import_name(module, file), file)
         return modules_hash(files, _with_docstrings(files))
     except (SyntaxError, ValueError, OSError) as error:
         if isinstance(error, ConfigError):
@@ -84,7 +94,7 @@ def _sources_hash(module: str, file: Path, told: str) -> str:
 
 def _reached(module: str, file: Path) -> dict[str, Path]:
     """The files that the hash includes, by module name."""
-    root = _root(module, file)
+    root = import_root(module, file)
     installed = root in {Path(sysconfig.get_path(name)).resolve() for name in INSTALLED}
     own_package = module.partition(".")[0]
     of_minrl = ("minrl", *PACKAGES) if root == OWN.parent.resolve() else ("minrl",)
@@ -100,12 +110,6 @@ def _reached(module: str, file: Path) -> dict[str, Path]:
             if found is not None:
                 waiting[each] = found
     return reached
-
-
-def _root(module: str, file: Path) -> Path:
-    """The folder from which Python imports `module` and the modules next to it."""
-    depth = module.count(".") + (file.name == "__init__.py")
-    return file.resolve().parents[depth]
 
 
 def _imported_by(module: str, file: Path) -> Iterator[str]:

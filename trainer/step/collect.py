@@ -19,7 +19,7 @@ from minrl.trainer.rollout import Group, Scores
 from minrl.trainer.step.dynamic_sampling import Clock, Resampled, resample
 from minrl.trainer.step.greedy import sampled_tokens, with_greedy
 from minrl.trainer.step.sync_check import check_sync
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.tasks.verify import TrainerState, verify
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +61,8 @@ def _draw(step: int, parts: Parts, progress: TrialProgress, clock: Clock) -> Col
         problems = parts.order.batch(step)  # equal for all variants of a seed
         sampled = parts.generator.sample(problems, parts.config.rollout.n, derive(parts.config.seed, "rollout", step))
     with clock("verify"):
-        groups = verify(parts.task, sampled, parts.config.task)
-    groups = with_greedy(groups, parts, clock)
+        groups = verify(parts.task, sampled, parts.config.task, TrainerState(step - 1, parts.config.trainer.steps))
+    groups = with_greedy(step, groups, parts, clock)
     resampled = resample(step, groups, parts, clock)
     with clock("score"):  # log-probabilities (and values) of all samples, before any update
         rollouts = [rollout for group in groups for rollout in group.rollouts]

@@ -12,13 +12,13 @@ from itertools import islice
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.advantage import passes_filter
+from minrl.trainer.algorithm.advantage import as_rewarded, passes_filter
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.engines import Engine
 from minrl.trainer.parts import Parts
 from minrl.trainer.rollout import Group, Scores
 from minrl.trainer.step.greedy import sampled_tokens, with_greedy
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.tasks.verify import TrainerState, verify
 
 Clock = Callable[[str], AbstractContextManager[None]]
 
@@ -61,7 +61,11 @@ def resample(step: int, groups: Sequence[Group], parts: Parts, clock: Clock) -> 
     if algorithm.rejected is not Rejected.resample:
         return Resampled()
     assert algorithm.resample_rounds is not None  # checked by `validate`
-    free = [place for place, group in enumerate(groups) if not passes_filter(group, algorithm)]
+
+    def passes(group: Group) -> bool:  # with the seed of `assign`, which must draw the same random rewards
+        return passes_filter(as_rewarded(group, algorithm, derive(config.seed, "assign", step)), algorithm)
+
+    free = [place for place, group in enumerate(groups) if not passes(group)]
     waiting = iter(parts.order.further(step))
     tried: list[Group] = []
     found: list[Group] = []
@@ -72,10 +76,10 @@ def resample(step: int, groups: Sequence[Group], parts: Parts, clock: Clock) -> 
         with clock("sample"):
             sampled = parts.generator.sample(problems, config.rollout.n, derive(config.seed, "rollout", step, attempt))
         with clock("verify"):
-            answered = verify(parts.task, sampled, config.task)
+            answered = verify(parts.task, sampled, config.task, TrainerState(step - 1, config.trainer.steps))
         tried += answered
-        found += [group for group in answered if passes_filter(group, algorithm)]
-    replaced = with_greedy(found, parts, clock)
+        found += [group for group in answered if passes(group)]
+    replaced = with_greedy(step, found, parts, clock)
     return Resampled(
         groups=tuple(replaced),
         places=tuple(free[: len(found)]),

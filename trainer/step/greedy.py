@@ -13,11 +13,11 @@ from minrl.trainer.algorithm.custom import advantage_function
 from minrl.trainer.config.sampling import GREEDY
 from minrl.trainer.parts import Parts
 from minrl.trainer.rollout import Group
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.tasks.verify import TrainerState, verify
 
 
 def with_greedy(
-    groups: Sequence[Group], parts: Parts, clock: Callable[[str], AbstractContextManager[None]]
+    step: int, groups: Sequence[Group], parts: Parts, clock: Callable[[str], AbstractContextManager[None]]
 ) -> list[Group]:
     """The groups, each with its greedy response if the algorithm asks for one."""
     algorithm = parts.config.algorithm
@@ -26,7 +26,7 @@ def with_greedy(
     with clock("sample"):
         sampled = parts.generator.sample([group.problem for group in groups], 1, 0, GREEDY)
     with clock("verify"):
-        verified = verify(parts.task, sampled, parts.config.task)
+        verified = verify(parts.task, sampled, parts.config.task, TrainerState(step - 1, parts.config.trainer.steps))
     return [replace(group, greedy=one) for group, one in zip(groups, verified, strict=True)]
 
 

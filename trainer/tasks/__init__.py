@@ -4,6 +4,7 @@ A task is a class whose constructor takes the values in `task.params`. There are
 in the group ``minrl.tasks`` (``task.name=arithmetic``), or, without installing anything, as ``module:Class``
 (``task.name=parity:Parity``). The module must be in the current directory or on Python's path. The name is used only if
 it is a class with the methods of a task. `trainer.tasks.permission` decides which modules a file may name.
+A reward function (`trainer.tasks.rewards`) replaces the `verify` of any task.
 
 Some attributes of the class affect the ids of its trials:
 
@@ -27,10 +28,11 @@ from typing import Any, Protocol, runtime_checkable
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.custom_code import attribute_of, load_custom
+from minrl.trainer.custom_code import attribute_of, custom_errors, load_custom
 from minrl.trainer.rollout import Graded, Problem, Verdict
 
 ENTRY_POINTS = "minrl.tasks"
+DATA_TASK = EntryPoint("data", "minrl.trainer.tasks.data:DataTask", ENTRY_POINTS)  # works without installing again
 METHODS = ("train", "heldout", "verify")  # every task has these
 
 
@@ -117,12 +119,13 @@ def load_task(config: TaskConfig) -> Task:
     """
     factory = _known_as_task(config.name)
     _check_parameters(config, factory)
-    try:
-        task = factory(**config.params)
-    except MissingError as error:
-        raise MissingError(f"task {config.name}: {error}") from error
-    except (TypeError, ValueError) as error:
-        raise ConfigError(f"task.params of {config.name}: {error}") from error
+    with custom_errors():
+        try:
+            task = factory(**config.params)
+        except MissingError as error:
+            raise MissingError(f"task {config.name}: {error}") from error
+        except (TypeError, ValueError) as error:
+            raise ConfigError(f"task.params of {config.name}: {error}") from error
     assert isinstance(task, Task)
     return task
 
@@ -136,7 +139,10 @@ def _known_as_task(name: str) -> type[Any]:
     """`task_class`, checked before it is called: raises `ConfigError` unless it is a class with a task's methods."""
     found = task_class(name)
     if not inspect.isclass(found):
-        raise ConfigError(f"task.name={name} is not a task: it must be a class with {'(), '.join(METHODS)}()")
+        raise ConfigError(
+            f"task.name={name} is not a task: it must be a class with {'(), '.join(METHODS)}(). "
+            f"For a reward function, write task.reward={name}"
+        )
     lacking = [method for method in METHODS if not callable(getattr(found, method, None))]
     if lacking:
         raise ConfigError(f"task.name={name} is not a task: it lacks {', '.join(lacking)}()")
@@ -214,7 +220,7 @@ def _installed(name: str) -> Any:
 @cache
 def _entries() -> dict[str, EntryPoint]:
     """Entry points by name. Cached, because this searches all installed packages."""
-    return {entry.name: entry for entry in entry_points(group=ENTRY_POINTS)}
+    return {entry.name: entry for entry in (*entry_points(group=ENTRY_POINTS), DATA_TASK)}
 
 
 def _imported(name: str) -> Any:

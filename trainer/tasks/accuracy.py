@@ -16,8 +16,8 @@ def accuracy(groups: Sequence[Group], k: int) -> dict[str, float]:
 
 
 def mean_score(groups: Sequence[Group]) -> float | None:
-    """The mean score over all responses; None if the task does not grade."""
-    scores = [score for group in groups for score in group.scores or ()]
+    """The mean score over all responses that have one; None if the task does not grade."""
+    scores = [score for group in groups for i, score in enumerate(group.scores or ()) if i not in group.unscored]
     return sum(scores) / len(scores) if scores else None
 
 

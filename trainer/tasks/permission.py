@@ -15,7 +15,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config import AlgorithmConfig, TaskConfig
-from minrl.trainer.custom_code import look_beside, module_file, on_pythonpath, package_spec
+from minrl.trainer.custom_code import custom_file, elsewhere, is_file_name, look_beside, module_file, names_in, on_pythonpath, pythonpath
 from minrl.trainer.tasks import foreign_modules, module_of, offered_modules
 
 OPTION = "--allow-code"
@@ -31,6 +31,8 @@ def check_code(task: TaskConfig, allowed: Collection[str], folder: Path | None =
     module = module_of(task.name)
     if module is not None and module not in offered_modules():
         _permit(module, f"task.name={task.name}", allowed, folder)
+    for name in names_in(task.reward) if task.reward else ():
+        _permit(name.partition(":")[0], f"task.reward={name}", allowed, folder)
     for module in foreign_modules(task):
         _permit(module, f"the task {task.name} runs code that task.params name", allowed, folder)
 
@@ -47,6 +49,9 @@ def _is_method(name: str) -> bool:
 
 
 def _permit(module: str, told: str, allowed: Collection[str], folder: Path | None) -> None:
+    if is_file_name(module):
+        _permit_file(module, told, allowed, folder)
+        return
     if any(module == each or module.startswith(f"{each}.") for each in allowed):
         return
     if not is_module_name(module):
@@ -61,16 +66,18 @@ def _permit(module: str, told: str, allowed: Collection[str], folder: Path | Non
             f"{OPTION} {module} if you trust it"
         )
     look_beside(folder)
-    hidden_by = _elsewhere(module.partition(".")[0], folder.resolve())
+    hidden_by = elsewhere(module.partition(".")[0], folder.resolve())
     if hidden_by is not None:
         raise ConfigError(f"{told}: module {module} next to the file is hidden by {hidden_by}: give it another name")
 
 
-def _elsewhere(package: str, folder: Path) -> str | None:
-    """Where Python finds `package`, if not in `folder`. Nothing is imported if the name has no dots."""
-    try:
-        spec = package_spec(package)
-    except ValueError:  # for a module that was created without a file, like __main__
-        return "one that is running"
-    found = None if spec is None else next(iter(spec.submodule_search_locations or ()), spec.origin)
-    return None if found is not None and Path(found).parent.resolve() == folder else str(found)
+def _permit_file(path: str, told: str, allowed: Collection[str], folder: Path | None) -> None:
+    """`_permit` for a file. It must be inside `folder` or a folder of PYTHONPATH, so ``../`` leads nowhere else."""
+    if folder is not None and (folder / path).is_file():
+        look_beside(folder)
+    if path in allowed or path.removesuffix(".py") in allowed:
+        return
+    trusted = [file.resolve() for each in (folder, *pythonpath()) if each and (file := module_file(path, each))]
+    if not trusted or custom_file(path)[1] not in trusted:
+        why = f"the record alone names {path}" if folder is None else f"{path} is not next to the file that names it"
+        raise ConfigError(f"{told}: {why}: if you trust it, add {OPTION} {path}")

@@ -1,8 +1,9 @@
-"""Calls a task's `verify` if it waits for a service, such as a judge model.
+"""Calls a reward function or a task's `verify` if it waits for a service, such as a judge model.
 
 Many calls run at the same time, and they are repeated after network errors. All calls of a process share one event
-loop, because an HTTP client keeps connections that belong to the loop in which it was first used. Plain functions run
-in daemon threads, so a call that never returns does not keep the process alive.
+loop, because an HTTP client keeps connections that belong to the loop in which it was first used. The loop runs in the
+caller's thread, because time limits that use signals, such as Math-Verify's, work only in the main thread. Plain
+functions run in daemon threads, so a call that never returns does not keep the process alive.
 """
 
 from __future__ import annotations
@@ -12,19 +13,27 @@ import http.client
 import inspect
 import logging
 import random
+import signal
+import sys
 import threading
 import urllib.error
-from collections.abc import Callable, Sequence
-from functools import cache
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from functools import cache, partial
 from typing import Any
 
-from minrl.core.errors import ServiceError
+from minrl.core.errors import ConfigError, ServiceError
+from minrl.core.former import hint
 from minrl.trainer.config import TaskConfig
+from minrl.trainer.custom_code import is_failure
 
 log = logging.getLogger(__name__)
 
 Call = Callable[[], Any]  # returns the result, or an awaitable for it
+Arguments = tuple[Sequence[Any], Mapping[str, Any]]  # of one call, by position and by name
+SERVICE_HINT = "check the service's address, its key and what the task sends"
 LONGEST_PAUSE_S = 60.0
+LONGEST_ASKED_S = 600.0  # by Retry-After
 AGAIN = (408, 409, 425, 429)  # HTTP status codes below 500 after which the same request may succeed
 OF_THE_NETWORK = (ConnectionError, TimeoutError, urllib.error.URLError, http.client.HTTPException)
 # Class names of the same errors in requests, httpx, aiohttp, botocore and the clients of judge models.
@@ -37,24 +46,56 @@ NAMED = frozenset(
 
 
 class FailedCallError(Exception):
-    """Call number `place` raised `error`, and would raise it again."""
+    """Call number `place` raised `error`, and would raise it again. `place` is None if the call is not known."""
 
-    def __init__(self, place: int, error: Exception) -> None:
+    def __init__(self, place: int | None, error: BaseException) -> None:
         super().__init__(place, error)
         self.place, self.error = place, error
 
 
-def answers(calls: Sequence[Call], config: TaskConfig) -> list[Any]:
-    """The result of each call, in order. `config` limits how many run at once, their time, and their retries.
+def is_async(function: Any) -> bool:
+    """Whether a function, a `partial` or a callable object is `async`."""
+    while isinstance(function, partial):
+        function = function.func
+    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+
+
+def answers(calls: Sequence[Call], config: TaskConfig, limited: bool = True) -> list[Any]:
+    """The result of each call, in order. `config` limits how many run at once, their retries, and if `limited` their time.
 
     Raises `FailedCallError` for an error in the code, and `ServiceError` for a network error that does not go away.
     """
-    running = asyncio.run_coroutine_threadsafe(_all(calls, config), event_loop())
     try:
-        return running.result()
-    except BaseException:  # also KeyboardInterrupt, because no call may continue afterwards
-        running.cancel()
-        raise
+        found: list[Any] = _run(_all(calls, config, config.timeout_s if limited else None))
+    except SystemExit as error:  # in a task that a call has created; asyncio passes it to no one who waits
+        if not is_failure(error):
+            raise
+        raise FailedCallError(None, error) from error
+    return found
+
+
+def results(function: Callable[..., Any], arguments: Sequence[Arguments], config: TaskConfig, threaded: bool = False, limited: bool = True) -> list[Any]:
+    """The result of a plain or `async` function for each of `arguments`. Raises like `answers`.
+
+    Calls of a plain function run one after the other in this thread, unless it is `threaded`.
+    """
+    calls = [partial(function, *positional, **named) for positional, named in arguments]
+    if is_async(function):
+        return answers(calls, config, limited)
+    if threaded:
+        return answers([partial(in_thread, call) for call in calls], config, limited)
+    found = []
+    for place, call in enumerate(calls):
+        try:
+            found.append(call())
+        except BaseException as error:
+            if not is_failure(error):
+                raise
+            raise FailedCallError(place, error) from error
+        if place == 0 and inspect.iscoroutine(found[0]):  # a plain decorator around an `async` function
+            found[0].close()
+            return answers(calls, config, limited)
+    return found
 
 
 def finish(call: Call) -> None:
@@ -64,30 +105,71 @@ def finish(call: Call) -> None:
         if inspect.isawaitable(found := call()):
             await found
 
-    asyncio.run_coroutine_threadsafe(run(), event_loop()).result()
+    _run(run())
 
 
 @cache
 def event_loop() -> asyncio.AbstractEventLoop:
-    """The event loop of the calls. It has its own thread, because a notebook runs another loop in the main thread."""
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, name="minrl-verify", daemon=True).start()
-    return loop
+    """The event loop of the calls. It runs only while minrl waits for them."""
+    return asyncio.new_event_loop()
+
+
+def _run(work: Coroutine[Any, Any, Any]) -> Any:
+    loop, outer = event_loop(), asyncio._get_running_loop()
+    asyncio._set_running_loop(None)  # a notebook runs its own loop in this thread, which waits for the cell anyway
+    running = loop.create_task(work)
+    try:
+        return loop.run_until_complete(running)
+    finally:
+        if not running.done():  # after Ctrl-C or an exit, no call may continue in the next step
+            running.cancel()
+            running.add_done_callback(lambda done: done.cancelled() or done.exception())
+            with suppress(SystemExit):
+                loop.run_until_complete(asyncio.wait([running], timeout=1))
+        asyncio._set_running_loop(outer)
+
+
+@contextmanager
+def alarms_watched() -> Iterator[None]:
+    """Reports time limits that were set with a signal outside the main thread, even if the code has caught the error.
+
+    Reward functions often return 0 after any error, so all responses would seem wrong. Math-Verify cannot work there,
+    so this raises `ConfigError`. Other code may have a way without signals, and gets a warning.
+    """
+    usual, setters = signal.signal, set[str]()
+
+    def watched(number: int, handler: Any) -> Any:
+        if number == signal.SIGALRM and threading.current_thread() is not threading.main_thread():
+            setters.add(sys._getframe(1).f_globals.get("__name__", "").partition(".")[0])
+        return usual(number, handler)
+
+    signal.signal = watched  # type: ignore[assignment]  # the parameters have other names
+    try:
+        yield
+    finally:
+        signal.signal = usual
+    if "math_verify" in setters:
+        raise ConfigError(
+            "the reward calls Math-Verify in a thread, where its time limit fails: call it without a thread or "
+            "`threaded = True`, or pass parsing_timeout=None and timeout_seconds=None"
+        )
+    for name in sorted(setters):
+        hint(f"{name} sets a time limit with a signal, which fails in a thread: check the scores, or use no thread")
 
 
 async def in_thread(function: Callable[..., Any], *arguments: Any) -> Any:
     """The result of a plain function. If this is cancelled, nothing waits for its thread."""
     loop = asyncio.get_running_loop()
-    done: asyncio.Future[tuple[Any, Exception | None]] = loop.create_future()
+    done: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
 
-    def report(value: Any, error: Exception | None) -> None:
+    def report(value: Any, error: BaseException | None) -> None:
         if not done.cancelled():
             done.set_result((value, error))
 
     def run() -> None:
         try:
             found = function(*arguments)
-        except Exception as error:
+        except BaseException as error:
             loop.call_soon_threadsafe(report, None, error)
         else:
             loop.call_soon_threadsafe(report, found, None)
@@ -99,16 +181,17 @@ async def in_thread(function: Callable[..., Any], *arguments: Any) -> Any:
     return value
 
 
-async def _all(calls: Sequence[Call], config: TaskConfig) -> list[Any]:
+async def _all(calls: Sequence[Call], config: TaskConfig, timeout_s: float | None) -> list[Any]:
     free, warned = asyncio.Semaphore(config.concurrency), asyncio.Event()
 
     async def one(place: int, call: Call) -> Any:
         async with free:
             try:
-                return await _persistently(call, config, warned)
-            except ServiceError:
-                raise
-            except Exception as error:
+                return await _persistently(call, config, timeout_s, warned)
+            except BaseException as error:
+                task = asyncio.current_task()
+                if not is_failure(error) or (isinstance(error, asyncio.CancelledError) and task and task.cancelling()):
+                    raise
                 raise FailedCallError(place, error) from error
 
     try:
@@ -119,11 +202,11 @@ async def _all(calls: Sequence[Call], config: TaskConfig) -> list[Any]:
     return [task.result() for task in tasks]
 
 
-async def _persistently(call: Call, config: TaskConfig, warned: asyncio.Event) -> Any:
+async def _persistently(call: Call, config: TaskConfig, timeout_s: float | None, warned: asyncio.Event) -> Any:
     """The result of one call, which is repeated after network errors. Only the first error of a step is logged."""
     for attempt in range(config.retries + 1):
         try:
-            async with asyncio.timeout(config.timeout_s):
+            async with asyncio.timeout(timeout_s):
                 found = call()
                 return await found if inspect.isawaitable(found) else found
         except Exception as error:
@@ -151,17 +234,17 @@ def is_of_the_network(error: Exception) -> bool:
     return isinstance(error, OF_THE_NETWORK) or any(each.__name__ in NAMED for each in type(error).__mro__)
 
 
-def status_of(error: Exception) -> int | None:
+def status_of(error: BaseException) -> int | None:
     """The HTTP status code in an error of any HTTP library; None if it has none."""
     places = (error, "status_code"), (error, "status"), (getattr(error, "response", None), "status_code")
     return next((found for place, name in places if isinstance(found := getattr(place, name, None), int)), None)
 
 
 def _pause(error: Exception, attempt: int) -> float:
-    """Seconds until the next attempt: as the service asks, or 0.25, 0.5, 1, ...; randomised to spread calls."""
+    """Seconds until the next attempt: as the service asks, or 0.25, 0.5, 1, ...; lengthened at random to spread calls."""
     source = error if hasattr(error, "headers") else getattr(error, "response", None)
     try:
         asked = float(getattr(source, "headers", {})["retry-after"])
     except (KeyError, TypeError, ValueError):  # missing, or a date
-        asked = 2.0 ** (attempt - 2)
-    return min(asked, LONGEST_PAUSE_S) * random.SystemRandom().uniform(0.75, 1.25)
+        asked = min(2.0 ** (attempt - 2), LONGEST_PAUSE_S)
+    return min(asked, LONGEST_ASKED_S) * random.SystemRandom().uniform(1.0, 1.25)

@@ -21,7 +21,7 @@ from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.step.measure import divergence, sample_rows
 from minrl.trainer.tasks import Task
 from minrl.trainer.tasks.accuracy import accuracy, mean_scores, pass_curve
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.tasks.verify import TrainerState, verify
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -41,7 +41,7 @@ class Evaluation:
 
 
 def evaluate(
-    generator: Sampler, engine: Engine, task: Task, problems: Sequence[Problem], seed: int, config: TrialConfig
+    generator: Sampler, engine: Engine, task: Task, problems: Sequence[Problem], seed: int, config: TrialConfig, step: int = 0
 ) -> Evaluation:
     """Samples `evaluation.k` responses to each problem, and measures the val/* metrics.
 
@@ -50,7 +50,7 @@ def evaluate(
     evaluations sample differently from training, because the responses are then not from the policy itself.
     """
     k = config.evaluation.k
-    groups = verify(task, generator.sample(problems, k, seed), config.task)
+    groups = verify(task, generator.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps))
     count = min(len(groups), config.evaluation.score_problems or len(groups))
     scored = [groups[number * len(groups) // count] for number in range(count)]
     scores = engine.score([rollout for group in scored for rollout in group.rollouts])

@@ -20,7 +20,7 @@ from minrl.trainer.record.directory import AVERAGED_POLICY, TrialRecord
 from minrl.trainer.record.reevaluation import asked, final_metrics
 from minrl.trainer.rollout import Group
 from minrl.trainer.tasks.sample import evaluated, fixed_sample
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.tasks.verify import TrainerState, verify
 from minrl.trainer.tracking.background import BackgroundMirror
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.averaging import WeightAverage
@@ -69,6 +69,6 @@ def _evaluate(parts: Parts, size: Size | None) -> tuple[list[Group], float]:
     groups: list[Group] = []
     for start in range(0, len(problems), PROBLEMS):
         sampled = sampler.sample(problems[start : start + PROBLEMS], size.k, seed)
-        verified = verify(parts.task, sampled, parts.config.task)
+        verified = verify(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
         groups += (replace(group, rollouts=()) for group in verified)  # texts and tokens can take gigabytes
     return groups, time.perf_counter() - begun

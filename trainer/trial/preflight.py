@@ -23,6 +23,7 @@ from minrl.trainer.policy.folder import architectures, check_ends, check_head, h
 from minrl.trainer.policy.lengths import Fitting, PromptRoom, fit_prompts, prompt_room
 from minrl.trainer.policy.prompts import check_framing
 from minrl.trainer.tasks import GradingTask, Task, load_task
+from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import evaluated_in_training
 
 log = logging.getLogger(__name__)
@@ -67,8 +68,9 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     if passed is not None and read in passed:
         return
     task = load_task(config.task)
-    if config.algorithm.reward is Reward.score and not isinstance(task, GradingTask):
+    if config.algorithm.reward is Reward.score and not (config.task.reward or isinstance(task, GradingTask)):
         raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES}")
+    check_reward(task, config.task)
     if not is_given(config.model) and _needs_language_model(task):
         raise ConfigError(
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "

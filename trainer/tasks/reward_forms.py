@@ -1,0 +1,147 @@
+"""Finds out from its parameters how a reward function is called, and builds its arguments.
+
+| Form | Recognised by | Called |
+|---|---|---|
+| TRL's | `completions`, `completion_ids` or `prompts` | once, with a list in each argument |
+| verl's | `solution_str` | for each response |
+| verl's batch | `solution_strs` | once, with a list in each argument |
+| plain | `response` or `completion` | for each response |
+
+A function gets the arguments that it names. With ``**kwargs``, it also gets all others that its trainer would pass.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import cached_property, partial
+from typing import Any
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.former import hint
+from minrl.trainer.rollout import Rollout
+from minrl.trainer.tasks.data import Row
+from minrl.trainer.tasks.layouts import field, structure
+
+TEXTS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
+OF_TRL = ("prompts", "completions", "completion_ids")
+OF_VERL = ("data_source", "solution_str", "ground_truth", "extra_info")
+OF_BATCH = tuple(f"{name}s" for name in OF_VERL)
+TURNS = 2  # verl's `num_turns` for one question and one response
+
+
+class Form(Enum):
+    trl = auto()
+    verl = auto()
+    verl_batch = auto()
+    plain = auto()
+
+
+@dataclass(frozen=True)
+class RewardFunction:
+    """A reward function. `given` is the setting, for messages, and `name` labels its part of the score."""
+
+    given: str
+    name: str
+    function: Callable[..., Any]
+
+    @cached_property
+    def _parameters(self) -> Sequence[inspect.Parameter]:
+        try:
+            return list(inspect.signature(self.function).parameters.values())
+        except ValueError:  # some built-in functions have no signature
+            return []
+
+    @cached_property
+    def named(self) -> dict[str, inspect.Parameter]:
+        """The parameters, without those that a `partial` has set."""
+        fixed = self.function.keywords if isinstance(self.function, partial) else {}
+        kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
+        return {each.name: each for each in self._parameters if each.kind in kinds and each.name not in fixed}
+
+    @cached_property
+    def takes_any(self) -> bool:
+        return any(each.kind is each.VAR_KEYWORD for each in self._parameters)
+
+    def form(self, row: Row) -> Form:
+        """Raises `ConfigError` for a function that takes no response."""
+        signs = {Form.trl: OF_TRL, Form.verl: ["solution_str"], Form.verl_batch: ["solution_strs"], Form.plain: TEXTS}
+        for form, names in signs.items():
+            if self.named.keys() & names:
+                return form
+        if self.takes_any:  # it reads the response from there, as for the trainer that the data was made for
+            return Form.verl if "reward_model" in row.columns else Form.trl
+        raise ConfigError(
+            f"{self.given} takes no response: name a parameter response, completions (TRL) or solution_str (verl). "
+            "If it creates the reward function, call it in your file and name the result"
+        )
+
+    def is_batched(self, row: Row) -> bool:
+        return self.form(row) in (Form.trl, Form.verl_batch)
+
+    def arguments(
+        self, rollouts: Sequence[Rollout], rows: Sequence[Row], shared: Mapping[str, Any], params: Mapping[str, Any]
+    ) -> list[dict[str, Any]]:
+        """The arguments of each call: one for all responses, or one for each.
+
+        `shared` are the arguments that TRL passes once. Raises `ConfigError` for a parameter without a value.
+        """
+        form = self.form(rows[0])
+        columns = list(dict.fromkeys(name for row in rows for name in row.columns))
+        passed = {
+            Form.trl: [*(each for each in columns if each not in ("prompt", "completion")), *OF_TRL, *shared],
+            Form.verl: [*OF_VERL],
+            Form.verl_batch: [*OF_BATCH],
+            Form.plain: [*columns, "prompt"],
+        }[form]
+        known = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
+        for name, parameter in self.named.items():
+            if parameter.default is parameter.empty and name not in known and name not in params:
+                raise ConfigError(
+                    f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
+                    f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
+                )
+        fixed = self.function.keywords if isinstance(self.function, partial) else {}
+        names = [*(passed if self.takes_any else ()), *(name for name in self.named if name in known)]
+        names = [name for name in dict.fromkeys(names) if name not in params and name not in fixed]
+        same = {name: shared[name] for name in names if name in shared}
+        same |= {name: value for name, value in params.items() if self.takes_any or name in self.named}
+        own = [name for name in names if name not in same]
+        each = [{name: _value(name, form, *pair) for name in own} for pair in zip(rollouts, rows, strict=True)]
+        if self.is_batched(rows[0]):
+            return [{name: [values[name] for values in each] for name in own} | same]
+        return [values | same for values in each]
+
+
+def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
+    """One response's value of an argument. It is a copy, because a function may change it."""
+    if form is Form.verl_batch and name in OF_BATCH:
+        name = name.removesuffix("s")
+    if name == "solution_str" or (form is Form.plain and name in TEXTS):
+        return rollout.response
+    if name == "completions":
+        return rollout.response if isinstance(row.prompt, str) else [{"role": "assistant", "content": rollout.response}]
+    if name == "completion_ids":
+        return list(rollout.response_ids)
+    if name in ("prompt", "prompts"):
+        return deepcopy(row.prompt)
+    if name == "extra_info" and form in (Form.verl, Form.verl_batch):
+        info = structure(row.columns.get(name)) or {}
+        added = {"rollout_reward_scores": {}, **({"num_turns": TURNS} if form is Form.verl else {})}  # as verl does
+        return deepcopy(added | info if isinstance(info, dict) else info)
+    if name == "ground_truth" and (form is not Form.trl or name not in row.columns):
+        return deepcopy(_ground_truth(row))
+    return deepcopy(row.columns.get(name, row.source if name == "data_source" else None))
+
+
+def _ground_truth(row: Row) -> Any:
+    if len(row.answers) > 1:
+        raise ConfigError(
+            f"both {' and '.join(row.answers[:2])} may hold the ground_truth: add task.params.answer=COLUMN"
+        )
+    if not row.answers:
+        hint(f"{row.source} has no column of answers, so ground_truth is None: task.params.answer=COLUMN names one")
+    return field(row.columns, row.answers[0]) if row.answers else None

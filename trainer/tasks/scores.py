@@ -1,0 +1,26 @@
+"""Reads the numbers that custom code returns, which may be NumPy's or PyTorch's."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+
+def as_number(value: Any) -> float:
+    """A number, a truth value, or an array or tensor with one element as a float. NaN for anything else."""
+    if isinstance(value, str | bytes):
+        return math.nan
+    try:
+        plain = value.item() if hasattr(value, "item") else value
+        return math.nan if isinstance(plain, str | bytes) else float(plain)
+    except (TypeError, ValueError, RuntimeError, OverflowError):
+        return math.nan
+
+
+def is_finite(value: Any) -> bool:
+    return math.isfinite(as_number(value))
+
+
+def shortened(text: str) -> str:
+    """The start of a response or of a result, for messages."""
+    return text if len(text) <= 60 else f"{text[:60]}..."
