@@ -4,6 +4,7 @@ Imports torch only for a trial that asks for a GPU or starts on this machine.
 """
 
 from __future__ import annotations
+from minrl.core.former import hint
 
 import logging
 from collections.abc import Callable
@@ -71,6 +72,8 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     if config.algorithm.reward is Reward.score and not (config.task.reward or isinstance(task, GradingTask)):
         raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES}")
     check_reward(task, config.task)
+    if config.task.reward is not None and config.algorithm.reward is not Reward.score:
+        hint(f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward")
     if not is_given(config.model) and _needs_language_model(task):
         raise ConfigError(
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "

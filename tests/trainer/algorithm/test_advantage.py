@@ -133,8 +133,8 @@ def agree(found: list[float | None], wanted: list[float | None]) -> bool:
 
 
 def test_every_preset_has_numbers_worked_by_hand() -> None:
-    """But DPO, whose pairs are drawn (test_preference.py); PPO's are those before its critic is heard."""
-    assert sorted([*BY_HAND, "dpo"]) == presets("algorithm")
+    """But DPO (test_preference.py) and random rewards, which are drawn; PPO's are those before its critic."""
+    assert sorted([*BY_HAND, "dpo", "random_reward"]) == presets("algorithm")
 
 
 @pytest.mark.parametrize("correct", range(5))
@@ -362,3 +362,23 @@ def test_batch_std_divides_by_the_deviation_of_centred_advantages(make_group: Ma
     credits = assign([make_group(1), make_group(3)], config, seed=0)
     deviation = (6 / 7) ** 0.5
     assert credits[0].advantages == pytest.approx([1.5 / deviation, *[-0.5 / deviation] * 3], abs=1e-5)
+
+
+def test_random_rewards_have_their_probability_whatever_the_verdicts(make_group: MakeGroup) -> None:
+    control = algorithm("algorithm=raft", "algorithm.random_reward=0.25")
+    wrong, right = ([assign([make_group(k)], control, seed)[0] for seed in range(500)] for k in (0, 4))
+    assert wrong == right
+    assert sum(sum(credit.kept) for credit in wrong) == pytest.approx(500, abs=60)  # three standard deviations
+    assert all(credit.kept == tuple(reward == 1 for reward in credit.rewards) for credit in wrong)
+
+
+def test_filters_and_baselines_see_the_random_rewards(make_group: MakeGroup) -> None:
+    filtered = algorithm("algorithm=reinforce_rej", "algorithm.random_reward=0.5")
+    seen = set()
+    for seed in range(100):
+        [credit] = assign([make_group(4)], filtered, seed)
+        seen.add(k := credit.rewards.count(1))
+        assert credit.kept == (0 < k < 4,) * 4
+        [of_grpo] = assign([make_group(0)], algorithm("algorithm=random_reward"), seed)
+        assert agree(sorted(of_grpo.advantages, reverse=True), expected(GRPO[k], k))  # type: ignore[arg-type]
+    assert seen == {0, 1, 2, 3, 4}

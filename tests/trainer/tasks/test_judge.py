@@ -1,4 +1,4 @@
-"""The judge model of docs/rewards.md, with a server on loopback that fails now and then."""
+"""The examples of docs/rewards.md, with a judge on loopback that fails now and then."""
 
 from __future__ import annotations
 
@@ -15,25 +15,14 @@ from typing import ClassVar
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.compose import compose
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.samples import read_samples
-from minrl.trainer.rollout import Rollout, Verdict
+from minrl.trainer.rollout import Group, Rollout, Verdict
 from minrl.trainer.tasks import load_task, waiting
-from minrl.trainer.tasks.verify import close, verify
-from tests.trainer.tasks.test_load_task import guides_example
+from minrl.trainer.tasks.verify import verify
 
 PAGE = Path(__file__).parents[3] / "docs" / "rewards.md"
-TASK = ["task.params.file=mine.csv", "task.params.model=judge"]
-# The page's task on bit strings, which the toy model can write, with lessons for that model.
-TOY = """
-from judged import Judged
-from parity import Parity
-
-class Toy(Judged):
-    def demonstrations(self, seed, direct_share):
-        return Parity().demonstrations(seed, direct_share)
-"""
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 
@@ -58,7 +47,7 @@ class Judge(BaseHTTPRequestHandler):
         answer, response = re.findall(r"^(?:Reference answer|Response): (.*)$", asked, re.MULTILINE)
         said = "Yes." if answer == response else "No" if response in ("0", "1") else "What?"
         Judge.answered[said] += 1
-        return self._reply(200, {"choices": [{"message": {"content": said}}]})
+        return self._reply(200, {"choices": [{"message": {"content": f"<think>Yes? No?</think>\n\n{said}"}}]})
 
     def _reply(self, status: int, content: object) -> None:
         data = json.dumps(content).encode()
@@ -78,9 +67,9 @@ class Server(ThreadingHTTPServer):
 
 @pytest.fixture
 def judge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Counter[str]]:
-    """judged.py and its data in the current directory, and a judge; what it has answered."""
-    example = PAGE.read_text().partition("```python\n")[2].partition("```")[0]
-    (tmp_path / "judged.py").write_text(example)
+    """The page's files and their data in the current directory, and a judge; what it has answered."""
+    for name, example in re.findall(r"`(\w+\.py)`:\n\n```python\n(.*?)```", PAGE.read_text(), re.DOTALL):
+        (tmp_path / name).write_text(example)
     rows = "".join(f"{number:08b}=,{number.bit_count() % 2}\n" for number in range(200))
     (tmp_path / "mine.csv").write_text(f"question,answer\n{rows}")
     monkeypatch.chdir(tmp_path)
@@ -94,43 +83,46 @@ def judge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Counter[s
         server.shutdown()
 
 
+def graded(reward: str, *texts: str) -> list[Group]:
+    config = compose([f"task.reward={reward}", "task.params.train=mine.csv"]).task
+    task = load_task(config)
+    sampled = [[Rollout(each, i, (1,), (2,), text, "stop") for i, text in enumerate(texts)] for each in task.heldout()]
+    return verify(task, sampled, config)
+
+
+@pytest.mark.usefixtures("judge")
+@pytest.mark.parametrize(("reward", "bonus"), [("rewards.py:reward", 0), ("several.py:REWARDS", 1)])
+def test_the_examples_reward_the_right_answer(reward: str, bonus: int) -> None:
+    groups = graded(reward, "0", "1")
+    wanted = {"0": (1 + bonus, bonus), "1": (bonus, 1 + bonus)}
+    assert len(groups) == 20
+    assert [group.scores for group in groups] == [wanted[group.problem.answer] for group in groups]
+
+
 @pytest.mark.long
 def test_failures_of_the_judge_change_no_reward(judge: Counter[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    config = TaskConfig("judged:Judged", {"file": "mine.csv", "model": "judge", "weights": {"short": 0.5}})
-    task = load_task(config)
-    texts = ["0", "1", "maybe"]
-    groups = verify(
-        task,
-        [[Rollout(each, i, (1,), (2,), text, "stop") for i, text in enumerate(texts)] for each in task.train()],
-        config,
-    )
+    groups = graded("judged.py:judge", "0", "<think>0?</think>1", "<think>1")
     expected = {"0": (Verdict.correct, Verdict.wrong), "1": (Verdict.wrong, Verdict.correct)}
     assert [group.verdicts for group in groups] == [
         (*expected[group.problem.answer], Verdict.unparsable) for group in groups
     ]
-    assert {score for group in groups for score in group.scores or ()} == {1.5, 0.5}
-    assert judge["calls"] > 300 == judge["Yes."] + judge["No"] + judge["What?"]
-    close(task)
+    assert judge["calls"] > 60 == judge["Yes."] + judge["No"] + judge["What?"]
 
     monkeypatch.setenv("OPENAI_API_KEY", "wrong")
     with pytest.raises(ConfigError, match=r"401, message='Unauthorized'.*check the service's address, its key"):
-        verify(other := load_task(config), [[Rollout(task.train()[0], 0, (1,), (2,), "0", "stop")]], config)
-    close(other)
+        graded("judged.py:judge", "0")
 
 
 @pytest.mark.long
-def test_a_trial_trains_on_the_judges_rewards(
-    judge: Counter[str], minrl: Minrl, tmp_path: Path, tiny_overrides: list[str]
-) -> None:
-    (tmp_path / "parity.py").write_text(guides_example())
-    (tmp_path / "toy.py").write_text(TOY)
-    own = [item for item in tiny_overrides if not item.lstrip("+").startswith("task.")]
-    settings = ["algorithm=grpo", "algorithm.reward=score", "task=own", "task.name=toy:Toy", *TASK, *own]
-    result = minrl("train", *settings, "model.base.skill_steps=2", "--offline")
+def test_a_trial_trains_on_the_weighted_rewards(minrl: Minrl, tmp_path: Path, tiny_overrides: list[str]) -> None:
+    code = "async def long(response):\n    return len(response)\n\ndef step(response, trainer_state):\n    return trainer_state.global_step"
+    (tmp_path / "mine.py").write_text(code)
+    settings = ["algorithm=grpo", "task.reward=mine.py:long,mine.py:step", "task.reward_weights=[0.5,2]"]
+    result = minrl("train", *settings, *tiny_overrides, "model.base.skill_steps=2", "--offline")
     assert result.returncode == 0, result.stderr
     (trial,) = (tmp_path / "runs" / "single").iterdir()
-    lines = TrialRecord(trial).metric_lines()
-    metrics = lines[-1].metrics
-    assert metrics["reward/score"] == pytest.approx(metrics["reward/score_judge"] + metrics["reward/score_short"])
-    assert {"val/all/score_judge", "val/all/score_short"} <= lines[0].metrics.keys()
-    assert all(row.parts.keys() == {"judge", "short"} for row in read_samples(trial / "samples" / "step_0.parquet"))
+    last = TrialRecord(trial).metric_lines()[3].metrics
+    assert (last["reward/score_step"], last["val/all/score_step"]) == (2, 3)
+    assert last["reward/mean"] == pytest.approx(0.5 * last["reward/score_long"] + 4)
+    rows = read_samples(trial / "samples" / "step_0.parquet")
+    assert [row.reward for row in rows] == [0.5 * len(row.response) for row in rows]

@@ -11,7 +11,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Graded, Verdict
-from minrl.trainer.tasks import BatchVerifier, DemonstratedTask, GradingTask, load_task
+from minrl.trainer.tasks import DemonstratedTask, GradingTask, load_task
 
 GUIDE = Path(__file__).parents[3] / "docs" / "tasks.md"
 GRADED = ["task.name=graded:GradedParity", "algorithm=grpo", "algorithm.reward=score"]
@@ -54,26 +54,11 @@ def test_the_readmes_task_is_short_and_keeps_its_problems_apart(parity: Path) ->
     ]
 
 
-def test_the_guides_reward_grades_the_rows_of_a_csv_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "rewarded.py").write_text(guides_example("Rewarded"))
-    rows = "".join(f'"Where, {number}?",Paris\n' for number in range(150))
-    (tmp_path / "mine.csv").write_text(f"question,answer\n{rows}")
-    monkeypatch.chdir(tmp_path)
-    task = load_task(TaskConfig("rewarded:Rewarded", {"file": "mine.csv"}))
-    assert isinstance(task, GradingTask)
-    assert (len(task.train()), len(task.heldout())) == (50, 100)
-    problem = task.train()[0]
-    assert problem.prompt == "Where, 100?"
-    assert task.verify(problem, "In paris.") == Graded(Verdict.correct, 1.0)
-    assert task.verify(problem, "In Rome.") == Graded(Verdict.wrong, 0.0)
-
-
 def test_the_readmes_grades_are_those_of_its_reward_function(parity: Path) -> None:
     task = load_task(TaskConfig("graded:GradedParity", {"bits": 6}))
     assert isinstance(task, GradingTask)
-    assert isinstance(task, BatchVerifier)
     problem = next(problem for problem in task.train() if problem.prompt == "000111=")
-    assert task.verify_all([(problem, response) for response in ("1", "0", "one")]) == [
+    assert [task.verify(problem, response) for response in ("1", "0", "one")] == [
         Graded(Verdict.correct, 1.0),
         Graded(Verdict.wrong, 0.1),
         Graded(Verdict.wrong, 0.0),

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import sys
 import threading
 import time
 import urllib.error
@@ -11,6 +13,7 @@ from email.message import Message
 from types import SimpleNamespace
 
 import httpx
+import numpy as np
 import pytest
 import requests
 
@@ -193,6 +196,30 @@ def test_which_errors_are_of_the_network(error: Exception, again: bool) -> None:
 
 def test_pauses_grow_unless_the_service_asks_for_its_own() -> None:
     pauses = [waiting._pause(ConnectionError(), attempt) for attempt in (0, 5, 10)]
-    assert [0.75 <= pause / usual <= 1.25 for pause, usual in zip(pauses, (0.25, 8, 60), strict=True)] == [True] * 3
+    assert [1 <= pause / usual <= 1.25 for pause, usual in zip(pauses, (0.25, 8, 60), strict=True)] == [True] * 3
     limited = httpx.HTTPStatusError("", request=REQUEST, response=httpx.Response(429, headers={"Retry-After": "20"}))
-    assert 15 <= waiting._pause(limited, 0) <= 25
+    assert 20 <= waiting._pause(limited, 0) <= 25
+
+
+def test_calls_run_in_the_callers_thread_even_if_it_runs_another_loop() -> None:
+    task = Asks(lambda text: text if threading.current_thread() is threading.main_thread() else "wrong")
+
+    async def cell() -> Sequence[Verdict]:
+        return verify(task, sampled("correct"))[0].verdicts
+
+    assert asyncio.run(cell()) == (Verdict.correct,)
+
+
+@pytest.mark.parametrize("kind", [Asks, Threaded])
+def test_an_exit_is_an_error_of_the_code(kind: type[Asks]) -> None:
+    with pytest.raises(ConfigError, match=r"\.verify raised SystemExit \(x\) at problem 'p0'"):
+        verify(kind(sys.exit), sampled("x"))
+
+
+def test_scores_of_numpy_become_floats() -> None:
+    class Scores(Asks):
+        async def verify(self, problem: Problem, response: str) -> Graded:
+            return Graded(Verdict.wrong, np.float32(0.5), {"right": np.bool_(True)})  # type: ignore[arg-type,dict-item]
+
+    [group] = verify(Scores(), sampled("x"))
+    assert json.dumps([group.scores, group.parts]) == '[[0.5], [{"right": 1.0}]]'
