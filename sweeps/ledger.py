@@ -15,12 +15,11 @@ from minrl.core.errors import ConfigError, DamagedError, nearest
 from minrl.core.values import settings
 from minrl.sweeps.plan import PLAN_FILE, read_plan
 from minrl.trainer.display.progress import held_out_accuracy
-from minrl.trainer.record.continuing import has_more_steps
+from minrl.trainer.record.continuing import has_more_steps, why_outdated
 from minrl.trainer.record.directory import DIED, PROGRAM, State, Status, TrialRecord
 from minrl.trainer.record.owner import doing, owner_alive
 from minrl.trainer.record.reevaluation import asked, final_metrics
 from minrl.trainer.record.repair import faults
-from minrl.trainer.record.results import code_hash
 from minrl.trainer.record.stop_request import requested_stop
 
 
@@ -192,7 +191,7 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         fault = error
     environment = _environment(record)
     # If this is corrupted, the version of the code is unknown.
-    other_code = None if environment is None else _other_code(environment)
+    other_code = None if environment is None else _other_code(record, environment)
     standing = TrialState.failed if fault else _standing(record, status, entry["steps"])
     if standing is TrialState.done and entry.get("evaluate") not in (None, _evaluated(record)):
         standing = TrialState.interrupted  # only its evaluation is left
@@ -232,8 +231,8 @@ def _evaluated(record: TrialRecord) -> str | None:
         return None
 
 
-def _other_code(environment: Mapping[str, Any]) -> bool:
-    return PROGRAM not in environment and environment.get("code_hash") != code_hash()
+def _other_code(record: TrialRecord, environment: Mapping[str, Any]) -> bool:
+    return PROGRAM not in environment and (not environment or why_outdated(record) is not None)
 
 
 def _environment(record: TrialRecord) -> dict[str, Any] | None:

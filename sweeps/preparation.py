@@ -22,9 +22,10 @@ from minrl.sweeps.spec import SweepSpec
 from minrl.sweeps.storage.objects import Storage
 from minrl.trainer.config.machine import available_cores, check_gpus
 from minrl.trainer.custom_code import looked_beside
+from minrl.trainer.record.continuing import why_outdated
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.inputs import inputs
-from minrl.trainer.record.results import code_hash, computed_otherwise
+from minrl.trainer.record.results import code_hash
 from minrl.trainer.tracking.parent import ensure_parent
 from minrl.trainer.tracking.store import Tracking
 
@@ -131,7 +132,7 @@ def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: 
     again = [row for row in changed if submission.rerun_changed or not can_continue(row)]
     if not changed:
         return
-    reasons = filter(None, {computed_otherwise(TrialRecord(row.path).environment()) for row in changed})
+    reasons = filter(None, {why_outdated(TrialRecord(row.path)) for row in changed})
     console.print(
         f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", soft_wrap=True
     )

@@ -73,6 +73,7 @@ class Problem:
       without a template are rejected. False for plain text to continue. None for the model's template if it has one.
     - `expects`, `tolerance`: see `trainer.answers.Reference`, for an answer checker that uses them
     - `turns`: the earlier messages of a chat, between `system` and `prompt`
+    - `thinking_tag`: set by samplers if the whole prompt ends with a tag such as ``<think>``, so that responses lack it
     """
 
     id: str
@@ -85,6 +86,12 @@ class Problem:
     expects: str = ""
     tolerance: str = ""
     turns: tuple[Turn, ...] = ()
+    thinking_tag: str = field(default="", compare=False)
+
+    @property
+    def asked(self) -> tuple[str | None, tuple[Turn, ...], str]:
+        """Everything that the model reads. It is equal for two problems that ask the same."""
+        return self.system, tuple(self.turns), self.prompt
 
     @property
     def messages(self) -> list[dict[str, str]]:

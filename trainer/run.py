@@ -25,6 +25,7 @@ from minrl.core.seeds import derive
 from minrl.trainer.bases.answers import BaseAnswers
 from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.evaluation import average_power
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.loop import Clock, train_step
@@ -41,6 +42,7 @@ from minrl.trainer.record.environment import environment, with_commit
 from minrl.trainer.record.identity import base_hash, given_hash
 from minrl.trainer.record.owner import heartbeat, owned
 from minrl.trainer.record.repair import repair
+from minrl.trainer.record.results import code_hash
 from minrl.trainer.record.samples import write_samples
 from minrl.trainer.record.solved import write_solved
 from minrl.trainer.record.sums import write_sums
@@ -102,7 +104,8 @@ def run_owned(
         return
     if not record.exists:
         written = {} if given is None else {GIVEN: list(given)}
-        record.create(config, identity, {**environment(), MODEL_CONTENTS: given_hash(config.model), **written})
+        here = environment() | {"code_hash": code_hash(to_dict(config))}
+        record.create(config, identity, {**here, MODEL_CONTENTS: given_hash(config.model), **written})
     if status is not None and status.state is State.running:  # its last process died silently
         before = record.environment()
         record.write_environment({**before, DIED: before.get(DIED, 0) + 1})
@@ -219,9 +222,11 @@ class _Trial:
         parts = self._parts = build_parts(self._config, self._base, self._launcher)
         self._saver = Saver(parts, self._record, self._base, self._average)
         # The record includes what the model's template adds by itself, because no sample shows it.
-        self._tokenizer = load_tokenizer(self._base)
+        self._tokenizer = load_tokenizer(self._base, self._config.model.chat_template_kwargs)
         frame = recorded_frame(self._tokenizer, parts.order.batch(1)[0])
         found = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
+        if found.get("code_hash") == code_hash() and not self._record.metric_lines():
+            found["code_hash"] = code_hash(to_dict(self._config))  # a model of the hub may not have been here before
         checkpoint = load_checkpoint(self._record.path / "checkpoints")
         if checkpoint is not None and not self._record.has_steps(checkpoint[0].step):
             log.warning("%s lacks steps before its checkpoint: it starts again", self._record.path / "metrics.jsonl")

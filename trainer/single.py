@@ -20,13 +20,12 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.config.effect import UNREAD_BY_TRAIN, note_unread, unread_in
 from minrl.trainer.display.progress import reached, shown_base_training, shown_progress
 from minrl.trainer.record.base import kept_base
-from minrl.trainer.record.continuing import begun_before, has_more_steps
+from minrl.trainer.record.continuing import begun_before, has_more_steps, why_outdated
 from minrl.trainer.record.directory import Status, TrialIdentity, TrialRecord
 from minrl.trainer.record.identity import base_hash, ids_of
 from minrl.trainer.record.owner import owned
 from minrl.trainer.record.reevaluation import all_lines
 from minrl.trainer.record.repair import repair
-from minrl.trainer.record.results import computed_otherwise
 from minrl.trainer.trial.preflight import checks_here, names_before
 
 if TYPE_CHECKING:
@@ -66,15 +65,15 @@ def _train_rest(
 
     repair(record, config, identity)
     status = record.status()
+    otherwise = why_outdated(record) if record.exists else None
+    if otherwise is not None:
+        print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
     if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
         print("already ", end="")
         _conclude(status, record, runs_dir)
         return 0
     for line in cautions(config):
         print(f"warning: {line}", file=sys.stderr)
-    otherwise = computed_otherwise(record.environment()) if record.exists else None
-    if otherwise is not None:
-        print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
     return _train(
         config, identity, record, runs_dir, None if offline else _tracking(tracking_uri, runs_dir), given, base
     )

@@ -22,6 +22,7 @@ from minrl.analysis.stores.points import matches
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.names import model_name
+from minrl.trainer.record.results import current_labels
 
 log = logging.getLogger(__name__)
 
@@ -144,9 +145,19 @@ def _studied(source: Runs) -> Sequence[str]:
     return (*found, *(FOLLOWING[name] for name in found if name in FOLLOWING))
 
 
+def has_mixed_code(runs: Runs) -> bool:
+    """Whether different versions of the trainer made the runs. One version can give two models different labels."""
+    table = runs.runs.dropna(subset="code_hash")
+    hashes = set(table["code_hash"])
+    if len(hashes) < 2 or not hashes <= set(current_labels()):
+        return len(hashes) > 1
+    deciding = table.filter(regex=r"^(?:model\.path$|task\.params\.)").astype(str)
+    return len(deciding.assign(code=table["code_hash"]).drop_duplicates()) > max(1, len(deciding.drop_duplicates()))
+
+
 def _warn_of_code(runs: Runs) -> None:
-    hashes = sorted(set(runs.runs["code_hash"].dropna()))
-    if len(hashes) > 1:
+    if has_mixed_code(runs):
+        hashes = sorted(set(runs.runs["code_hash"].dropna()))
         counted = runs.runs["code_hash"].value_counts()
         told = ", ".join(f"{counted[each]} of {each[:7]}" for each in hashes)
         log.warning(

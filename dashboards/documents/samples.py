@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from itertools import pairwise
@@ -51,7 +52,7 @@ def samples(shown: Session, step: str | None = None, seed: str | None = None) ->
     problems: dict[str, dict[str, Any]] = {}
     for row in _rounded(table).to_dict("records"):  # one pass, because a data frame for each group takes seconds
         name, point = str(row["problem_id"]), str(row["point"])
-        asked = {"id": name, "prompt": str(row["prompt"]), "answer": str(row["answer"]), "groups": {}}
+        asked = {"id": name, "prompt": _prompt(row), "answer": str(row["answer"]), "groups": {}}
         groups = problems.setdefault(name, asked)["groups"]
         empty: dict[str, Any] = {"point": point, "before": before.get((name, point)), "responses": []}
         groups.setdefault(point, empty)["responses"].append(_response(row))
@@ -96,6 +97,17 @@ def _rounded(table: pd.DataFrame) -> pd.DataFrame:
         every = numbers(np.concatenate([np.empty(0), *lists]))
         columns[name] = [every[start:end] for start, end in pairwise(ends)]
     return table.assign(**{name: pd.Series(column, table.index, object) for name, column in columns.items()})
+
+
+def _prompt(row: Mapping[Any, Any]) -> str:
+    """The question, after the system message and the earlier turns if there are any."""
+    if not isinstance(earlier := row.get("earlier_messages"), str):
+        return str(row["prompt"])
+    try:
+        before = [f"{message['role']}: {message['content']}" for message in json.loads(earlier)]
+    except (ValueError, TypeError, KeyError):  # an archive can contain anything
+        before = [earlier]
+    return "\n\n".join([*before, f"user: {row['prompt']}"])
 
 
 def _response(row: Mapping[Any, Any]) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.comparability import differences, studied
+from minrl.analysis.runs.comparability import differences, has_mixed_code, studied
 from minrl.analysis.runs.completeness import incomplete
 from minrl.analysis.runs.tuning import is_tuning
 from minrl.analysis.tables.benchmarks import as_text, benchmark_differences
@@ -134,7 +134,7 @@ def _names(runs: Runs) -> dict[str, str]:
 
 def _warnings(seen: Snapshot) -> Iterator[str]:
     yield from (f"{line}." for runs in seen.sources if (line := incomplete(runs)))
-    if seen.runs.runs["code_hash"].nunique() > 1:
+    if has_mixed_code(seen.runs):
         yield "The runs were made by different versions of the trainer: a difference may come from the code."
     if found := differences(seen.runs, studied(seen.sources)):
         first, second, differing = found

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from minrl.core.terminal import escape_all
 from minrl.core.values import plural
 from minrl.sweeps.bases import describe_bases
 from minrl.sweeps.estimate.machine_plan import print_machine_plan
@@ -21,6 +22,7 @@ from minrl.sweeps.reuse.sharing import finished
 from minrl.sweeps.spec import SPECS_DIR
 from minrl.trainer.config.accelerators import Machine, machine_of
 from minrl.trainer.forecast.estimate import TrialEstimate
+from minrl.trainer.trial.preflight import first_prompt
 
 
 def print_plan(submission: Submission, console: Console, machine: str | None = None) -> None:
@@ -50,6 +52,22 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     print_estimates(needs, console)
     if external:
         _print_command(next(iter(to_run), trials[0]), submission, console)
+    else:
+        _print_prompt(next(iter(to_run), trials[0]), console)
+
+
+def _print_prompt(trial: Trial, console: Console) -> None:
+    """Prints one whole prompt as the model will see it. Characters that control the terminal are escaped."""
+    found = first_prompt(trial.config)
+    if found is None:
+        return
+    problem, text = found
+    how = "as the model sees it"
+    if text is None:
+        how = "without the chat template, which is not available here"
+        text = "\n".join(f"{each['role']}: {each['content']}" for each in problem.messages)
+    console.out(escape_all(f"a prompt of {trial.identity.run_name}, {how}:"), style="italic", highlight=False)
+    console.out(escape_all(text, but="\n"), highlight=False)
 
 
 def _print_command(trial: Trial, submission: Submission, console: Console) -> None:

@@ -31,6 +31,8 @@ def show_responses(console: Console, plan: EvaluationPlan, found: EvaluationResu
             console.print(head)
             if problem.system is not None:
                 console.print(Text(shortened(problem.system), "dim italic"))
+            for role, content in problem.turns:
+                console.print(Text(shortened(f"{role}: {content}"), "dim"))
             console.print(Text(shortened(problem.prompt), "dim"))
             console.print(Text(shortened(rollout.response)))
 

@@ -142,6 +142,7 @@ HELDOUT = {  # val/<set>/<name>
     "entropy": "As `rollout/entropy`, on the problems that `evaluation.score_problems` selects. Left out if "
     "evaluations sample in another way than training.",
     "kl_k3": "As `rollout/kl_k3`, on the same problems.",
+    UNCLOSED_THINKING: "As `verify/unclosed_thinking_frac`.",
     SCORE: "Mean score, for tasks that return scores.",
     "score_<part>": "Mean of a named part of the score, before its weight.",
 }

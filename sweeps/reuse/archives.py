@@ -27,7 +27,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import FORMAT
 from minrl.sweeps.plan import Trial
 from minrl.sweeps.reuse.sharing import HALF_COPIED
-from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.compose import flatten, to_dict
 from minrl.trainer.evaluation.size import Size
 from minrl.trainer.record.directory import (
     BASE_WEIGHTS,
@@ -42,7 +42,7 @@ from minrl.trainer.record.directory import (
 )
 from minrl.trainer.record.identity import program_code
 from minrl.trainer.record.reevaluation import write_metrics
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.record.results import computed_otherwise
 from minrl.trainer.record.sums import write_sums
 
 # A trial's id does not depend on these, but its results do.
@@ -87,7 +87,7 @@ def _has_results_of(row: Mapping[Any, Any], trial: Trial) -> bool:
     same = all(as_written(row.get(key)) == as_written(settings[key]) for key in LENGTH_AND_EVALUATION)
     power = row.get("evaluation.average_power")  # a trial without an average is compared by its last policy
     same = same and (pd.isna(power) or power == trial.config.evaluation.average_power)
-    return same and row["code_hash"] == code_hash()
+    return same and computed_otherwise(row, to_dict(trial.config)) is None
 
 
 def restore(found: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:

@@ -23,10 +23,17 @@ from minrl.trainer.config import TrialConfig, is_trained_first
 from minrl.trainer.config.compose import from_dict, key_of, to_dict
 from minrl.trainer.config.program import fields_of
 from minrl.trainer.record.base import kept_base
-from minrl.trainer.record.continuing import begun_with, earlier_defaults, same_experiment, with_changes, with_defaults
+from minrl.trainer.record.continuing import (
+    begun_with,
+    earlier_defaults,
+    same_experiment,
+    why_outdated,
+    with_changes,
+    with_defaults,
+)
 from minrl.trainer.record.directory import PROGRAM, TrialRecord
 from minrl.trainer.record.identity import ids_of, program_code, trial_id
-from minrl.trainer.record.results import VERSIONS, computed_otherwise
+from minrl.trainer.record.results import VERSIONS
 
 
 @dataclass(frozen=True)
@@ -101,7 +108,7 @@ def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, r
             continue
         record = TrialRecord(sweep_dir / trial.directory)
         base = kept_base(record, trial.config, bases_dir)
-        if base is not None and not (rerun_changed and computed_otherwise(record.environment())):
+        if base is not None and not (rerun_changed and why_outdated(record)):
             kept[trial.base] = base
     return [replace(trial, base=kept.get(trial.base, trial.base)) for trial in trials]
 

@@ -7,6 +7,7 @@ import re
 from minrl.trainer.answers import Take
 from minrl.trainer.answers.boxed import last_boxed
 from minrl.trainer.answers.last_number import last_number
+from minrl.trainer.answers.thinking import without_thinking
 
 OPENS, CLOSES = "<answer>", "</answer>"
 # How a response continues if the model does not stop: with the next question of an exercise, or the next chat turn.
@@ -18,12 +19,15 @@ _NEXT = re.compile(
 def taken(response: str, take: Take) -> str | None:
     """The answer, stripped; None if the response has none in this form.
 
-    If the model continues with another question of its own, the text from there on does not count.
+    Only the text after the thinking counts, so a response that never closes its thinking has no answer. If the model
+    answers and continues with another question of its own, the text from there on does not count.
     """
-    following = _NEXT.search(response) if not _NEXT.match(f"\n{response.lstrip()}") else None
-    if following and take is not Take.whole and (answer := _taken(response[: following.start()], take)):
-        return answer
-    return _taken(response, take)
+    earlier, last = without_thinking(response)
+    for text in (*earlier, last or ""):
+        following = _NEXT.search(text) if not _NEXT.match(f"\n{text.lstrip()}") else None
+        if following and take is not Take.whole and (answer := _taken(text[: following.start()], take)):
+            return answer
+    return None if last is None else _taken(last, take)
 
 
 def _taken(response: str, take: Take) -> str | None:

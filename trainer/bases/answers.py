@@ -7,7 +7,7 @@ of their base.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +25,7 @@ from minrl.trainer.record.identity import base_hash, digest
 from minrl.trainer.rollout import Problem, Rollout
 
 _FILE = "rollouts.parquet"
+_TAG = "thinking_tag"  # a field of the problem; the other columns are fields of the rollout
 _NUMBERS = pa.list_(pa.float64())
 _TOKENS = pa.list_(pa.int32())
 SCHEMA = pa.schema(
@@ -36,6 +37,7 @@ SCHEMA = pa.schema(
         ("finish_reason", pa.string()),
         ("logprobs", _NUMBERS),
         ("entropies", _NUMBERS),
+        (_TAG, pa.string()),
     ]
 )
 
@@ -71,6 +73,7 @@ class BaseAnswers:
         return {
             **{"base": self._base, "weights": self._trial.environment().get(BASE_WEIGHTS)},
             **{section: settings[section] for section in ("rollout", "engine")},
+            "template": self._config.model.chat_template_kwargs,
             "sampling": asdict(evaluation_sampling(self._config)),
             **{"deterministic": self._config.trainer.deterministic, "gpu": self._config.resources.gpus > 0},
             **{name: here.get(name) for name in ("code_hash", "versions", "python", "hardware", "model_commits")},
@@ -79,13 +82,16 @@ class BaseAnswers:
 
 def _write(path: Path, groups: Sequence[Sequence[Rollout]]) -> None:
     rollouts = [rollout for group in groups for rollout in group]
-    columns = {name: [getattr(rollout, name) for rollout in rollouts] for name in SCHEMA.names}
+    columns = {
+        name: [getattr(each.problem if name == _TAG else each, name) for each in rollouts] for name in SCHEMA.names
+    }
     pq.write_table(pa.table(columns, schema=SCHEMA), path, compression="zstd")
 
 
 def _read(path: Path, problems: Sequence[Problem], n: int) -> list[list[Rollout]]:
     rows: list[dict[str, Any]] = pq.read_table(path, partitioning=None).to_pylist()
-    rollouts = [Rollout(problems[number // n], **_with_tuples(row)) for number, row in enumerate(rows)]
+    asked = [replace(problems[number // n], thinking_tag=row.pop(_TAG)) for number, row in enumerate(rows)]
+    rollouts = [Rollout(problem, **_with_tuples(row)) for problem, row in zip(asked, rows, strict=True)]
     return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
 
 

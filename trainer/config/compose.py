@@ -355,7 +355,7 @@ def _one_line(error: Exception) -> str:
 
 FREE_FORM = (
     *("task.params", "trainer.stop_at", "trainer.stop_below"),
-    *("algorithm.advantage_params", "algorithm.loss_params"),
+    *("algorithm.advantage_params", "algorithm.loss_params", "model.chat_template_kwargs"),
 )
 
 

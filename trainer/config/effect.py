@@ -38,6 +38,7 @@ UNREAD_BY_EVALUATE: Unread = {
     "rollout.refresh_every": _NOT_TRAINED,
     "rollout.prompts_per_step": "write --problems",
     "rollout.max_prompt_length": "there is room for every prompt that the model has positions for, so leave it out",
+    "model.chat_template_kwargs": None,
     "model": "the model is the one that is named first, MODEL",
     "engine.dtype": None,
     "engine.threads": None,
@@ -60,7 +61,7 @@ def unread_in(config: TrialConfig) -> Unread:
     """The settings that have no effect in this configuration."""
     found: dict[str, str | None] = {}
     if is_given(config.model):
-        acting = ["model.path", "model.fetched", "model.sft", *LORA]
+        acting = ["model.path", "model.fetched", "model.sft", "model.chat_template_kwargs", *LORA]
         if config.model.sft.steps:
             acting.append("model.base_seed")
         found |= dict.fromkeys(acting, None) | {"model.": "a pretrained model has its own shape and weights"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Any
 
 from minrl.trainer.config.choices import OPERATIONAL, Architecture, Dtype
 
@@ -66,6 +67,8 @@ class ModelConfig:
 
     path: str | None = None
     """A local folder or a name on the Hugging Face Hub."""
+    chat_template_kwargs: dict[str, Any] = field(default_factory=dict)
+    """Arguments of the model's chat template: `model.chat_template_kwargs.enable_thinking=false`."""
     architecture: Architecture = Architecture.qwen2
     """Toy model: its architecture."""
     hidden_size: int = 64

@@ -161,14 +161,17 @@ def _accuracy_table(name: str, rows: Sequence[tuple[str, Measures]], k: int, siz
 def _responses_table(rows: Sequence[tuple[str, Measures]], k: int) -> Shown:
     """The shares of problems solved never, sometimes and always; shares of responses; and their lengths in tokens."""
     lines = []
+    thinks = any(row.unclosed_thinking is not None for _, row in rows)
     for label, row in rows:
         problems = [_percent(share) for share in (row.all_wrong, row.mixed, row.all_correct)] if k > 1 else []
         responses = [_percent(share) for share in (row.cut_off, row.unparsable, row.timed_out)]
+        responses += [_percent(row.unclosed_thinking or 0.0)] if thinks else []
         lengths = (row.lengths.mean, row.lengths.p50, row.lengths.p90, row.lengths.max)
         lines.append((label, [*problems, *responses, *(f"{value:,.0f}" for value in lengths)]))
     groups = ["all wrong", "mixed", "all right"] if k > 1 else []
     title = "shares of problems and of responses; lengths in tokens" if k > 1 else "responses; lengths in tokens"
-    return _table(title, [*groups, "cut off", "no answer", "timed out", "mean", "p50", "p90", "max"], lines)
+    shares = ["cut off", "no answer", "timed out", *(["unclosed thinking"] if thinks else [])]
+    return _table(title, [*groups, *shares, "mean", "p50", "p90", "max"], lines)
 
 
 def comparison_table(plan: EvaluationPlan, found: EvaluationResult) -> Shown:

@@ -16,7 +16,7 @@ from scipy.special import stdtr, stdtrit
 
 from minrl.trainer.rollout import Group, Verdict
 from minrl.trainer.tasks import AnsweringTask, Task
-from minrl.trainer.tasks.accuracy import mean_score, pass_at
+from minrl.trainer.tasks.accuracy import mean_score, pass_at, unclosed_thinking
 from minrl.trainer.tasks.majority import majority
 
 LEVEL = 0.95
@@ -45,6 +45,7 @@ class Measures:
     - `cut_off`, `unparsable`, `timed_out`: the share of responses that reached the token limit, that had no readable
       answer, or whose check ran out of time
     - `all_wrong`, `mixed`, `all_correct`: the share of problems with such responses
+    - `unclosed_thinking`: the share of responses that never close their thinking, if any response thinks
     """
 
     problems: int
@@ -61,6 +62,7 @@ class Measures:
     mixed: float
     all_correct: float
     lengths: Lengths
+    unclosed_thinking: float | None = None
 
 
 def measure(task: Task, groups: Sequence[Group]) -> Measures:
@@ -84,6 +86,7 @@ def measure(task: Task, groups: Sequence[Group]) -> Measures:
         mixed=_mean([group.mixed for group in groups]),
         all_correct=_mean([group.all_correct for group in groups]),
         lengths=_lengths([len(rollout.response_ids) for rollout in rollouts]),
+        unclosed_thinking=unclosed_thinking(groups),
     )
 
 

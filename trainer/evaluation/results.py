@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
 from minrl.trainer.evaluation.subject import Subject
 from minrl.trainer.policy.prompts import frame_of
 from minrl.trainer.record.environment import environment
+from minrl.trainer.record.samples import EARLIER, earlier_messages
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.prepared import read_manifest
 
@@ -46,6 +48,8 @@ def write_results(out: Path, plan: EvaluationPlan, found: EvaluationResult) -> N
             table = table.append_column(
                 keys.PART + name, pa.array([row["parts"].get(name) for row in rows], pa.float32())
             )
+        if any(problem.turns for problem in plan.problems):
+            table = table.append_column(EARLIER, pa.array([row[EARLIER] for row in rows], pa.string()))
         pq.write_table(table, temporary / RESPONSES, compression="zstd")
         write_json(temporary / SUMMARY, summary(plan, found))
 
@@ -89,6 +93,7 @@ def _rows(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[dict[str, A
                     "difficulty": problem.difficulty,
                     "sample_index": rollout.sample_index,
                     "system": problem.system,
+                    EARLIER: earlier_messages(problem),
                     "prompt": problem.prompt,
                     "response": rollout.response,
                     "reference": problem.answer,
@@ -113,7 +118,8 @@ def _model(subject: Subject, problem: Problem) -> dict[str, Any]:
 
 def _problems_hash(plan: EvaluationPlan) -> str:
     """A hash of ids, prompts and answers. If it is equal for two evaluations, they used the same problems."""
-    texts = (text for each in plan.problems for text in (each.id, each.system or "", each.prompt, each.answer))
+    rows = ((each.id, each.system or "", *chain(*each.turns), each.prompt, each.answer) for each in plan.problems)
+    texts = chain.from_iterable(rows)
     return hashlib.sha256("\x1f".join(texts).encode(errors="replace")).hexdigest()
 
 

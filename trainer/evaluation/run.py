@@ -106,6 +106,7 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     config = configure(asked.overrides, subjects[0].trial, asked.data, asked.allowed_code)
     config = with_sampling(config, asked.k, asked.temperature, asked.top_p)
     check_installed(config)
+    subjects = [replace(each, template_kwargs=config.model.chat_template_kwargs) for each in subjects]
     task = load_task(config.task)
     heldout = task.heldout()
     problems = fixed_sample(heldout, asked.problems)

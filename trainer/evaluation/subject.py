@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 from transformers import AutoConfig, PreTrainedTokenizerBase
 
@@ -29,6 +31,7 @@ class Subject:
     name: str
     place: str
     trial: TrialRecord | None
+    template_kwargs: Mapping[str, Any] = field(default_factory=dict, hash=False)
 
     @cached_property
     def identity(self) -> str:
@@ -37,7 +40,7 @@ class Subject:
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
-        return load_tokenizer(self.place)
+        return load_tokenizer(self.place, self.template_kwargs)
 
     @cached_property
     def positions(self) -> int | None:

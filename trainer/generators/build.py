@@ -32,7 +32,7 @@ def build_generator(
     weights. `prompt_tokens` is the approximate length of the longest prompts, from which vLLM calculates the size of
     its cache (`tokens_at_once`).
     """
-    tokenizer = load_tokenizer(base)
+    tokenizer = load_tokenizer(base, config.model.chat_template_kwargs)
     match config.rollout.backend:
         case GeneratorBackend.transformers | GeneratorBackend.native:
             shared, dtype = policy is not None, compute_dtype(config.engine, device)

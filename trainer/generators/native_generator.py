@@ -21,6 +21,7 @@ from minrl.trainer.generators.decoding.network import Network
 from minrl.trainer.generators.decoding.rows import Decoding, Response
 from minrl.trainer.policy.ends import decode_response, ends_of
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
 
 
@@ -56,6 +57,7 @@ class NativeGenerator:
         if not problems:
             return []
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
+        problems = with_thinking_tags(self._tokenizer, problems, prompts)
         longest = max(map(len, prompts)) + self._config.max_response_length
         network = Network(self._policy, self._dtype, longest)
         at_once = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // longest))

@@ -17,6 +17,7 @@ from minrl.trainer.policy.attention import attending_to_padding
 from minrl.trainer.policy.ends import decode_response, ends_of
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
 from minrl.trainer.policy.packing import pack
+from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
 
 
@@ -43,6 +44,7 @@ class TransformersGenerator:
         how = sampling or Sampling(self._config.temperature)
         settings = sampling_settings(self._config, self._ends, self._pad, how)
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
+        problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
         room = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
         for number, rows in enumerate(pack(room, self._config.max_tokens_in_flight)):

@@ -35,6 +35,7 @@ from minrl.trainer.generators.vllm_limits import (
 from minrl.trainer.policy.ends import decode_response, ends_of, read_generation
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
 from minrl.trainer.policy.model import load_shape
+from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
 
 if TYPE_CHECKING:
@@ -125,6 +126,7 @@ class VllmGenerator:
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
         prompts = encode_within(self._tokenizer, self._room, problems)
+        problems = with_thinking_tags(self._tokenizer, problems, prompts)
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
         how = sampling or Sampling(self._config.temperature)
         params = [self._params(derive(seed, problem.id, i), how) for problem in problems for i in range(n)]

@@ -66,7 +66,7 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
 def _fit(config: TrialConfig, base: Path | str, train: Sequence[Problem], heldout: Sequence[Problem]) -> Fitting:
     """`fit_prompts` before anything large is loaded. Otherwise a later step with a long problem would fail."""
     room = prompt_room(config.rollout, positions_of(load_shape(base)), str(base))
-    return fit_prompts(load_tokenizer(base), room, train, heldout)
+    return fit_prompts(load_tokenizer(base, config.model.chat_template_kwargs), room, train, heldout)
 
 
 def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:

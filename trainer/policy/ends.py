@@ -16,12 +16,21 @@ turn, which would then be graded too.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import lru_cache
 from pathlib import Path
 
 from transformers import GenerationConfig, PreTrainedConfig, PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.policy.folder import NO_END, ends_among
+from minrl.trainer.policy.folder import NO_END, UNSPOKEN, ends_among
+
+# Tokens around a turn of a chat. Base models write them too, and do not list them as ends.
+TURN_MARKS = frozenset(
+    (
+        *("<|im_start|>", "<|im_end|>", "<|endoftext|>", "<start_of_turn>", "<end_of_turn>"),
+        *("<|start_header_id|>", "<|end_header_id|>", "<|eot_id|>", "<|end_of_text|>"),
+    )
+)
 
 
 def ends_of(
@@ -50,6 +59,14 @@ def read_generation(model: Path | str, config: PreTrainedConfig) -> GenerationCo
 
 
 def decode_response(tokenizer: PreTrainedTokenizerBase, response_ids: Sequence[int], ends: Sequence[int]) -> str:
-    """The text to grade, without its end-of-sequence token. Decoding does not remove every such token."""
-    said = response_ids[:-1] if response_ids and response_ids[-1] in ends else response_ids
-    return str(tokenizer.decode(said, skip_special_tokens=True))
+    """The text to grade. It keeps special tokens such as ``</think>``, but none that ends, pads or begins a text."""
+    hidden = _hidden(tokenizer, tuple(ends))
+    return str(tokenizer.decode([token for token in response_ids if token not in hidden], skip_special_tokens=False))
+
+
+@lru_cache(maxsize=8)
+def _hidden(tokenizer: PreTrainedTokenizerBase, ends: tuple[int, ...]) -> frozenset[int]:
+    named = (getattr(tokenizer, f"{name}_id") for name in UNSPOKEN)
+    added = tokenizer.added_tokens_decoder.items()
+    marks = (number for number, token in added if token.special and token.content in TURN_MARKS)
+    return frozenset(token for token in (*ends, *named, *marks) if token is not None)

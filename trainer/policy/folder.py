@@ -8,12 +8,18 @@ trial would have. Whatever the files leave open is decided when the model is loa
 from __future__ import annotations
 
 import json
+import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
+from functools import cache, partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.answers.thinking import has_thinking_tag
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
 
 NO_END = (
     "names no end of sequence, in generation_config.json, config.json or its tokenizer, so that every response would "
@@ -22,6 +28,8 @@ NO_END = (
 
 
 SPEAKING = ("ForCausalLM", "LMHead", "ForConditionalGeneration")  # parts of class names with a language-model head
+UNSPOKEN = ("eos_token", "pad_token", "bos_token", "unk_token")  # the tokens that are never part of a response's text
+_CLOSING_TAG = re.compile(r"<\|?/[^<>]+>|\[/[^\[\]]+\]|<\|end_of_(?:thought|solution)\|>")
 
 
 class RefusedError(Exception):
@@ -114,17 +122,48 @@ def template(folder: Path) -> str | None:
     return held if isinstance(held, str) else None
 
 
-def rendered(folder: Path, messages: Iterable[Mapping[str, str]]) -> str | None:
-    """The text that a local model's chat template makes of messages; None if the model has no template.
+def rendered(folder: Path, text: str, messages: Iterable[Mapping[str, str]], kwargs: Mapping[str, Any]) -> str | None:
+    """What the chat template `text` of a local model makes of messages, with the arguments `kwargs`.
 
-    Also None if this function cannot render the template, which transformers may still be able to. Raises
-    `RefusedError` if the template itself rejects the messages.
+    None if this function cannot render the template, which transformers may still be able to. Raises `RefusedError` if
+    the template itself rejects the messages.
     """
-    text = template(folder)
-    if text is None:
+    from jinja2 import TemplateError
+
+    given = {"messages": list(messages), "add_generation_prompt": True, "tools": None, "documents": None}
+    try:
+        return _jinja().from_string(text).render({**given, **_special_tokens(folder), **kwargs})
+    except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError):
         return None
-    # Imported here because few trials need it. The setup is that of `apply_chat_template` in transformers.
+
+
+@cache
+def names_read(text: str) -> frozenset[str] | None:
+    """The variables that a chat template reads; None if it cannot be parsed, which rendering it reports."""
     from jinja2 import TemplateError, nodes
+
+    try:
+        return frozenset(name.name for name in _jinja().parse(text).find_all(nodes.Name) if name.ctx == "load")
+    except TemplateError:
+        return None
+
+
+def has_tags(folder: Path) -> bool:
+    """Whether the model's template or tokenizer has tags for thinking, or other tags that are special tokens."""
+    added = [
+        *settings(folder, "tokenizer.json").get("added_tokens", ()),
+        *settings(folder, "tokenizer_config.json").get("added_tokens_decoder", {}).values(),
+    ]
+    unspoken = {text for name, text in _special_tokens(folder).items() if name in UNSPOKEN}
+    special = {token["content"] for token in added if token.get("special")} - unspoken
+    texts = [template(folder) or "", *(token["content"] for token in added)]
+    return any(map(has_thinking_tag, texts)) or any(map(_CLOSING_TAG.fullmatch, special))
+
+
+@cache
+def _jinja() -> Environment:
+    # Imported here because few trials need it. The setup is that of `apply_chat_template` in transformers.
+    from jinja2 import nodes
     from jinja2.ext import Extension, loopcontrols
     from jinja2.parser import Parser
     from jinja2.sandbox import ImmutableSandboxedEnvironment
@@ -144,13 +183,9 @@ def rendered(folder: Path, messages: Iterable[Mapping[str, str]]) -> str | None:
     environment = ImmutableSandboxedEnvironment(
         trim_blocks=True, lstrip_blocks=True, extensions=[Generation, loopcontrols]
     )
-    environment.filters["tojson"] = json.dumps
+    environment.filters["tojson"] = partial(json.dumps, ensure_ascii=False)
     environment.globals |= {"raise_exception": refuse, "strftime_now": str}
-    given = {"messages": list(messages), "add_generation_prompt": True, **_special_tokens(folder)}
-    try:
-        return environment.from_string(text).render(**given)
-    except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError):
-        return None
+    return environment
 
 
 def settings(folder: Path, name: str) -> dict[str, Any]:

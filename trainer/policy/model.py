@@ -6,10 +6,10 @@ So all tools that load these can load ours.
 from __future__ import annotations
 
 import string
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import torch
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
@@ -28,6 +28,7 @@ from transformers.utils import logging as transformers_logging
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.policy.attention import attend_by
+from minrl.trainer.policy.prompts import set_template_kwargs
 from minrl.trainer.policy.recompute import enable_recompute
 
 if TYPE_CHECKING:
@@ -125,15 +126,17 @@ def load_shape(path: Path | str) -> PreTrainedConfig:
         return AutoConfig.from_pretrained(path, trust_remote_code=False)
 
 
-def load_tokenizer(path: Path | str) -> PreTrainedTokenizerBase:
+def load_tokenizer(path: Path | str, template_kwargs: Mapping[str, Any] | None = None) -> PreTrainedTokenizerBase:
     """The model's tokenizer, padding on the left. Without a padding token, it pads with its end of sequence.
 
-    Raises `ConfigError` if there is none.
+    `template_kwargs` are for its chat template. Raises `ConfigError` if there is no tokenizer.
     """
     with _readable(path):
         tokenizer = AutoTokenizer.from_pretrained(path, padding_side="left", trust_remote_code=False)
     if tokenizer.pad_token_id is None:
         tokenizer.pad_token = tokenizer.eos_token
+    if template_kwargs:
+        set_template_kwargs(tokenizer, template_kwargs)
     return tokenizer
 
 

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from minrl.core.errors import ConfigError
-from minrl.trainer.policy.folder import RefusedError, rendered, template
-from minrl.trainer.rollout import Problem
+from minrl.core.errors import ConfigError, nearest
+from minrl.trainer.answers.thinking import tag_at_end
+from minrl.trainer.policy.folder import RefusedError, names_read, rendered, template
+from minrl.trainer.rollout import Problem, Turn
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -24,6 +25,11 @@ _NOW = re.compile(r"""strftime_now\(\s*(['"])(.*?)\1\s*\)""")
 _MARKS = re.compile(r"<[^<>\s]{1,40}>|\[/?[A-Z_]+\]")  # <|im_start|>, [INST]
 _ROLE = re.compile(r"(?:^|(?<=\s))(?:system|developer|user|human)\s*(?:\n|$)", re.IGNORECASE)
 TEXTS_AT_ONCE = 4096  # bounds the memory of a batch; a larger one is no faster
+TAIL = 64  # last tokens of a prompt, which are searched for a tag that opens the thinking
+SETTING = "model.chat_template_kwargs"
+_KWARGS = "minrl_template_kwargs"  # the attribute of a tokenizer that holds them; it is not saved
+_GIVEN = frozenset(("messages", "add_generation_prompt"))  # the template's variables that minrl sets
+_PLAIN = f"{SETTING} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
 
 
 class PromptText(NamedTuple):
@@ -31,6 +37,36 @@ class PromptText(NamedTuple):
 
     text: str
     framed: bool
+
+
+def set_template_kwargs(tokenizer: PreTrainedTokenizerBase, kwargs: Mapping[str, Any]) -> None:
+    """Passes `kwargs` to the chat template in all prompts that this tokenizer encodes here.
+
+    Raises `ConfigError` for an argument that the template never reads.
+    """
+    text = str(tokenizer.get_chat_template()) if _has_template(tokenizer) else None
+    check_template_kwargs(text, kwargs, tokenizer.name_or_path or "the model")
+    setattr(tokenizer, _KWARGS, dict(kwargs))
+
+
+def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: str) -> None:
+    """Raises `ConfigError` for an argument without effect. `text` is the chat template of `model`, if it has one."""
+    for name in kwargs:
+        if text is None:
+            raise ConfigError(f"{SETTING}.{name} is set, but {model} has no chat template: leave it out")
+        if name in _GIVEN:
+            raise ConfigError(f"{SETTING}.{name} cannot be set, because minrl sets it: leave it out")
+        if (read := names_read(text)) is not None and name not in read:
+            hint = nearest(name, sorted(read - _GIVEN)) or ": leave it out"
+            raise ConfigError(f"the chat template of {model} never reads {SETTING}.{name}{hint}")
+
+
+def with_thinking_tags(
+    tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem], prompts: Sequence[Sequence[int]]
+) -> list[Problem]:
+    """The problems, with a `thinking_tag` where the encoded prompt opens the thinking."""
+    tags = (tag_at_end(str(tokenizer.decode(prompt[-TAIL:], skip_special_tokens=False))) for prompt in prompts)
+    return [replace(each, thinking_tag=tag) if tag else each for each, tag in zip(problems, tags, strict=True)]
 
 
 def encode_prompt(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> list[int]:
@@ -53,8 +89,9 @@ def prompt_texts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]
     has_template = _has_template(tokenizer)
     model = tokenizer.name_or_path or "the model"
     framed = [is_framed(problem, has_template, model) for problem in problems]
-    asked = [problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat]
-    for problem in {each.system: each for each in reversed(asked)}.values():
+    if problems and not any(framed) and getattr(tokenizer, _KWARGS, None):
+        raise ConfigError(_PLAIN)
+    for problem in _one_of_each_kind(problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat):
         _check_told(problem, model, lambda changed: _frame(tokenizer, changed, model))
     return [
         PromptText(_frame(tokenizer, problem, model), True) if is_chat else PromptText(problem.prompt, False)
@@ -81,8 +118,8 @@ def added_text(frame: str) -> str:
 
 def recorded_frame(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> dict[str, str | None]:
     """For a trial's record: the frame, and the system text that the template adds; None if the task sets one itself."""
-    frame = frame_of(tokenizer, problem)
-    return {"prompt_frame": frame, "system_text": added_text(frame) if problem.system is None else None}
+    added = added_text(frame_of(tokenizer, replace(problem, turns=()))) if problem.system is None else None
+    return {"prompt_frame": frame_of(tokenizer, problem), "system_text": added}
 
 
 def encode_texts(tokenizer: PreTrainedTokenizerBase, prompts: Sequence[PromptText]) -> list[list[int]]:
@@ -103,14 +140,16 @@ def is_framed(problem: Problem, has_template: bool, model: str) -> bool:
 
     Raises `ConfigError` for a problem that needs a template if there is none, and for plain text with a system text.
     """
+    is_chat = problem.system is not None or bool(problem.turns)
     if problem.chat is False:
-        if problem.system is not None:
+        if is_chat:
+            what = "earlier turns" if problem.system is None else "a system text"
             raise ConfigError(
-                f"problem {problem.id} has a system text, which only a chat has, and is plain text (chat=False): "
-                "leave the system text out, or let chat be True"
+                f"problem {problem.id} has {what}, which only a chat has, and is plain text (chat=False): "
+                "leave that out, or let chat be True"
             )
         return False
-    if not has_template and (problem.chat or problem.system is not None):
+    if not has_template and (problem.chat or is_chat):
         raise ConfigError(
             f"the tokenizer of {model} has no chat template, and the task's prompts are chat messages: take a model "
             "with one (chat_template.jinja in its folder), or set task.params.chat=false and task.params.system=null "
@@ -119,24 +158,37 @@ def is_framed(problem: Problem, has_template: bool, model: str) -> bool:
     return has_template
 
 
-def check_framing(folder: Path, problems: Sequence[Problem]) -> None:
-    """Raises `ConfigError` if a local model's template cannot take a problem, judging by its files.
+def check_framing(folder: Path, problems: Sequence[Problem], kwargs: Mapping[str, Any] | None = None) -> None:
+    """Raises `ConfigError` if a local model's template cannot take a problem or an argument, judging by its files.
 
-    Tries one of each kind.
+    Tries one problem of each kind.
     """
-    has_template = template(folder) is not None
-    kinds = {(problem.chat, problem.system): problem for problem in reversed(problems)}
-    for problem in kinds.values():
-        if is_framed(problem, has_template, str(folder)):
-            _check_told(problem, str(folder), lambda changed: _rendered(folder, changed))
+    text, given = template(folder), kwargs or {}
+    check_template_kwargs(text, given, str(folder))
+    framed = [problem for problem in _one_of_each_kind(problems) if is_framed(problem, text is not None, str(folder))]
+    if problems and given and not framed:
+        raise ConfigError(_PLAIN)
+    for problem in framed:
+        _check_told(problem, str(folder), lambda changed: prompt_from_files(folder, changed, given))
 
 
-def _rendered(folder: Path, problem: Problem) -> str | None:
-    """`_frame` from the model's files alone; None if they are not enough to render the template."""
+def prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any]) -> str | None:
+    """The whole prompt, from a model's files alone; None if they are not enough to render the template."""
+    text = template(folder)
+    if not is_framed(problem, text is not None, str(folder)):
+        return problem.prompt
     try:
-        return rendered(folder, problem.messages)
+        return rendered(folder, _with_fixed_date(text or ""), problem.messages, kwargs)
     except RefusedError as error:
         raise _refused(problem, str(folder), str(error)) from error
+
+
+def _one_of_each_kind(problems: Iterable[Problem]) -> list[Problem]:
+    """The first problem for each sequence of roles."""
+    kinds: dict[object, Problem] = {}
+    for problem in problems:
+        kinds.setdefault((problem.chat, problem.system is None, *(role for role, _ in problem.turns)), problem)
+    return list(kinds.values())
 
 
 def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> str:
@@ -146,10 +198,8 @@ def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> 
 
     try:
         template = _with_fixed_date(str(tokenizer.get_chat_template()))
-        messages = problem.messages
-        return str(
-            tokenizer.apply_chat_template(messages, chat_template=template, add_generation_prompt=True, tokenize=False)
-        )
+        how = {"chat_template": template, "add_generation_prompt": True, "tokenize": False}
+        return str(tokenizer.apply_chat_template(problem.messages, **getattr(tokenizer, _KWARGS, {}) | how))
     except TemplateError as error:
         raise _refused(problem, model, str(error)) from error
 
@@ -160,7 +210,7 @@ def _with_fixed_date(template: str) -> str:
 
 
 def _check_told(problem: Problem, model: str, frame: Callable[[Problem], str | None]) -> None:
-    """Raises `ConfigError` for a template that silently drops the prompt or the system text.
+    """Raises `ConfigError` for a template that silently drops the prompt, the system text or an earlier turn.
 
     Such a template gives the same result for another text. Searching the result for the text would not work: a prompt
     may happen to contain the system text, and a template may trim its input.
@@ -172,13 +222,18 @@ def _check_told(problem: Problem, model: str, frame: Callable[[Problem], str | N
         raise _refused(problem, model, "it leaves the prompt itself out")
     if problem.system is not None and text == frame(replace(problem, system=f"{problem.system}.")):
         raise _refused(problem, model, "it leaves the system text out")
+    for place, (role, content) in enumerate(problem.turns):
+        turns = (*problem.turns[:place], Turn(role, f"{content}."), *problem.turns[place + 1 :])
+        if text == frame(replace(problem, turns=turns)):
+            raise _refused(problem, model, f"it leaves an earlier message with the role {role} out")
 
 
 def _refused(problem: Problem, model: str, said: str) -> ConfigError:
     remedy = "take another model"
     if problem.system is not None:
         remedy = (
-            "set task.params.system=null (put its text into the instruction), or take a model whose template has one"
+            "set task.params.system=null or remove the data's system message (put its text into the instruction), or "
+            "take a model whose template has one"
         )
     said = " ".join(said.split())
     return ConfigError(

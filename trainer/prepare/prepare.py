@@ -28,6 +28,7 @@ from minrl.trainer.tasks.prepared import (
     MANIFEST,
     PROBLEMS,
     PreparedProblem,
+    leak_keys,
     read_manifest,
     read_prepared,
     write_prepared,
@@ -62,7 +63,7 @@ def prepare(request: Request, on_row: OnRow = lambda counts: None) -> dict[str, 
         raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are counted with a tokenizer")
     _refuse_other_folder(request.out)
     require_math_verify()
-    evaluation = {folder.name: [row.prompt for row in read_prepared(folder)] for folder in request.exclude}
+    evaluation = {folder.name: read_prepared(folder) for folder in request.exclude}
     if len(evaluation) < len(request.exclude):
         raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
     source = open_source(request.source, described, request.split)
@@ -123,14 +124,22 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
         tokenizer = load_tokenizer(name)
     except (OSError, ValueError) as error:
         raise ConfigError(f"--tokenizer {name}: {str(error).strip().splitlines()[0]}") from error
-    return lambda row: len(encode_prompt(tokenizer, Problem(row.id, row.prompt + INSTRUCTION, "", "", "")))
+    return lambda row: len(
+        encode_prompt(tokenizer, Problem(row.id, row.prompt + INSTRUCTION, "", "", "", row.system, turns=row.turns))
+    )
 
 
 def _with_unique_ids(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
     """Keeps the ids of a data set if they are unique, and otherwise replaces them by hashes of the questions."""
     if len({problem.id for problem in problems}) == len(problems):
         return list(problems)
-    return [replace(problem, id=hashlib.sha256(problem.prompt.encode()).hexdigest()[:16]) for problem in problems]
+    return [replace(problem, id=hashlib.sha256(_whole(problem).encode()).hexdigest()[:16]) for problem in problems]
+
+
+def _whole(problem: PreparedProblem) -> str:
+    """The question after all earlier messages, as one text."""
+    system = [] if problem.system is None else [("system", problem.system)]
+    return "".join(f"{role}\0{content}\0" for role, content in (*system, *problem.turns)) + problem.prompt
 
 
 def _origin(request: Request, described: DataSet, source: Source, reading: Reading) -> dict[str, Any]:
@@ -180,16 +189,16 @@ def normalized(text: str) -> str:
 
 
 def without_overlap(
-    problems: Iterable[PreparedProblem], evaluation: Mapping[str, Sequence[str]], ledger: Ledger
+    problems: Iterable[PreparedProblem], evaluation: Mapping[str, Sequence[PreparedProblem]], ledger: Ledger
 ) -> Iterator[PreparedProblem]:
-    """Leaves out questions of the held-out sets (name -> their questions).
+    """Leaves out questions of the held-out sets (name -> their problems), by `leak_keys`.
 
     Questions are the same if their `normalized` texts are; a reworded question is not found.
     """
     overlap = ledger.counts.overlap = dict.fromkeys(evaluation, 0)
-    asked = {normalized(question): name for name, questions in evaluation.items() for question in questions}
+    asked = {key: name for name, held in evaluation.items() for each in held for key in leak_keys(each, normalized)}
     for problem in problems:
-        name = asked.get(normalized(problem.prompt))
+        name = next((asked[key] for key in leak_keys(problem, normalized) if key in asked), None)
         if name is None:
             yield problem
         else:
@@ -249,7 +258,7 @@ def without_repeats(problems: Iterable[PreparedProblem], judge: Judge, ledger: L
     """
     prints: dict[str, list[PreparedProblem]] = {}
     for problem in problems:
-        prints.setdefault(normalized(problem.prompt), []).append(problem)
+        prints.setdefault(normalized(_whole(problem)), []).append(problem)
     pairs = [(first, other) for first, *others in prints.values() for other in others if other.answer != first.answer]
     doubted = {id(first) for (first, _), same in zip(pairs, judge.same(pairs), strict=True) if not same}
     kept = []

@@ -16,11 +16,14 @@ from minrl.trainer.tasks.layouts import (
     QUESTIONS,
     WORKED_OUT,
     choose,
+    has_solutions,
     names_a_number,
-    question_text,
+    read_chat,
     reference_text,
     resolve,
+    system_column,
     unclear,
+    without_frame,
 )
 from minrl.trainer.tasks.prepared import NUMBER, PreparedProblem
 from minrl.trainer.tasks.values import answer_text, text_of, tolerance_text
@@ -39,12 +42,13 @@ class Reading:
     source: str | None
     difficulty: str | None
     tolerance: str | None
+    system: str | None = None
 
     @property
     def columns(self) -> list[str]:
         """The columns to read."""
         named = (*self.question, self.answer, self.solution, self.id, self.source, self.difficulty, self.tolerance)
-        return list(dict.fromkeys(name for name in named if name is not None))
+        return list(dict.fromkeys(name for name in (*named, self.system) if name is not None))
 
 
 @dataclass(frozen=True)
@@ -95,6 +99,7 @@ def choose_columns(name: str, described: DataSet, columns: Sequence[str], where:
         first(described.source),
         first(described.difficulty),
         first(described.tolerance),
+        system_column([each for each in columns if each not in (*question, answer, solution)]),
     )
 
 
@@ -118,7 +123,11 @@ def problem_of(
     Raises TypeError for a value of a type that such a column never has.
     """
     id = _value(row, reading.id) or f"{name}-{number}"
-    parts = [question_text(row[column]) for column in reading.question]
+    system = None if reading.system is None else row[reading.system]
+    chats = [read_chat(row[column], system, solved=has_solutions(column)) for column in reading.question]
+    if any(chat.turns or chat.system != chats[0].system for chat in chats[1:]):
+        raise TypeError("a conversation instead of a further part of the question")
+    parts = [without_frame(chat.question) for chat in chats]
     told, reference = _reference(row, reading, described)
     if not all(parts):
         return Unusable("no_question", id, told)
@@ -134,6 +143,8 @@ def problem_of(
         source=_value(row, reading.source) or name,
         difficulty=_level(_value(row, reading.difficulty)) or name,
         tolerance=tolerance_text(row[reading.tolerance]) if reading.tolerance else "",
+        system=chats[0].system,
+        turns=chats[0].turns,
     )
 
 

@@ -9,15 +9,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, DamagedError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Schedule
 from minrl.trainer.config.compose import compose, flatten, from_dict, key_of, to_dict
 from minrl.trainer.config.schema import operational_settings
 from minrl.trainer.config.validate import validate
-from minrl.trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.chats import once_dropped
+from minrl.trainer.record.directory import MIRROR, MODEL_CONTENTS, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
 from minrl.trainer.record.reevaluation import drop
-from minrl.trainer.record.results import VERSIONS, code_hash
+from minrl.trainer.record.results import VERSIONS, code_hash, computed_otherwise
 from minrl.trainer.record.sums import SUMS
 
 GIVEN = "given"  # in environment.json: the settings of `minrl train` as the user wrote them
@@ -119,11 +121,17 @@ def begun_before(
     for record in sorted(records, key=lambda each: each.path.stat().st_mtime, reverse=True):
         try:
             resumed = _resumed(record, config, given)
-            if resumed is not None and same_experiment(record.config(), resumed):
+            if resumed is not None and same_experiment(record.config(), resumed) and not _had_other_prompts(record):
                 return record.identity(), resumed
         except (ConfigError, FileNotFoundError):  # damaged, or with settings that are no longer valid
             continue
     return identity, config
+
+
+def _had_other_prompts(record: TrialRecord) -> bool:
+    """Whether the trial is from a release that left messages out of its prompts. It has another id today."""
+    config = begun_with(record)
+    return once_dropped(config) and trial_id(config) != record.identity().trial_id
 
 
 def _resumed(record: TrialRecord, config: TrialConfig, given: Sequence[str]) -> TrialConfig | None:
@@ -170,9 +178,21 @@ def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
         (record.path / SUMS).unlink(missing_ok=True)
         drop(record)
         record.write_status(status)
-    if status is not None and not status.state.final and _last_code(record) != code_hash():
-        _note(record, status, {"code_hash": [_last_code(record), code_hash()]})
+    if status is not None and not status.state.final:
+        last, now = _last_code(record), to_dict(config)
+        if computed_otherwise({"code_hash": last}, now):
+            _note(record, status, {"code_hash": [last, code_hash(now)]})
     return status
+
+
+def why_outdated(record: TrialRecord) -> str | None:
+    """`computed_otherwise` for a trial's record."""
+    environment = record.environment()
+    try:
+        is_toy = environment.get(MODEL_CONTENTS, "") is None  # spares reading the settings
+        return computed_otherwise(environment, None if is_toy else record.written_config())
+    except (DamagedError, FileNotFoundError):  # reported as a fault of the trial
+        return computed_otherwise(environment)
 
 
 def has_more_steps(status: Status, steps: int) -> bool:

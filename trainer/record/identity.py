@@ -19,6 +19,7 @@ from minrl.trainer.config.machine import model_folder
 from minrl.trainer.config.pretrained import COPIES, COPY_RECORD
 from minrl.trainer.config.program import scripts
 from minrl.trainer.config.schema import defaults, operational_settings
+from minrl.trainer.record.chats import once_dropped
 from minrl.trainer.record.contents import file_hash, files_in, hashes
 from minrl.trainer.record.results import sft_hash, toy_base_hash
 from minrl.trainer.record.task_sources import algorithm_code, foreign_source_hash, task_packages, task_source_hash
@@ -147,6 +148,8 @@ def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
     if not is_trained_first(config.model):
         return given
     made = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": content["task"]}
+    if config.model.chat_template_kwargs:
+        made["template"] = config.model.chat_template_kwargs
     return digest({"from": given, **made, "sources": sft_hash(module), **_task_source(config), **_device(config)})
 
 
@@ -170,11 +173,14 @@ def _device(config: TrialConfig) -> dict[str, str]:
 
 
 def _task_source(config: TrialConfig) -> dict[str, Any]:
-    """What ids include of a task's code outside the trainer: its module, others that it runs, package versions."""
+    """What ids include of a task's code outside the trainer: its module, others that it runs, package versions.
+
+    Also whether its prompts differ from those of earlier releases.
+    """
     own = task_source_hash(config.task.name)
     foreign = {module: foreign_source_hash(module, file) for module, file in foreign_modules(config.task).items()}
     packages = task_packages(config.task.name)
-    found = {"task_source": own, "task_foreign": foreign, "task_packages": packages}
+    found = {"task_source": own, "task_foreign": foreign, "task_packages": packages, "chats": once_dropped(config)}
     return {name: value for name, value in found.items() if value}
 
 
@@ -190,6 +196,7 @@ def _content(config: TrialConfig) -> dict[str, Any]:
     for name in ("advantage", "loss"):
         if name in content["algorithm"]:
             content["algorithm"][name] = stored_name(content["algorithm"][name])
+    _drop(content, "model.chat_template_kwargs", [{}])
     _drop(content, "program.values", [{}])
     _drop(content, "trainer.stop_below", [{}])
     task = content["task"]

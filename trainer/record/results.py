@@ -1,15 +1,25 @@
 """The version of the results, which changes only when the trainer computes other numbers on purpose.
 
-Editing the trainer's source invalidates no trials: only the last entry of `VERSIONS` counts. If a change alters what a
-trial computes beyond rounding, `tests/trainer/record/test_results.py` fails. Then either correct the change, or add an
-entry here with a reason that users understand.
+Editing the trainer's source invalidates no trials: only the last entry of `VERSIONS` that applies to a trial counts.
+If a change alters what a trial computes beyond rounding, `tests/trainer/record/test_results.py` fails. Then either
+correct the change, or add an entry here with a reason that users understand.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
 from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.answers.thinking import has_thinking_tag
+from minrl.trainer.config.hub import cached_folder
+from minrl.trainer.config.machine import model_folder
+from minrl.trainer.policy.folder import has_tags
+
+Settings = Mapping[str, Any]  # a trial's configuration, as nested dictionaries
 
 
 @dataclass(frozen=True)
@@ -18,11 +28,31 @@ class Version:
 
     `presets` holds values that built-in presets had then and no longer have. They are needed for old trials, which did
     not record what the user wrote.
+
+    With `applies`, the version changes only some trials. All others keep recording the label before it.
     """
 
     label: str
     reason: str
     presets: Mapping[str, tuple[object, ...]] = field(default_factory=dict)
+    applies: Callable[[Settings], bool] | None = None
+
+
+def _uses_tags(settings: Settings) -> bool:
+    """Whether a given model has tags, as far as its files are here, or the task's parameters ask it to think."""
+    path = settings.get("model", {}).get("path")
+    if has_thinking_tag(str(settings.get("task", {}).get("params"))):
+        return path is not None or settings.get("model", {}).get("fetched") is not None
+    try:
+        folder = model_folder(path) or (None if path is None else cached_folder(path))
+        return folder is not None and _has_tags(folder)
+    except (ConfigError, OSError):
+        return False
+
+
+@cache
+def _has_tags(folder: Path) -> bool:
+    return has_tags(folder)
 
 
 VERSIONS = (
@@ -44,6 +74,11 @@ VERSIONS = (
         "toy base models are trained by another procedure, and responses are sampled with other random numbers",
         presets={"model.fetched": ("smollm2_135m",), "model.path": (None,)},
     ),
+    Version(
+        "3c7d1f5a90b2e648",
+        "only the text after a model's thinking is graded, and rewards see tags that are special tokens",
+        applies=_uses_tags,
+    ),
 )
 
 # Labels for the training of base models, by the module of the task ("" for any other task). They are part of a base
@@ -64,9 +99,18 @@ FINE_TUNED = {
 }
 
 
-def code_hash() -> str:
-    """The label of the current results. Trials with equal labels were computed in the same way."""
-    return VERSIONS[-1].label
+def code_hash(settings: Settings | None = None) -> str:
+    """The label of the current results of a trial. Trials with equal labels were computed in the same way.
+
+    Without `settings`, it is the label of the last version that changed all trials.
+    """
+    return _applying(VERSIONS, settings)[-1].label
+
+
+def current_labels() -> list[str]:
+    """The labels that trials can get today."""
+    labels = [version.label for version in VERSIONS]
+    return labels[labels.index(code_hash()) :]
 
 
 def toy_base_hash(task_module: str | None) -> str:
@@ -79,16 +123,20 @@ def sft_hash(task_module: str | None) -> str:
     return _of_task(FINE_TUNED, task_module)
 
 
-def computed_otherwise(environment: Mapping[str, Any]) -> str | None:
+def computed_otherwise(environment: Mapping[str, Any], settings: Settings | None = None) -> str | None:
     """Why a trial's results would be different today, for the user; None if they would not be.
 
-    `environment` is what the trial recorded.
+    `environment` and `settings` are what the trial recorded.
     """
-    label = environment.get("code_hash")
+    label = str(environment.get("code_hash"))
     labels = [version.label for version in VERSIONS]
     if label not in labels:
         return "it was computed by a version between two releases"
-    return "; ".join(version.reason for version in VERSIONS[labels.index(label) + 1 :]) or None
+    return "; ".join(version.reason for version in _applying(VERSIONS[labels.index(label) + 1 :], settings)) or None
+
+
+def _applying(versions: Sequence[Version], settings: Settings | None) -> list[Version]:
+    return [each for each in versions if each.applies is None or (settings is not None and each.applies(settings))]
 
 
 def _of_task(labels: Mapping[str, str], module: str | None) -> str:

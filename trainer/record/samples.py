@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,9 @@ import pyarrow.parquet as pq
 from minrl.core import keys
 from minrl.core.errors import damaged
 from minrl.core.files import atomic_path
+from minrl.trainer.rollout import Problem
+
+EARLIER = "earlier_messages"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +31,7 @@ class SampleRow:
     - `pieces`: the text that each token adds (`trainer.policy.pieces`)
     - `ref_logprobs`: log-probabilities under the base model. Files of earlier versions lack these and `pieces`.
     - `parts`: the named parts of the score. In the file, each is a column, like `score_judge`.
+    - `earlier_messages`: the messages before `prompt`, as JSON. The file has this column only if a row has any.
     """
 
     step: int
@@ -47,6 +52,13 @@ class SampleRow:
     pieces: tuple[str, ...] = ()
     ref_logprobs: tuple[float, ...] = ()
     parts: Mapping[str, float] = field(default_factory=dict)
+    earlier_messages: str | None = None
+
+
+def earlier_messages(problem: Problem) -> str | None:
+    """The system message and the earlier turns of a problem, as a JSON list of messages; None if it has neither."""
+    before = problem.messages[:-1]
+    return json.dumps(before, ensure_ascii=False) if before else None
 
 
 SCHEMA = pa.schema(
@@ -80,7 +92,7 @@ def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
     """Writes the rows atomically and in order. Raises ValueError if the token columns of a row differ in length."""
     rows = list(rows)
     names = dict.fromkeys(name for row in rows for name in row.parts)
-    columns: dict[str, list[object]] = {field.name: [] for field in fields(SampleRow) if field.name != "parts"}
+    columns: dict[str, list[object]] = {name: [] for name in SCHEMA.names}
     for row in rows:
         lengths = {name: len(getattr(row, name)) for name in LISTS if name not in LATER or getattr(row, name)}
         if len(set(lengths.values())) > 1:
@@ -90,6 +102,8 @@ def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
             column.append(getattr(row, name))
     with atomic_path(path) as temporary:
         table = pa.table(columns, schema=SCHEMA)
+        if any(row.earlier_messages for row in rows):
+            table = table.append_column(EARLIER, pa.array([row.earlier_messages for row in rows], pa.string()))
         for name in names:
             table = table.append_column(keys.PART + name, pa.array([row.parts.get(name) for row in rows], pa.float32()))
         pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)

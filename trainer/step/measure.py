@@ -17,9 +17,9 @@ from minrl.trainer.algorithm.advantage import Credit
 from minrl.trainer.algorithm.critic import explained_variance
 from minrl.trainer.algorithm.loss import kl_terms
 from minrl.trainer.config.choices import KlLossType
-from minrl.trainer.record.samples import SampleRow
+from minrl.trainer.record.samples import SampleRow, earlier_messages
 from minrl.trainer.rollout import Group, Scores, Verdict
-from minrl.trainer.tasks.accuracy import mean_scores
+from minrl.trainer.tasks.accuracy import mean_scores, unclosed_thinking
 
 Pieces = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
 
@@ -58,6 +58,7 @@ def measure(
     variance = None if scores.values is None else explained_variance(credits, scores.values)
     lost = [penalty for credit in credits for penalty in credit.penalties]
     right = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
+    unclosed = unclosed_thinking(groups)
     worth = [*_advantages(credits)]
     wrong = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct]
     return {
@@ -73,6 +74,7 @@ def measure(
         keys.GROUP_ALL_WRONG: _mean([group.all_wrong for group in groups]),
         keys.GROUP_MIXED: _mean([group.mixed for group in groups]),
         keys.VERIFY_UNPARSABLE: _mean([verdict is Verdict.unparsable for verdict in verdicts]),
+        **({} if unclosed is None else {keys.VERIFY_UNCLOSED_THINKING: unclosed}),
         keys.VERIFY_TIMEOUT: _mean([verdict is Verdict.timed_out for verdict in verdicts]),
         keys.RESPONSE_LENGTH_MEAN: _mean(lengths),
         keys.RESPONSE_LENGTH_MAX: float(max(lengths)),
@@ -116,6 +118,7 @@ def sample_rows(
                     problem_id=group.problem.id,
                     sample_index=rollout.sample_index,
                     prompt=group.problem.prompt,
+                    earlier_messages=earlier_messages(group.problem),
                     response=rollout.response,
                     answer=group.problem.answer,
                     verdict=group.verdicts[i],

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from math import comb
 
 from minrl.core import keys
+from minrl.trainer.answers.thinking import after_thinking, has_thinking_tag
 from minrl.trainer.rollout import Group
 
 
@@ -30,6 +31,14 @@ def mean_scores(groups: Sequence[Group]) -> dict[str, float]:
             parts.setdefault(keys.score_of(name), []).append(value)
     means = {name: sum(values) / len(values) for name, values in parts.items()}
     return means if score is None else {keys.SCORE: score, **means}
+
+
+def unclosed_thinking(groups: Sequence[Group]) -> float | None:
+    """The share of all responses that never close their thinking; None if no response thinks."""
+    texts = [group.problem.thinking_tag + rollout.response for group in groups for rollout in group.rollouts]
+    if not any(map(has_thinking_tag, texts)):
+        return None
+    return sum(after_thinking(text) is None for text in texts) / len(texts)
 
 
 def pass_curve(groups: Sequence[Group], k: int) -> dict[str, float]:

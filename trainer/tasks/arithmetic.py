@@ -21,6 +21,7 @@ from functools import cached_property
 from typing import ClassVar
 
 from minrl.core.seeds import derive
+from minrl.trainer.answers.thinking import after_thinking
 from minrl.trainer.rollout import Problem, Verdict
 
 HELD_OUT_ONE_IN = 8
@@ -128,14 +129,14 @@ class ArithmeticTask:
 
         Without a number there, the response is unparsable.
         """
-        answer = self.answer(response)
+        answer = self.answer(problem.thinking_tag + response)
         if answer is None:
             return Verdict.unparsable
         return Verdict.correct if answer == problem.answer else Verdict.wrong
 
     def answer(self, response: str) -> str | None:
         """The number after the last ``#``."""
-        _, mark, answer = response.rpartition("#")
+        _, mark, answer = (after_thinking(response) or "").rpartition("#")
         return answer if mark and answer.isascii() and answer.isdigit() else None
 
     def _draw(self, split: str, count: int, held_out: bool) -> Sequence[Problem]:

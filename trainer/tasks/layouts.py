@@ -1,4 +1,4 @@
-r"""Finds the question and the reference answer in a table if the user names no columns. Pure.
+r"""Finds the question and the reference answer in a table if the user names no columns.
 
 verl, DAPO and most data sets for RL have the question in ``prompt``, as a list of messages, and the reference answer in
 ``reward_model.ground_truth``.
@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import ast
 import json
+import logging
 import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from typing import Any, NamedTuple
 
 from minrl.core.errors import ConfigError
@@ -22,6 +24,8 @@ from minrl.trainer.answers.reader import read_reference
 from minrl.trainer.answers.readings import Clock, Quantity
 from minrl.trainer.rollout import Turn
 from minrl.trainer.tasks.values import answer_text, text_of
+
+log = logging.getLogger(__name__)
 
 WORKED_OUT = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
 DECIMAL_COMMA = "a decimal comma"
@@ -79,7 +83,8 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
     """The system message, the earlier turns and the question in a cell, which has a text or a list of messages.
 
     - `system`: the row's cell in a column of system messages (`SYSTEMS`)
-    - `solved`: whether a last message of the assistant is the solution (`has_solutions`). It is then left out.
+    - `solved`: whether a last message of the assistant is the solution (`has_solutions`). It is then left out, with a
+      warning.
 
     Raises TypeError for what cannot be a prompt: images, tool calls, two different system messages, no question.
     """
@@ -95,6 +100,7 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
         given = own
     if solved and turns and turns[-1].role == "assistant":
         turns.pop()
+        _report_solutions()
     if turns and turns[-1].role == "assistant":
         raise TypeError("a last message of the assistant, which minrl cannot continue, instead of the user's question")
     if not turns or turns[-1].role != "user":
@@ -107,11 +113,23 @@ def has_solutions(column: str) -> bool:
     return bool(choose([column], [CONVERSATIONS]))
 
 
-def question_text(value: object) -> str | None:
-    """The question in a cell, without a request for a form of answer around it."""
-    text = read_chat(value, solved=True).question
-    frame = next((found for pattern in _FRAMES if text and (found := pattern.fullmatch(text))), None)
-    return frame[1] if frame else text
+def without_frame(question: str | None) -> str | None:
+    """The question without a request for a form of answer around it."""
+    frame = next((found for pattern in _FRAMES if question and (found := pattern.fullmatch(question))), None)
+    return frame[1] if frame else question
+
+
+def system_column(columns: Sequence[str]) -> str | None:
+    """The column of system messages, if there is one. Raises `ConfigError` if there are several."""
+    found = choose(columns, SYSTEMS)
+    if len(found) > 1:
+        raise ConfigError(f"both {' and '.join(found[:2])} may hold the system message: rename or remove one column")
+    return found[0] if found else None
+
+
+@cache
+def _report_solutions() -> None:
+    log.warning("the data has conversations that end with the assistant's solution: it is left out of the prompts")
 
 
 def reference_text(value: object) -> str | None:

@@ -24,7 +24,7 @@ def majority(task: AnsweringTask, groups: Sequence[Group]) -> float:
 
 
 def _solved(task: AnsweringTask, group: Group) -> bool:
-    answers = [task.answer(rollout.response) for rollout in group.rollouts]
+    answers = [task.answer(group.problem.thinking_tag + rollout.response) for rollout in group.rollouts]
     votes = Counter(answer for answer in answers if answer is not None)
     if not votes:
         return False

@@ -11,10 +11,12 @@ data prepare` creates the data sets, and records whether their questions ask for
 
 from __future__ import annotations
 
+import logging
 import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import TypeVar
@@ -31,26 +33,36 @@ from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.layouts import (
     ANSWERS,
     QUESTIONS,
+    Chat,
     choose,
     damage,
     field,
     first_rows,
+    has_solutions,
     names_a_number,
-    question_text,
+    read_chat,
     reference_text,
+    system_column,
     with_nested,
+    without_frame,
 )
 from minrl.trainer.tasks.prepared import (
     COLUMNS,
     EXPRESSION,
     NUMBER,
+    PROBLEMS,
+    SYSTEM,
+    TURNS,
     PreparedProblem,
     check_prepared,
     is_tolerance,
+    leak_keys,
     read_expects,
     read_prepared,
 )
 from minrl.trainer.tasks.sample import fixed_sample
+
+log = logging.getLogger(__name__)
 
 HELD_BACK = "heldout"  # name of the held-out part of the training set
 W = TypeVar("W", bound=StrEnum)
@@ -83,8 +95,8 @@ class MathTask:
         - `eval`: held-out sets by name, or a list of folders, whose names are then used. Without it, a part of `train`
           is held out.
         - `instruction`: appended to each question
-        - `chat`: whether prompts are messages for the model's chat template, after the text `system`. Otherwise they
-          are plain text to continue.
+        - `chat`: whether prompts are messages for the model's chat template, or plain text to continue
+        - `system`: the system message. It replaces those of the data, with a warning.
         - `take`: a `trainer.answers.Take`
         - `expects`: a `trainer.answers.Expects`; None for what each data set records
         - `tolerance`: for problems without their own ("0.1", "2%")
@@ -110,6 +122,7 @@ class MathTask:
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
         self._tolerance = tolerance
         self._held: list[Problem] | None = None
+        self._prepared: dict[Path, list[PreparedProblem]] = {}
         self._known: dict[tuple[Path, str | None], list[Problem]] = {}
         self._instruction, self._system, self._chat = instruction, system, chat
         alone = _word("checker", checker, Checker) is Checker.math_verify
@@ -121,9 +134,9 @@ class MathTask:
         if not self._eval:
             held = {problem.id for problem in self._held_back()}
             return [problem for problem in problems if problem.id not in held]
-        asked = {problem.prompt for problem in problems}
+        asked = {key for row in self._rows(self._train) for key in leak_keys(row)}
         for name, path in self._eval.items():
-            shared = sum(problem.prompt in asked for problem in self._problems(path, name))
+            shared = sum(not asked.isdisjoint(leak_keys(row)) for row in self._rows(path))
             if shared:
                 raise ConfigError(
                     f"{shared} questions of {name} are in the training set {self._train}: "
@@ -167,7 +180,7 @@ class MathTask:
 
     def verify_all(self, pairs: Sequence[tuple[Problem, str]]) -> list[Verdict]:
         r"""The verdicts. A response without a closed ``\boxed{}``, or with too much text in it, is unparsable."""
-        answers = [self._find(response) for _, response in pairs]
+        answers = [self._find(problem.thinking_tag + response) for problem, response in pairs]
         asked = [(_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer]
         verdicts = iter(self._pool.check(asked))
         return [next(verdicts) if answer else Verdict.unparsable for answer in answers]
@@ -198,9 +211,18 @@ class MathTask:
             self._held = fixed_sample(problems, max(1, min(500, len(problems) // 10)))
         return self._held
 
+    def _rows(self, path: Path) -> list[PreparedProblem]:
+        """The rows of a data set, with the system message that the model gets."""
+        if path not in self._prepared:
+            rows = self._raw[path][0] if path in self._raw else read_prepared(path)
+            if self._system is not None:
+                rows = _with_system(rows, self._system, path)
+            self._prepared[path] = rows if self._chat else [_as_plain_text(row, path) for row in rows]
+        return self._prepared[path]
+
     def _read(self, path: Path, split_set: str | None) -> list[Problem]:
-        rows, asked = self._raw.get(path) or (read_prepared(path), read_expects(path))
-        expects = self._expects or asked
+        rows = self._rows(path)
+        expects = self._expects or (self._raw[path][1] if path in self._raw else read_expects(path))
         return [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
@@ -208,13 +230,37 @@ class MathTask:
                 answer=row.answer,
                 split_set=split_set or row.source,
                 difficulty=row.difficulty if split_set in (None, row.difficulty) else f"{split_set}_{row.difficulty}",
-                system=self._system,
+                system=row.system,
+                turns=row.turns,
                 chat=self._chat,
                 expects=expects,
                 tolerance=row.tolerance or self._tolerance,
             )
             for row in rows
         ]
+
+
+def _with_system(rows: Sequence[PreparedProblem], system: str, path: Path) -> list[PreparedProblem]:
+    """The rows with another system message. Raises `ConfigError` if only their own ones tell some of them apart."""
+    if others := sum(row.system not in (None, system) for row in rows):
+        if len({(row.turns, row.prompt) for row in rows}) < len({(row.system, row.turns, row.prompt) for row in rows}):
+            raise ConfigError(f"rows of {path} differ only in their system message: set task.params.system=null")
+        _report_replaced(others, path)
+    return [replace(row, system=system) for row in rows]
+
+
+@cache  # a task is created several times during a trial
+def _report_replaced(rows: int, path: Path) -> None:
+    log.warning(
+        "task.params.system replaces the system message of %d rows of %s: set it to null to keep it", rows, path
+    )
+
+
+def _as_plain_text(row: PreparedProblem, path: Path) -> PreparedProblem:
+    """The row with its system message at the start of the prompt."""
+    if row.turns:
+        raise ConfigError(f"{path}, problem {row.id} has earlier turns, which plain text cannot have: set chat=true")
+    return row if row.system is None else replace(row, prompt=f"{row.system}\n\n{row.prompt}", system=None)
 
 
 def _reference(problem: Problem) -> Reference:
@@ -269,15 +315,17 @@ def read_raw(path: Path) -> tuple[list[PreparedProblem], str]:
     columns = with_nested(table.columns, top)
     question, answer = (_only(what, choose(columns, names), path, first_rows(table.columns, top)) for what, names in
                         (("question", QUESTIONS), ("answer", ANSWERS)))  # fmt: skip
-    found: dict[str, tuple[int, str]] = {}
+    system, solved = system_column(table.columns), has_solutions(question)
+    found: dict[Chat, tuple[int, str]] = {}
     for number, row in table.rows():
         try:
-            asked, reference = question_text(field(row, question)), reference_text(field(row, answer))
+            chat = read_chat(field(row, question), row.get(system) if system else None, solved=solved)
+            asked, reference = without_frame(chat.question), reference_text(field(row, answer))
         except TypeError as error:
-            raise ConfigError(f"{path}, row {number}: {error}") from None
+            raise ConfigError(f"{path}, row {number}: {error}: correct the file") from None
         if not asked or not reference:
             raise ConfigError(f"{path}, row {number} has no {'answer' if asked else 'question'}: {_prepare(path)}")
-        found.setdefault(asked, (number, reference))
+        found.setdefault(chat._replace(question=asked), (number, reference))
     others = [(number, text) for number, text in found.values() if not names_a_number(text)]
     expects = NUMBER if len(others) <= (1 - MOSTLY) * len(found) else EXPRESSION
     if expects == NUMBER and others:
@@ -285,9 +333,29 @@ def read_raw(path: Path) -> tuple[list[PreparedProblem], str]:
         cause = damage(text) or "the other answers are numbers"
         raise ConfigError(f"{path}, row {number}: {text!r} is no number ({cause}): {_prepare(path)}")
     problems = [
-        PreparedProblem(f"row-{number}", asked, text, "data", "data") for asked, (number, text) in found.items()
+        PreparedProblem(f"row-{number}", chat.question or "", text, "data", "data", "", chat.system, chat.turns)
+        for chat, (number, text) in found.items()
     ]
     return problems, expects
+
+
+@cache
+def has_chats(path: Path) -> bool:
+    """Whether a row of a data set has a system message or earlier turns. False for a missing or unusable one."""
+    try:
+        table = open_table(path / PROBLEMS if path.is_dir() else path)
+        if set(COLUMNS) <= set(table.columns):
+            return not {SYSTEM, TURNS}.isdisjoint(table.columns)
+        top = [row for _, row in islice(table.rows(), TOP)]
+        [question], system = choose(with_nested(table.columns, top), QUESTIONS), system_column(table.columns)
+        solved = has_solutions(question)
+        chats = (
+            read_chat(field(row, question), row.get(system) if system else None, solved=solved)
+            for _, row in table.rows()
+        )
+        return any(chat.system is not None or chat.turns for chat in chats)
+    except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
+        return False
 
 
 def _only(what: str, found: list[str], path: Path, shown: str) -> str:

@@ -9,9 +9,9 @@ from minrl.trainer.rollout import Problem
 
 
 def overlap(train: Sequence[Problem], heldout: Sequence[Problem]) -> list[Problem]:
-    """The held-out problems with exactly the same prompt as a training problem."""
-    asked = {problem.prompt for problem in train}
-    return [problem for problem in heldout if problem.prompt in asked]
+    """The held-out problems with exactly the same messages as a training problem."""
+    asked = {problem.asked for problem in train}
+    return [problem for problem in heldout if problem.asked in asked]
 
 
 def refuse_overlap(task: str, train: Sequence[Problem], heldout: Sequence[Problem]) -> None:

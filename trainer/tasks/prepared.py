@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,11 +19,15 @@ import pyarrow.parquet as pq
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import atomic_path, write_json
+from minrl.trainer.rollout import Turn
 
 PROBLEMS, MANIFEST = "problems.parquet", "manifest.json"
 COLUMNS = ("id", "prompt", "answer", "source", "difficulty")
 TOLERANCE = "tolerance"  # a column that custom and older files may lack
 SCHEMA = pa.schema([(name, pa.string()) for name in (*COLUMNS, TOLERANCE)])
+# Columns that exist only if a row has a value, so that other data sets keep their hashes. Turns are messages in JSON.
+SYSTEM, TURNS = "system", "turns"
+KNOWN = (*SCHEMA.names, SYSTEM, TURNS)
 NUMBER, EXPRESSION = "number", "expression"  # the kinds of answers that a data set asks for
 AGAIN = "make it with `minrl data prepare`"
 UNREADABLE = (pa.ArrowException, OSError, UnicodeDecodeError)  # raised for a damaged Parquet file
@@ -34,6 +38,7 @@ class PreparedProblem:
     """One row. `prompt` is the published question; instructions and chat templates are added before sampling.
 
     `tolerance` is how far a numerical answer may be from the reference, like ``1e-1``. Empty if the data set has none.
+    `system` and `turns` are the messages before the question.
     """
 
     id: str
@@ -42,6 +47,8 @@ class PreparedProblem:
     source: str
     difficulty: str
     tolerance: str = ""
+    system: str | None = None
+    turns: tuple[Turn, ...] = ()
 
 
 def write_prepared(folder: Path, problems: Sequence[PreparedProblem], manifest: Mapping[str, Any]) -> None:
@@ -51,7 +58,11 @@ def write_prepared(folder: Path, problems: Sequence[PreparedProblem], manifest: 
     different hashes.
     """
     columns = {name: [getattr(problem, name) for problem in problems] for name in SCHEMA.names}
-    schema = SCHEMA.with_metadata({"expects": manifest.get("expects", EXPRESSION)})
+    if any(problem.system is not None for problem in problems):
+        columns[SYSTEM] = [problem.system for problem in problems]
+    if any(problem.turns for problem in problems):
+        columns[TURNS] = [json.dumps([turn._asdict() for turn in problem.turns]) for problem in problems]
+    schema = pa.schema([(name, pa.string()) for name in columns], {"expects": manifest.get("expects", EXPRESSION)})
     with atomic_path(folder / PROBLEMS) as temporary:
         pq.write_table(pa.table(columns, schema=schema), temporary, compression="zstd")
         sha256 = _sha256(temporary)
@@ -75,7 +86,7 @@ def check_prepared(path: Path) -> Path:
     lacking = [name for name in COLUMNS if name not in described.schema_arrow.names]
     if lacking:
         raise ConfigError(f"{file} has no column {', '.join(lacking)}; it needs {', '.join(COLUMNS)}: {AGAIN}")
-    there = [name for name in SCHEMA.names if name in described.schema_arrow.names]
+    there = [name for name in KNOWN if name in described.schema_arrow.names]
     odd = [name for name in there if not _is_text(described.schema_arrow.field(name).type)]
     if odd:
         raise ConfigError(
@@ -93,7 +104,7 @@ def read_prepared(path: Path) -> list[PreparedProblem]:
     if manifest is not None and manifest.get("sha256") != _sha256(file):
         raise ConfigError(f"{file} is not the file that its {MANIFEST} describes: {AGAIN} once more")
     try:
-        there = [name for name in SCHEMA.names if name in pq.read_schema(file).names]
+        there = [name for name in KNOWN if name in pq.read_schema(file).names]
         rows = pq.read_table(file, columns=there, partitioning=None).to_pylist()
     except UNREADABLE as error:
         raise ConfigError(f"{file} is damaged ({first_line(error)}): {AGAIN}") from error
@@ -105,9 +116,30 @@ def read_prepared(path: Path) -> list[PreparedProblem]:
                 f"{file}, row {number}: {row[TOLERANCE]!r} is no tolerance: 1e-1 is one, 2% too, empty is none"
             )
     return [
-        PreparedProblem(**{name: row[name] or "unknown" for name in COLUMNS}, tolerance=row.get(TOLERANCE) or "")
-        for row in rows
+        PreparedProblem(
+            **{name: row[name] or "unknown" for name in COLUMNS},
+            tolerance=row.get(TOLERANCE) or "",
+            system=row.get(SYSTEM),
+            turns=_turns(row[TURNS], f"{file}, row {number}") if row.get(TURNS) else (),
+        )
+        for number, row in enumerate(rows)
     ]
+
+
+def _turns(text: str, where: str) -> tuple[Turn, ...]:
+    try:
+        return tuple(Turn(str(message["role"]), str(message["content"])) for message in json.loads(text))
+    except (ValueError, TypeError, KeyError):
+        raise ConfigError(f"{where}: {TURNS} must be a JSON list of messages with role and content: {AGAIN}") from None
+
+
+def leak_keys(problem: PreparedProblem, spelling: Callable[[str], str] = str) -> tuple[object, object]:
+    """Two keys. If a training problem shares one with a held-out problem, it gives that problem away.
+
+    It has the same conversation then, and the same system message or the same answer.
+    """
+    asked = (*((role, spelling(content)) for role, content in problem.turns), spelling(problem.prompt))
+    return (asked, SYSTEM, problem.system), (asked, "answer", problem.answer)
 
 
 def read_expects(path: Path) -> str:

@@ -32,8 +32,8 @@ def split(task: Task, tuning: bool = False) -> tuple[Sequence[Problem], Sequence
     if not tuning:
         return train, heldout
     kept_back = fixed_sample(train, max(1, min(len(heldout), len(train) // 4)))
-    asked = {problem.prompt for problem in kept_back}
-    return [problem for problem in train if problem.prompt not in asked], kept_back
+    asked = {problem.asked for problem in kept_back}
+    return [problem for problem in train if problem.asked not in asked], kept_back
 
 
 def evaluated(task: Task, tuning: bool = False) -> Sequence[Problem]:

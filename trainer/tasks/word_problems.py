@@ -20,6 +20,7 @@ from typing import ClassVar
 from minrl.core.seeds import derive
 from minrl.trainer.answers.canonical import canonical
 from minrl.trainer.answers.last_number import last_number
+from minrl.trainer.answers.thinking import after_thinking
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, is_held_out
 
@@ -109,14 +110,14 @@ class WordProblemsTask:
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         """Compares the last number of the response with the answer."""
-        answer = self.answer(response)
+        answer = self.answer(problem.thinking_tag + response)
         if answer is None:
             return Verdict.unparsable
         return Verdict.correct if answer == problem.answer else Verdict.wrong
 
     def answer(self, response: str) -> str | None:
         """The last number, in one spelling."""
-        found = last_number(response)
+        found = last_number(after_thinking(response) or "")
         return canonical(found) if found else None
 
     def _first(self, split: str, count: int, held_out: bool) -> Sequence[Problem]:

@@ -20,7 +20,7 @@ from minrl.trainer.record.samples import SampleRow
 from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.step.measure import divergence, sample_rows
 from minrl.trainer.tasks import Task
-from minrl.trainer.tasks.accuracy import accuracy, mean_scores, pass_curve
+from minrl.trainer.tasks.accuracy import accuracy, mean_scores, pass_curve, unclosed_thinking
 from minrl.trainer.tasks.verify import verify
 
 if TYPE_CHECKING:
@@ -75,6 +75,8 @@ def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
     for name, rows in _by_set(groups).items():
         members = [groups[row] for row in rows]
         values = accuracy(members, k) | pass_curve(members, k) | mean_scores(members)
+        if (unclosed := unclosed_thinking(members)) is not None:
+            values[keys.UNCLOSED_THINKING] = unclosed
         metrics |= {keys.val(name, key): value for key, value in values.items()}
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:

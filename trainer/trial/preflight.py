@@ -21,7 +21,8 @@ from minrl.trainer.config.names import Names, names_of
 from minrl.trainer.generators.vllm_limits import check_architecture, check_heads, check_sleep
 from minrl.trainer.policy.folder import architectures, check_ends, check_head, head_size, positions
 from minrl.trainer.policy.lengths import Fitting, PromptRoom, fit_prompts, prompt_room
-from minrl.trainer.policy.prompts import check_framing
+from minrl.trainer.policy.prompts import check_framing, check_template_kwargs, prompt_from_files
+from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks import GradingTask, Task, load_task
 from minrl.trainer.tasks.sample import evaluated_in_training
 
@@ -76,7 +77,9 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
         )
     folder = _files(config.model)
     if folder is not None:
-        check_framing(folder, task.heldout())
+        check_framing(folder, task.heldout(), config.model.chat_template_kwargs)
+    elif not is_given(config.model):
+        check_template_kwargs(None, config.model.chat_template_kwargs, "the toy model")
     if passed is not None:
         passed.add(read)
 
@@ -87,7 +90,7 @@ def _needs_language_model(task: Task) -> bool:
     Other errors of a task are left to the trial, which logs them.
     """
     try:
-        return any(each.chat or each.system is not None for each in task.heldout())
+        return any(each.chat or len(each.messages) > 1 for each in task.heldout())
     except ConfigError:
         raise
     except Exception:
@@ -127,6 +130,20 @@ def longest_prompt(config: TrialConfig) -> int | None:
         return None
 
 
+def first_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
+    """The first training problem with its whole prompt, which is None without the model's files.
+
+    None if the task cannot load here, which the checks report.
+    """
+    try:
+        problem, folder = load_task(config.task).train()[0], _files(config.model)
+        if folder is None:
+            return problem, None if is_given(config.model) and problem.chat is not False else problem.prompt
+        return problem, prompt_from_files(folder, problem, config.model.chat_template_kwargs)
+    except (ConfigError, ValueError, IndexError):
+        return None
+
+
 def heldout_problems(config: TrialConfig) -> int | None:
     """The number of held-out problems of the task; None if it cannot load here, which the checks report."""
     try:
@@ -143,7 +160,7 @@ def _fit_prompts(config: TrialConfig) -> Fitting | None:
     # Imported here because it brings torch, which a dry run with toy models does not need.
     from minrl.trainer.policy.model import character_tokenizer, load_tokenizer
 
-    tokenizer = character_tokenizer() if folder is None else load_tokenizer(folder)
+    tokenizer = character_tokenizer() if folder is None else load_tokenizer(folder, config.model.chat_template_kwargs)
     heldout = evaluated_in_training(task, config.evaluation.problems)
     return fit_prompts(tokenizer, _room(config, folder), task.train(), heldout)
 

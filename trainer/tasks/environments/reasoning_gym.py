@@ -103,7 +103,7 @@ class ReasoningGymTask:
 
     def verify_all(self, pairs: Sequence[tuple[Problem, str]]) -> list[Graded]:
         """The scores. A response without an answer in the form of `take` is unparsable and scores 0."""
-        answers = [self.answer(response) for _, response in pairs]
+        answers = [self.answer(problem.thinking_tag + response) for problem, response in pairs]
         asked = [self._request(problem, answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer]
         replies = iter(self._pool.ask(asked))
         return [self._graded(next(replies)) if answer else Graded(Verdict.unparsable, 0.0) for answer in answers]
@@ -112,6 +112,10 @@ class ReasoningGymTask:
         return taken(response, self._take)
 
     def demonstrations(self, seed: int, direct_share: float) -> Iterator[tuple[str, str]]:
+        """The prompts and responses of `supervision`."""
+        return ((problem.prompt, response) for problem, response in self.supervision(seed))
+
+    def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
         """Training problems with only the reference answer.
 
         The data sets have no solutions, so all responses are direct.
@@ -119,7 +123,7 @@ class ReasoningGymTask:
         problems, rng = self.train(), random.Random(derive(seed, "demonstrations"))
         while True:
             problem = rng.choice(problems)
-            yield problem.prompt, given(problem.answer, self._take)
+            yield problem, given(problem.answer, self._take)
 
     def close(self) -> None:
         self._pool.close()

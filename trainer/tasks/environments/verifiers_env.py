@@ -25,7 +25,7 @@ from minrl.core.installation import install_command
 from minrl.core.seeds import derive
 from minrl.trainer.answers.processes import ProcessPool, Worker
 from minrl.trainer.custom_code import make_importable, module_file
-from minrl.trainer.rollout import Graded, Problem, Verdict
+from minrl.trainer.rollout import Graded, Problem, Turn, Verdict
 from minrl.trainer.tasks.environments import SAME_EVERYWHERE
 from minrl.trainer.tasks.environments.verifiers_rows import Row, RowRequest, load_rows
 from minrl.trainer.tasks.environments.verifiers_score import ASKED
@@ -129,7 +129,11 @@ class VerifiersTask:
         return [self._graded(problem, reply) for (problem, _), reply in zip(pairs, replies, strict=True)]
 
     def demonstrations(self, seed: int, direct_share: float) -> Iterator[tuple[str, str]]:
-        """Training prompts with their answers in the form of `demonstration`. `direct_share` has no effect.
+        """The prompts and responses of `supervision`. `direct_share` has no effect."""
+        return ((problem.prompt, response) for problem, response in self.supervision(seed))
+
+    def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
+        """Training problems with their answers in the form of `demonstration`.
 
         Raises `ConfigError` if no row has a field ``answer``.
         """
@@ -142,7 +146,7 @@ class VerifiersTask:
         rng = random.Random(derive(seed, "demonstrations"))
         while True:
             problem = rng.choice(problems)
-            yield problem.prompt, self._demonstration.replace(ANSWER, problem.answer)
+            yield problem, self._demonstration.replace(ANSWER, problem.answer)
 
     def close(self) -> None:
         self._pool.close()
@@ -165,6 +169,7 @@ class VerifiersTask:
             difficulty=row.difficulty or split_set,
             system=row.system if self._chat else None,
             chat=self._chat,
+            turns=tuple(Turn(*turn) for turn in row.turns),
         )
 
     def _graded(self, problem: Problem, reply: str | None) -> Graded:

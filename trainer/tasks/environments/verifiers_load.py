@@ -75,11 +75,13 @@ def _rows(environment: Environment, most: int | None) -> list[Row]:
         data = task.data.model_dump(mode="json")
         if environment.rebuilt(data).data != task.data:
             raise RefusedError(f"has a row, {number}, that changes when it is saved")
-        *system, question = messages(task.data)
+        *turns, question = messages(task.data)
+        system = turns.pop(0) if turns and turns[0].role == "system" else None
         rows.append(
             {
                 "prompt": _text(question.content),
-                "system": _text(system[0].content) if system else None,
+                "system": None if system is None else _text(system.content),
+                "turns": [[turn.role, _text(turn.content or "")] for turn in turns],
                 "answer": _plain(data.get("answer")),
                 "difficulty": _plain(data.get("difficulty")),
                 "data": data,

@@ -147,9 +147,11 @@ def messages(data: vf.TaskData) -> list[vf.SystemMessage | vf.UserMessage | vf.A
     for message in found:
         if isinstance(message.content, list) and any(part.type != "text" for part in message.content):
             raise RefusedError("has images in its prompts")
+        if getattr(message, "tool_calls", None):
+            raise RefusedError("has tool calls in its prompts")
     roles = [message.role for message in found]
-    if roles not in (["user"], ["system", "user"]):
-        raise RefusedError(f"has prompts of several messages ({', '.join(roles)}): a system text and a question can be")
+    if roles[-1:] != ["user"]:
+        raise RefusedError(f"has prompts that do not end with the user's message ({', '.join(roles)})")
     return found
 
 

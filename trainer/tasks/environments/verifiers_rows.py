@@ -32,6 +32,11 @@ class Row:
     answer: str
     difficulty: str
     data: Mapping[str, Any]
+    turns: Sequence[Sequence[str]] = ()  # role and content
+
+    @property
+    def asked(self) -> tuple[object, ...]:
+        return self.system, *map(tuple, self.turns), self.prompt
 
 
 @dataclass(frozen=True)
@@ -81,8 +86,8 @@ def load_rows(asked: RowRequest) -> tuple[list[Row], list[Row]]:
 
 def _parted(asked: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
     """Splits the rows. Prompts that occur in several rows are never held out, because they would also be trained on."""
-    times = Counter(row.prompt for row in rows)
-    candidates = [row for row in rows if times[row.prompt] == 1]
+    times = Counter(row.asked for row in rows)
+    candidates = [row for row in rows if times[row.asked] == 1]
     _enough(asked, "heldout_problems", len(candidates), wanted)
     random.Random(derive(0, "verifiers", "split")).shuffle(candidates)
     chosen = {row.id for row in candidates[:wanted]}
