@@ -366,7 +366,7 @@ def _one_line(error: Exception) -> str:
 
 FREE_FORM = (
     *("task.params", "task.reward_params", "trainer.stop_at", "trainer.stop_below"),
-    *("algorithm.advantage_params", "algorithm.loss_params"),
+    *("algorithm.advantage_params", "algorithm.loss_params", "model.chat_template_kwargs"),
 )
 
 
