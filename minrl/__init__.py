@@ -54,7 +54,7 @@ if not TYPE_CHECKING:  # so that type checkers report a mistyped name
 
     def __getattr__(name: str) -> object:
         if name == "__version__":
-            return importlib.import_module("importlib.metadata").version(__name__)
+            return importlib.import_module("minrl.core.installation").installed_version() or "unknown"
         for module, names in _MODULES.items():
             if name in names:
                 return getattr(importlib.import_module(f"{__name__}.{module}"), name)

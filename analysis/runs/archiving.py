@@ -34,9 +34,10 @@ from minrl.core import keys
 from minrl.core.addresses import public
 from minrl.core.errors import ConfigError
 from minrl.core.files import atomic_path
+from minrl.core.installation import installed_version
 from minrl.core.terminal import followed
 
-PACKAGES = ("minrl", "mlflow", "numpy", "pandas", "pyarrow")
+PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
 _LEVEL = 19  # zstd level: slow, but an archive is written only once
 _FAST = 3  # for studies that are written run by run: they are large
 _RUNS_AT_ONCE = 50
@@ -239,10 +240,10 @@ def _now() -> datetime:
 
 
 def _versions() -> dict[str, str]:
-    found = {}
+    found = {"minrl": own} if (own := installed_version()) else {}
     for name in PACKAGES:
         try:
             found[name] = version(name)
-        except PackageNotFoundError:  # run from a folder that is not installed
+        except PackageNotFoundError:  # the small installation has no MLflow
             continue
     return found

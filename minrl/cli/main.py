@@ -9,6 +9,8 @@ import errno
 import importlib
 import locale
 import os
+import signal
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -49,6 +51,9 @@ COMMANDS = {
     "model": ("model:model_app", "Models and data", "Download a model before training."),
     "data": ("data:data_app", "Models and data", "Prepare data sets."),
 }
+# The other commands need the full installation.
+ON_RESULTS = ("status", "figures", "import", "compare", "claims", "literature", "report", "export", "dashboard")
+HELP = ["-h", "--help"]
 
 
 class LazyGroup(TyperGroup):
@@ -56,6 +61,10 @@ class LazyGroup(TyperGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name, listed, rest = super().resolve_command(ctx, args)
+        if name in COMMANDS and name not in ON_RESULTS and not set(HELP) & set(rest):
+            from minrl.core.installation import require_full  # here, as packages are imported when a command runs
+
+            require_full(f"minrl {name}")
         return name, (_load(name) if name in COMMANDS else listed), rest
 
     def make_context(self, *arguments: Any, **options: Any) -> Any:
@@ -87,16 +96,16 @@ app = typer.Typer(
     rich_markup_mode="rich",
     pretty_exceptions_enable=False,
     # color: or `typer.echo` would silently remove sequences from text in a pipe, before `guarded` can escape them
-    context_settings={"help_option_names": ["-h", "--help"], "color": True},
+    context_settings={"help_option_names": HELP, "color": True},
     epilog="Start with [bold]minrl sweep quickstart[/], then [bold]minrl dashboard quickstart[/].",
 )
 
 
 def _version(asked: bool) -> None:
     if asked:
-        from importlib.metadata import version  # here, as it takes time that other commands need not
+        import minrl
 
-        print(f"minrl {version('minrl')}")
+        print(f"minrl {minrl.__version__}")
         raise typer.Exit
 
 
@@ -127,7 +136,7 @@ def _load(name: str) -> Any:
     if isinstance(found, typer.Typer):  # a group of commands
         return typer.main.get_command(found)
     alone = typer.Typer(add_completion=False, rich_markup_mode="rich", pretty_exceptions_enable=False)
-    alone.command(name, context_settings={"help_option_names": ["-h", "--help"]})(found)
+    alone.command(name, context_settings={"help_option_names": HELP})(found)
     return typer.main.get_command(alone)
 
 
@@ -146,14 +155,23 @@ def main() -> None:
     repeat_lost_interrupts()
     spoken = locale.getpreferredencoding(False).lower()
     if spoken not in ("utf-8", "utf8") and os.environ.get("PYTHONUTF8") != "1":  # files are in UTF-8 on every machine
-        os.environ["PYTHONUTF8"] = "1"
-        os.execv(sys.executable, sys.orig_argv)
+        _restart_in_utf8()
     if os.path.expanduser("~") == "~":  # no HOME, and a user without a name
         os.environ["HOME"] = "/"  # as container runtimes set it; MLflow raises without one
     from minrl.core.terminal import guarded  # as above
 
     with guarded():
         _run()
+
+
+def _restart_in_utf8() -> NoReturn:
+    os.environ["PYTHONUTF8"] = "1"
+    if hasattr(os, "fork"):
+        os.execv(sys.executable, sys.orig_argv)
+    # On Windows, `execv` returns to the shell at once, without the exit code, and splits arguments at spaces.
+    child = subprocess.Popen([sys.executable, *sys.orig_argv[1:]])
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends Ctrl-C to the child, too
+    sys.exit(child.wait())
 
 
 def _run() -> None:

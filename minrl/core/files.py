@@ -182,7 +182,7 @@ def atomic_path(path: Path, replace: bool = True) -> Iterator[Path]:
     temporary = _beside(path)
     try:
         yield temporary
-        with open(temporary, "rb") as file:
+        with open(temporary, "r+b") as file:  # Windows syncs only files that are open for writing
             os.fsync(file.fileno())
         (os.replace if replace else _create)(temporary, path)
     finally:

@@ -1,4 +1,7 @@
-"""Commands that add packages to the environment that runs minrl, and the commit that it was installed from.
+"""How minrl is installed: its version and commit, what is missing, and the commands that add it.
+
+The same code comes in two distributions. minrl has all requirements. minrl-skinny has those of the commands on results,
+and the others in its extra `full`.
 
 minrl is installed from a checkout, a wheel or a git repository, and not from a package index. So a command that adds an
 extra must name the same source again. The source of an installed package is in its ``direct_url.json`` (PEP 610).
@@ -19,10 +22,30 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 from urllib.request import url2pathname
 
+from minrl.core.errors import MissingError
+
 if TYPE_CHECKING:
     from importlib.metadata import Distribution
 
 CHECKOUT = Path(__file__).parents[2]
+DISTRIBUTIONS = ("minrl", "minrl-skinny")
+FULL = "full"  # the extra of minrl-skinny
+
+
+def installed_version() -> str | None:
+    """The version of minrl; None if it runs from its sources, without an installation."""
+    found = _distribution()
+    return None if found is None else found.version
+
+
+def require_full(what: str) -> None:
+    """Raises `MissingError` in the small installation, with the command that adds the rest.
+
+    what: the subject of the message, such as "minrl sweep".
+    """
+    if _is_small():
+        where = "" if sys.platform == "linux" else ", which runs only on Linux"
+        raise MissingError(f"{what} needs the full installation{where}: {install_extra(FULL)}")
 
 
 def program() -> str:
@@ -48,7 +71,13 @@ def install_command(package: str, *options: str) -> str:
 def install_extra(extra: str) -> str:
     """The command that adds the packages of an extra, such as ``models``."""
     found = _distribution()
-    return _command(*(_same_source(found, extra) or [each for name, each in _extras(found) if name == extra]))
+    tool = _uv_tool()
+    if tool and extra != FULL and _packages_of_full() and not _is_small():
+        extra = f"{FULL},{extra}"  # uv builds a tool's environment again, from this command alone
+    source = _same_source(found, extra)
+    if tool and source:
+        return tool.format(shlex.quote(source[-1]))
+    return _command(*(source or [each for name, each in _extras(found) if name in extra.split(",")]))
 
 
 def installed_commit() -> str | None:
@@ -61,12 +90,25 @@ def installed_commit() -> str | None:
 
 
 def _distribution() -> Distribution | None:
+    """None if minrl runs from its sources, without an installation."""
+    return next(filter(None, map(_installed, DISTRIBUTIONS)), None)
+
+
+def _installed(name: str) -> Distribution | None:
     from importlib.metadata import PackageNotFoundError, distribution  # here, as few commands need it and it takes time
 
     try:
-        return distribution("minrl")
-    except PackageNotFoundError:  # minrl runs from its sources, without an installation
+        return distribution(name)
+    except PackageNotFoundError:
         return None
+
+
+def _packages_of_full() -> list[str]:
+    return [re.split(r"[^\w.-]", each)[0] for extra, each in _extras(_distribution()) if extra == FULL]
+
+
+def _is_small() -> bool:
+    return not all(map(_installed, _packages_of_full()))
 
 
 def _direct_url(found: Distribution) -> dict[str, Any]:
@@ -89,9 +131,11 @@ def _same_source(found: Distribution | None, extra: str) -> list[str]:
     url = str(origin.get("url", ""))
     if "vcs_info" in origin:
         version = origin["vcs_info"]
-        return [f"minrl[{extra}] @ {version['vcs']}+{url}@{version['commit_id']}"]
-    if not url.startswith("file:"):
-        return [f"minrl[{extra}] @ {url}"] if url else []
+        url = f"{version['vcs']}+{url}@{version['commit_id']}"
+    if "subdirectory" in origin:
+        url += f"#subdirectory={origin['subdirectory']}"
+    if "subdirectory" in origin or not url.startswith("file:"):
+        return [f"{found.name}[{extra}] @ {url}"] if url else []
     path = Path(url2pathname(urlsplit(url).path))
     if not path.exists():
         return []
@@ -100,6 +144,15 @@ def _same_source(found: Distribution | None, extra: str) -> list[str]:
 
 def _command(*arguments: str) -> str:
     return f"{_installer()} {shlex.join(arguments)}"
+
+
+def _uv_tool() -> str | None:
+    """If uv manages this environment as that of a tool: the command that has it with more, with {} for the source."""
+    prefix = Path(sys.prefix).resolve()
+    if (prefix / "uv-receipt.toml").is_file():
+        return "uv tool install {}"
+    in_cache = prefix.parent.name.startswith("archive-v") and (prefix.parents[1] / "CACHEDIR.TAG").is_file()
+    return "uvx --from {} minrl" if in_cache else None
 
 
 def _installer() -> str:

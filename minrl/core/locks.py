@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import hashlib
 import os
 import tempfile
@@ -11,6 +10,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
+
+try:
+    import fcntl
+except ImportError:  # on Windows, where minrl only reads results
+    HAS_LOCKS = False
+else:
+    HAS_LOCKS = True
 
 _UNSUPPORTED = (errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)  # Lustre with noflock, NFS without lockd
 
@@ -22,6 +28,8 @@ def lock(file: int | IO[str], wait: bool, shared: bool = False) -> bool:
 
     Raises `BlockingIOError` if another process holds the lock, unless it should `wait`.
     """
+    if not HAS_LOCKS:
+        return False
     try:
         fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | (0 if wait else fcntl.LOCK_NB))
     except OSError as error:
@@ -36,11 +44,11 @@ def locked(path: Path, wait: bool = True, shared: bool = False) -> Iterator[IO[s
     """Holds the lock on `path` during the block, and yields the open file. Raises the errors of `lock`.
 
     Creates the file and its folder if necessary. If the file system has no locks, this excludes only processes of the
-    same user on the same machine.
+    same user on the same machine. On Windows it excludes none.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     with open(path, "a+") as file:  # over NFS, a shared lock needs a file that can be read
-        if lock(file, wait, shared):
+        if lock(file, wait, shared) or not HAS_LOCKS:
             yield file
             return
         with open(_on_this_machine(path), "w") as substitute:

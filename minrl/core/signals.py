@@ -16,7 +16,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
 
-BY_SCHEDULERS = (signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
+# Windows has only the first. Commands on results import this module there, but do not handle these signals.
+BY_SCHEDULERS = tuple(getattr(signal, name) for name in ("SIGTERM", "SIGHUP", "SIGUSR1") if hasattr(signal, name))
 REQUESTS = (signal.SIGINT, *BY_SCHEDULERS)
 ONE_REQUEST_S = 1.0  # `timeout` signals the process and its group, so two signals within a second count as one
 
@@ -82,9 +83,16 @@ def repeat_lost_interrupts() -> None:
             usual(lost)
             return
         with suppress(RuntimeError):  # Python is ending and starts no thread, which is what the user wanted
-            threading.Timer(0.01, os.kill, (os.getpid(), signal.SIGINT)).start()
+            threading.Timer(0.01, _interrupt).start()
 
     sys.unraisablehook = hook
+
+
+def _interrupt() -> None:
+    if sys.platform == "win32":  # where `os.kill` ends the process at once
+        signal.raise_signal(signal.SIGINT)
+    else:
+        os.kill(os.getpid(), signal.SIGINT)
 
 
 @contextmanager
