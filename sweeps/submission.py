@@ -83,7 +83,7 @@ def submit(submission: Submission, console: Console) -> int:
 
 
 def _ray_ahead(submission: Submission, trials: Sequence[Trial], stop: StopRequest) -> AbstractContextManager[None]:
-    """Starts Ray on this machine if there are trials to run. It loads PyTorch while MLflow's store is opened."""
+    """Starts Ray on this machine if there are trials to run."""
     rows = zip(trials, submission.rows(trials), strict=True)
     to_run = [trial.config for trial, row in rows if submission.has_to_run(row)]
     elsewhere = submission.address or submission.storage  # may add trials, or contain finished ones

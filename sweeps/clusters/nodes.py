@@ -42,14 +42,12 @@ def seen_there(file: str) -> dict[str, Any]:
 
 def main(address: str, file: str) -> None:
     import ray  # only here, because `sweeps.clusters.checks` uses this module's names without Ray
-    from ray.job_config import JobConfig
     from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-    from minrl.sweeps.running.connection import WorkerPath
+    from minrl.sweeps.running.connection import job_config
 
-    job = JobConfig(_py_driver_sys_path=WorkerPath())
     try:
-        ray.init(address=address, log_to_driver=False, logging_level=logging.CRITICAL, job_config=job)
+        ray.init(address=address, log_to_driver=False, logging_level=logging.CRITICAL, job_config=job_config())
     except Exception as error:  # raised in many kinds, with many lines; only the last printed line is read
         sys.exit(" ".join(str(error).split()))
     print(CONNECTED, flush=True)

@@ -1,8 +1,4 @@
-"""Starts Ray on this machine and ends all of its processes afterwards, or connects to a running cluster.
-
-On this machine, Ray also starts the processes of the first trials immediately. They load PyTorch while the sweep opens
-MLflow's store.
-"""
+"""Starts Ray on this machine and ends all of its processes afterwards, or connects to a running cluster."""
 
 from __future__ import annotations
 
@@ -14,22 +10,18 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 import psutil
 import ray
-from ray._private import services, utils
-from ray._private.node import Node
-from ray._private.state import GlobalState
-from ray._raylet import AuthenticationTokenLoader  # type: ignore[attr-defined]
 from ray.job_config import JobConfig
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.signals import signals_blocked
-from minrl.sweeps.running import idle_agent
 from minrl.sweeps.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.machine import available_cores
@@ -47,12 +39,7 @@ ENVIRONMENT = {
 START_PATIENCE_S = 60  # for Ray's server, which takes longer than Ray's own 20 seconds if all cores are busy
 END_PATIENCE_S = 5.0  # for workers, which check every second whether their daemon still runs
 OBJECT_STORE_BYTES = 128 * 2**20  # only the jobs' configurations are stored there
-# Ray's autoscaler, log collector and dashboard. `ray.init` has no option to leave them out, waits a second for the
-# last one, and each takes 80 MB.
-UNUSED = ("start_monitor", "start_log_monitor", "start_api_server")
-IDLE_AGENTS_TRIED = "2.60."  # other versions of Ray may wait for more ports, so they use Ray's own agents
-_rays_agent_command: Callable[..., list[str]] = services._build_python_executable_command_memory_profileable
-_rays_agent_check: Callable[[], ImportError | None] = utils.get_dashboard_dependency_error
+CONSTANTS = "ray._private.ray_constants"
 
 _daemons: list[psutil.Process] = []  # Ray's server and its daemon, if this process started them
 
@@ -80,8 +67,7 @@ def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig]
     # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
     # too, because a process whose `ray.init` was interrupted crashes when it exits.
     with stop.put_off(), signals_blocked():
-        # Ray reads the token only once per process, but an earlier Ray of this process may have had another one.
-        AuthenticationTokenLoader.instance().reset_cache()
+        _forget_token()
         try:
             _start(trials, concurrency) if address is None else _join(address)
         finally:
@@ -144,26 +130,20 @@ def _name(process: psutil.Process) -> str | None:
 
 def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
     """Starts Ray with the number of CPUs that the trials reserve at the same time."""
-    for name in UNUSED:
-        setattr(Node, name, lambda *_, **__: None)
-    _choose_agents(trials)
-    services.get_node = _started_node
     # Otherwise Ray writes a key into the user's home, which may be read-only in a container.
     # Needed until tests/upstream/test_ray.py::test_local_token fails.
     os.environ.setdefault("RAY_AUTH_TOKEN", secrets.token_hex(32))
     os.environ.setdefault("RAY_gcs_server_port_wait_time_s", str(START_PATIENCE_S))
-    # Otherwise `ray.init` never returns, and no signal stops it, if the first process needs more than a minute to load
-    # PyTorch. Needed until tests/upstream/test_ray.py::test_slow_worker fails.
-    os.environ.setdefault("RAY_worker_register_timeout_seconds", "3600")
-    os.environ.update(_loading_ahead(trials))
+    os.environ["RAY_prestart_worker_first_driver"] = "0"  # Tune starts a new process for its trials in any case
     try:
-        ray.init(
-            address="local",
-            num_cpus=_cpus(trials, concurrency),
-            include_dashboard=False,
-            object_store_memory=OBJECT_STORE_BYTES,
-            **_options(),
-        )
+        with _on_loopback():
+            ray.init(
+                address="local",
+                num_cpus=_cpus(trials, concurrency),
+                include_dashboard=False,
+                object_store_memory=OBJECT_STORE_BYTES,
+                **_options(),
+            )
     except Exception as error:  # Ray raises this if its daemons do not start in time
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         if "AF_UNIX path length" in reason:
@@ -174,45 +154,26 @@ def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
         raise MachineError(f"Ray did not start ({reason}): run the same command again") from error
 
 
-def _choose_agents(trials: Sequence[TrialConfig]) -> None:
-    """Makes Ray start idle agents, except for a custom trainer, which may use all of Ray."""
-    custom = any(trial.program.command for trial in trials)
-    idle = ray.__version__.startswith(IDLE_AGENTS_TRIED) and not custom
-    services._build_python_executable_command_memory_profileable = _idle_agent_command if idle else _rays_agent_command
-    # Before Ray starts its agents, it imports their packages, to see whether they are installed.
-    utils.get_dashboard_dependency_error = (lambda: None) if idle else _rays_agent_check
+@contextmanager
+def _on_loopback() -> Iterator[None]:
+    """A Ray that starts in the block listens only on 127.0.0.1. Else anyone in the network could read its metrics.
 
-
-def _idle_agent_command(*_: object, **__: object) -> list[str]:
-    """The beginning of an idle agent's command, without any package (-I and -S). Ray adds its script and arguments."""
-    return [sys.executable, "-I", "-S", idle_agent.__file__]
-
-
-def _started_node(gcs_address: str, node_id: str) -> Any:
-    """Returns Ray's description of the node as soon as it has started. Ray's own function looks once per second."""
-    # Needed until tests/upstream/test_ray.py::test_waiting_for_the_node fails.
-    state = GlobalState()
-    state._initialize_global_state(services._get_gcs_client_options(gcs_address))
-    deadline = time.monotonic() + START_PATIENCE_S
-    while all(node["NodeID"] != node_id for node in state.node_table()) and time.monotonic() < deadline:
-        time.sleep(0.01)
-    return state.get_node(node_id)  # raises an error if there is none
-
-
-def _loading_ahead(trials: Sequence[TrialConfig]) -> dict[str, str]:
-    """Settings that make Ray start one process per CPU immediately, each of which loads PyTorch.
-
-    With GPUs, a process learns its device only when its trial starts, and PyTorch must not look for devices before
-    that. If trials need several CPUs, most of these processes would never be used, so processes start with their
-    trials.
+    Ray's variable for this, RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER, counts only before Ray is imported.
     """
-    if any(trial.resources.gpus or trial.program.command for trial in trials):
-        return {"RAY_prestart_worker_first_driver": "0"}
-    return {
-        "RAY_prestart_worker_first_driver": str(int(all(trial.resources.cpus <= 1 for trial in trials))),
-        "RAY_preload_python_modules": "minrl.sweeps.running.preloaded",
-        "RAY_idle_worker_killing_time_threshold_ms": "600000",  # by default an idle process ends after 1 s
-    }
+    # Needed until tests/upstream/test_ray.py::test_loopback fails.
+    constants = vars(sys.modules[CONSTANTS]) if CONSTANTS in sys.modules else {}
+    before = constants.get("ENABLE_RAY_CLUSTER")
+    constants["ENABLE_RAY_CLUSTER"] = False
+    try:
+        yield
+    finally:
+        constants["ENABLE_RAY_CLUSTER"] = before
+
+
+def _forget_token() -> None:
+    """Ray reads the token only once per process, but an earlier Ray of this process may have had another one."""
+    with suppress(ImportError, AttributeError):  # private names, which only a process's second Ray needs
+        import_module("ray._raylet").AuthenticationTokenLoader.instance().reset_cache()
 
 
 def _cpus(trials: Sequence[TrialConfig], concurrency: int | None) -> int:
@@ -233,8 +194,15 @@ def _join(address: str) -> None:
 def _options() -> dict[str, Any]:
     for name in ("ray", "ray.tune", "ray.train", "ray.data"):
         logging.getLogger(name).setLevel(logging.CRITICAL)
-    job = JobConfig(_py_driver_sys_path=WorkerPath())
-    return {"log_to_driver": False, "logging_level": logging.CRITICAL, "job_config": job}
+    return {"log_to_driver": False, "logging_level": logging.CRITICAL, "job_config": job_config()}
+
+
+def job_config() -> JobConfig:
+    """Keeps the current directory off the path of Ray's workers, if Ray still has the private argument for it."""
+    try:
+        return JobConfig(_py_driver_sys_path=WorkerPath())
+    except TypeError:
+        return JobConfig()
 
 
 class WorkerPath(list[str]):

@@ -15,7 +15,6 @@ from typing import Any
 from ray import tune
 from ray.exceptions import RayActorError
 from ray.tune import Callback, Stopper
-from ray.tune.execution import class_cache
 
 from minrl.sweeps.running.connection import connected
 from minrl.sweeps.running.job import FAILED, Job
@@ -41,10 +40,6 @@ def run_jobs(
     on_tick: called several times per second.
     on_failure: called for the first failed job, with its index and error.
     """
-    if address is None:
-        # Trials inherit this process's environment. Tune would set further variables, and Ray does not run trials with
-        # their own variables in processes that are already running.
-        class_cache.DEFAULT_ENV_VARS, class_cache.ENV_VARS_TO_PROPAGATE = {}, set()
     with connected(address, stop, [job.config for job in jobs], concurrency):
         try:
             watcher = _Watcher(stop, on_tick, on_failure)

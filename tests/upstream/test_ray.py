@@ -10,7 +10,6 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-import psutil
 import pytest
 
 from tests.ports import free_port, wait_for_port
@@ -66,58 +65,21 @@ def test_local_token(tmp_path: Path) -> None:
     assert last_line(script, tmp_path, HOME=str(home), RAY_AUTH_TOKEN="a" * 64) == "started"
 
 
-def test_slow_worker(tmp_path: Path) -> None:
-    """`ray.init` never returns if the first worker has not started after `worker_register_timeout_seconds`, by default
-    60. Workaround: sweeps/running/connection.py.
+def test_loopback(tmp_path: Path) -> None:
+    """`ray.init` replaces a given address of 127.0.0.1 by the machine's, unless a constant is false, which Ray reads
+    from the environment when it is imported. Workaround: sweeps/running/connection.py.
     """
-    waiting = start(f"{START}\nprint('started')", tmp_path, RAY_worker_register_timeout_seconds="0")
-    try:
-        with pytest.raises(subprocess.TimeoutExpired):
-            waiting.communicate(timeout=30)
-    finally:
-        for process in [*psutil.Process(waiting.pid).children(recursive=True), waiting]:
-            process.kill()
+    script = """
+import os
+from ray._private import ray_constants, services
 
-
-AGENTS = f"""
-import psutil
-{START}
-names = [" ".join(process.cmdline()).strip() for process in psutil.Process().children(recursive=True)]
-print(sorted(name for name in names if name.startswith("ray::") and "Agent" in name))
+services.node_ip_address_from_perspective = lambda _: "the machine's"
+os.environ["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
+before = services.resolve_ip_for_localhost("127.0.0.1")
+ray_constants.ENABLE_RAY_CLUSTER = False
+print(before, services.get_node_ip_address())
 """
-
-
-def test_agents(tmp_path: Path) -> None:
-    """Without a dashboard `ray.init` also starts two agents, and it returns after both have loaded. Workaround:
-    sweeps/running/idle_agent.py.
-    """
-    assert last_line(AGENTS, tmp_path) == "['ray::DashboardAgent', 'ray::RuntimeEnvAgent']"
-
-
-WAITED = f"""
-import time
-from ray._private import services
-
-get_node = services.get_node
-
-
-def timed(*arguments):
-    begun = time.monotonic()
-    found = get_node(*arguments)
-    print(round(time.monotonic() - begun, 1))
-    return found
-
-
-services.get_node = timed
-{START}
-"""
-
-
-def test_waiting_for_the_node(tmp_path: Path) -> None:
-    """`ray.init` looks for the node that it has started after 0.1 s, and then only once per second. Workaround:
-    sweeps/running/connection.py.
-    """
-    assert float(last_line(WAITED, tmp_path)) >= 1
+    assert last_line(script, tmp_path) == "the machine's 127.0.0.1"
 
 
 STOPPED = f"""
