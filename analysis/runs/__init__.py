@@ -18,9 +18,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 # A run table has a column for each setting, more than 100. pandas takes that for the result of many inserts.
-warnings.filterwarnings(
-    "ignore", "DataFrame is highly fragmented", pd.errors.PerformanceWarning, r"(analysis|dashboards|sweeps)\."
-)
+warnings.filterwarnings("ignore", "DataFrame is highly fragmented", pd.errors.PerformanceWarning, r"minrl\.")
 
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
