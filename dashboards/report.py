@@ -113,12 +113,12 @@ def _packed(shown: Session, name: str, asked: dict[str, str | None]) -> str:
 
 
 def _page(documents: dict[str, str]) -> str:
-    text = (PAGE / "index.html").read_text()
-    modules = {file.relative_to(PAGE).as_posix(): file.read_text() for file in sorted(PAGE.rglob("*.js"))}
+    text = (PAGE / "index.html").read_text("utf-8")
+    modules = {file.relative_to(PAGE).as_posix(): file.read_text("utf-8") for file in sorted(PAGE.rglob("*.js"))}
     places = {f"page/{name}": _as_address(_renamed(source, name)) for name, source in modules.items()}
     head = [
         f'<meta http-equiv="Content-Security-Policy" content="{POLICY}">',
-        f"<style>{(PAGE / 'style.css').read_text()}</style>",
+        f"<style>{(PAGE / 'style.css').read_text('utf-8')}</style>",
         _script("importmap", {"imports": places}),
         _script("application/json", documents, "documents"),
         f'<script type="text/plain" id="plotly">{get_plotlyjs()}</script>',

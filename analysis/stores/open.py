@@ -14,6 +14,7 @@ from minrl.analysis.stores import Store
 from minrl.analysis.stores.sqlite import open_sqlite
 from minrl.core.addresses import public, remedy, sqlite_file, without_secrets
 from minrl.core.errors import ConfigError
+from minrl.core.installation import require_full
 
 
 def open_store(uri: str) -> Store:
@@ -28,6 +29,7 @@ def open_store(uri: str) -> Store:
         from minrl.analysis.stores.server import ServerStore
 
         return ServerStore(uri)
+    require_full(f"reading {public(uri)} with MLflow's client")
     from minrl.analysis.stores.client import ClientStore  # MLflow takes seconds to import
 
     return ClientStore(uri)

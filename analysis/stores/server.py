@@ -25,6 +25,7 @@ from minrl.analysis.stores.points import Points, Row, matches, points_by_run
 from minrl.core import keys
 from minrl.core.addresses import RUNS_A_PAGE, certificates, public, remedy
 from minrl.core.errors import ConfigError
+from minrl.core.installation import require_full
 
 log = logging.getLogger(__name__)
 
@@ -196,6 +197,7 @@ def _sender(uri: str) -> Send:
     if how := remedy(uri, first.text):
         raise ConfigError(f"the MLflow store {public(uri)} cannot be read: {how}")
 
+    require_full(f"signing in to the MLflow server {public(uri)}")
     # MLflow takes seconds to import, and is only needed for credentials.
     from mlflow.utils.credentials import get_default_host_creds
     from mlflow.utils.rest_utils import http_request

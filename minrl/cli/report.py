@@ -10,6 +10,7 @@ import typer
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.sources import Sweeps, found_sources, warn_of_imports, with_reading_options
 from minrl.core.files import output_path
+from minrl.core.installation import require_full
 
 if TYPE_CHECKING:
     from minrl.analysis.opening import ReadOptions
@@ -51,6 +52,8 @@ def report_command(
     from minrl.dashboards.documents.session import Session
     from minrl.dashboards.report import write_page
 
+    if log:
+        require_full("minrl report --log")
     if out is not None and out.is_dir():
         raise ConfigError(f"{out} is a folder: give the file to write, e.g. {out / 'report.html'}")
     sources = found_sources("report", sweeps, reading, runs_dir, tracking_uri)

@@ -12,6 +12,7 @@ import typer
 from minrl.cli import options
 from minrl.cli.options import AllowCode, AllowCommand, Notify, Offline, RunsDir, StoredSweep, TrackingUri
 from minrl.core.files import runs_directory
+from minrl.core.installation import require_full
 
 if TYPE_CHECKING:
     from minrl.sweeps.spec import SweepSpec
@@ -204,6 +205,7 @@ def status_command(
 
     console = open_console()
     if address is not None:
+        require_full("minrl status --address")
         from minrl.sweeps.clusters.jobs import connect, status_there
 
         if sweep is None or watch:

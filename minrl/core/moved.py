@@ -144,4 +144,4 @@ def _has_modules(folder: Path) -> bool:
 
 @cache
 def _table() -> dict[str, dict[str, Any]]:
-    return dict(json.loads(Path(__file__).with_suffix(".json").read_text()))
+    return dict(json.loads(Path(__file__).with_suffix(".json").read_text("utf-8")))

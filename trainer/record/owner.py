@@ -165,7 +165,8 @@ def owner_alive(status: Status, trial: Path) -> bool:
 
 
 def _elsewhere(status: Status) -> bool:
-    return status.host != socket.gethostname()
+    # No trial runs on Windows, where `os.kill` cannot look for a process. WSL has the same host name.
+    return status.host != socket.gethostname() or os.name == "nt"
 
 
 def _last_word(status: Status, trial: Path) -> float:
