@@ -12,15 +12,15 @@ STAMP := $(VENV)/.installed
 DEVELOP := $(VENV)/.develops
 VLLM := $(VENV)/.vllm
 # What needs more than a plain install: a service, another engine, a device, or a lot of time.
-ELSEWHERE := postgres or chaos or gpu or fetch or machines or upstream
-SPECIAL := long or vllm or deepspeed or $(ELSEWHERE)
+ELSEWHERE := postgres or chaos or gpu or fetch or machines
+SLOW := long or deepspeed or upstream
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
 BY_FILE := --dist loadfile --no-loadscope-reorder
 
 .DEFAULT_GOAL := help
-.PHONY: help install develop quickstart lint test test-fast test-long test-package test-engines test-all test-gpu chaos
+.PHONY: help install develop quickstart lint test test-fast test-long test-vllm test-package test-all test-gpu chaos
 .PHONY: test-upstream bench docs notebooks gpu-report vllm-cpu environments clean
 
 help: ## List the targets
@@ -78,15 +78,15 @@ lint-to-file:
 	@MYPY_NUM_WORKERS=1 $(MAKE) --no-print-directory lint >$(VENV)/lint.log 2>&1
 
 test-fast: $(DEVELOP)
-	@$(PYTEST) -n 2 $(BY_FILE) -m "not ($(SPECIAL))"
+	@$(PYTEST) -n 2 $(BY_FILE) -m "not ($(SLOW) or vllm or $(ELSEWHERE))"
 
-test-long: vllm-cpu ## The tests that take long, and those with vLLM and DeepSpeed (g++)
-	$(PYTEST) -n 3 $(BY_FILE) -m "(long or vllm or deepspeed) and not ($(ELSEWHERE))"
+test-long: $(DEVELOP) ## The tests that take long, those with DeepSpeed (g++), and tests/upstream
+	$(PYTEST) -n 3 $(BY_FILE) -m "($(SLOW)) and not (vllm or $(ELSEWHERE))"
 
-test-engines: vllm-cpu ## The short ones of them that need vLLM or DeepSpeed
-	$(PYTEST) -n 2 $(BY_FILE) -m "(vllm or deepspeed) and not (long or $(ELSEWHERE))"
+test-vllm: vllm-cpu ## The tests with vLLM, which needs other versions than constraints.txt
+	$(PYTEST) -n 2 $(BY_FILE) -m "vllm and not ($(ELSEWHERE))"
 
-test-package: ## Build the wheel, install it in PACKAGE_VENV, and use it without this folder
+test-package: ## Build both wheels, install them, and use them without this folder
 	@$(MAKE) --no-print-directory VENV=$(PACKAGE_VENV) check-package
 
 .PHONY: check-package

@@ -1,4 +1,4 @@
-"""Builds minrl, installs the wheel and uses it as a user does, in an empty folder: ``make test-package``.
+"""Builds minrl and minrl-skinny, installs them and uses them as a user does: ``make test-package``.
 
 Runs with the Python of an environment that has torch and uv, and installs minrl there. It uses only the standard
 library, because the wheel must bring everything else.
@@ -8,16 +8,24 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
+import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 import zipfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
+PYTHON = Path(sys.executable)
 UV = [sys.executable, str(ROOT / ".ci" / "uv.py")]
 INSTALL = [*UV, "pip", "install", "--quiet", "--python", sys.executable]
 CONSTRAINTS = ["--constraint", str(ROOT / "constraints.txt")]
@@ -42,6 +50,45 @@ SWEEP = {
     "variants": {"grpo": ["algorithm=grpo"], "raft": ["algorithm=raft"]},
     "seeds": [0, 1],
 }
+
+# A script named analysis.py, next to the user's trainer.py.
+SCRIPT = """
+import trainer, minrl
+from sweeps.spec import load_spec
+from minrl.sweeps import spec
+assert trainer.MINE and load_spec is spec.load_spec and minrl.__version__[0].isdigit()
+print(ascii(str(minrl.open_study("shipped").compare("raftpp", "grpo"))))
+"""
+EARLIER = """
+import analysis, trainer.errors, minrl
+assert analysis.open_study is minrl.open_study and trainer.errors.ConfigError is minrl.ConfigError
+"""
+# As sitecustomize.py: hides what Windows lacks. subprocess and ctypes have their own code for Windows, and load first.
+WITHOUT_LINUX = """
+import ctypes, errno, fcntl, os, signal, subprocess, sys
+
+def fsync(file):
+    if fcntl.fcntl(file, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDONLY:  # a folder, too
+        raise OSError(errno.EBADF, "not open for writing")
+
+def without_proc(event, arguments):
+    if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith("/proc"):
+        raise FileNotFoundError(errno.ENOENT, "hidden", arguments[0])
+
+os.fsync = fsync
+sys.addaudithook(without_proc)
+sys.modules.update(dict.fromkeys(("fcntl", "resource", "pwd", "grp", "termios")))
+for name in ("fork", "execv", "killpg", "getuid", "setsid", "sched_getaffinity", "sysconf"):
+    delattr(os, name)
+for name in ("SIGHUP", "SIGUSR1", "SIGUSR2", "SIGKILL", "pthread_sigmask"):
+    delattr(signal, name)
+"""
+ASCII = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}  # Python's default encoding
+SCORES = "variant,seed,accuracy\n" + "".join(
+    f"{name},{seed},{level + seed**power / 100}\n"
+    for name, level, power in (("grpo", 0.5, 1), ("größer", 0.7, 2))
+    for seed in range(4)
+)
 
 
 def build(folder: Path) -> Path:
@@ -88,6 +135,94 @@ def check_commands(folder: Path) -> None:
         expect("raft" in (folder / page).read_text(), f"{page} does not show the sweep")
 
 
+def check_scripts(folder: Path, python: Path, **variables: str) -> None:
+    """A user's modules do not hide those of minrl, and imports of earlier releases give the same objects."""
+    folder.mkdir()
+    run([python, "-c", EARLIER], cwd=folder, env=environment(folder, variables))
+    (folder / "trainer.py").write_text("MINE = True")
+    (folder / "analysis.py").write_text(SCRIPT)
+    output = run([python, "analysis.py"], cwd=folder, env=environment(folder, variables))
+    expect("+0.018" in output, f"analysis.py does not show the difference:\n{output}")
+
+
+def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
+    """minrl-skinny has the same files, and works on results in a quarter of the space, without what only Linux has."""
+    run([*UV, "build", "--quiet", "--wheel", "--out-dir", scratch / "skinny", ROOT / "skinny"])
+    [wheel] = (scratch / "skinny").glob("*.whl")
+    expect(checksums(wheel) == checksums(full_wheel), "minrl-skinny has other files than minrl")
+    python = scratch / "small" / "bin" / "python"
+    run([*UV, "venv", "--quiet", "--python", sys.executable, python.parents[1]])
+    run([*UV, "pip", "install", "--quiet", "--python", python, *CONSTRAINTS, wheel])
+    small, full = megabytes(python.parents[1]), megabytes(Path(sys.prefix))
+    print(f"Without bytecode, minrl-skinny takes {small:.0f} MB and minrl {full:.0f} MB.")
+    expect(small < full / 4, "the small installation takes more than a quarter of the full one")
+
+    folder, hiding = scratch / "laptop", scratch / "hiding"
+    hiding.mkdir()
+    (hiding / "sitecustomize.py").write_text(WITHOUT_LINUX)
+    variables = {**ASCII, "PYTHONPATH": str(hiding)}
+    shutil.copytree(runs, folder / "runs")
+    (folder / "scores.csv").write_text(SCORES, encoding="utf-8")
+    there = partial(minrl, folder, python=python, **variables)
+    two_at_a_time(
+        lambda: check_scripts(scratch / "small_scripts", python, **variables),
+        lambda: there("report", "word_problems.zip", shows=".html"),
+        lambda: there("compare", "scores.csv", "--against", "grpo", shows="größer"),
+        lambda: there("import", "scores.csv", "--name", "mine", shows="mine"),
+        lambda: there("compare", "small", "--against", "grpo", shows="raft"),
+        lambda: there("compare", "small", "--tracking-uri", f"sqlite:///{folder}/runs/mlflow.db", shows="raft"),
+        lambda: there("status", "small", shows="done"),
+        lambda: there("figures", "small", "--no-png", shows="index.html"),
+        lambda: there("export", "small", "small.zip"),
+        lambda: there("claims", "tiny.zip", shows="same direction"),
+        lambda: there("literature", "tiny.zip", shows="literature.html"),
+        lambda: check_dashboard([python.with_name("minrl"), "dashboard", "small"], folder, variables),
+        lambda: there("sweep", "--help", shows="--dry-run"),
+    )
+
+    before = sorted(folder.rglob("*"))
+    for arguments in (("report", "small", "--log"), ("status", "small", "--address", "auto"), ("train",), ("ui",)):
+        there(*arguments, shows="[full]", code=2)
+    advice = there("sweep", "quickstart", shows="[full]", code=2).partition(": uv ")[2]
+    expect(sorted(folder.rglob("*")) == before, "a command that needs the full installation has written a file")
+    added = run([*UV, *shlex.split(advice), "--dry-run", *CONSTRAINTS])
+    expect(all(f"+ {name}==" in added for name in ("torch", "ray", "mlflow")), f"uv {advice} would add:\n{added}")
+
+    source = f"minrl-skinny @ git+{ROOT.as_uri()}#subdirectory=skinny"
+    uvx = [*UV, "tool", "run", "--quiet", "--python", sys.executable, *CONSTRAINTS, "--from", source, "minrl"]
+    advice = run([*uvx, "sweep"], code=2, cwd=folder)
+    expect("uvx --from 'minrl-skinny[full] @ git+" in advice and "#subdirectory=skinny" in advice, advice)
+
+
+def check_dashboard(command: list[str | Path], folder: Path, variables: dict[str, str]) -> None:
+    """The server answers at the address that it prints."""
+    options = {"cwd": folder, "env": environment(folder, variables), "encoding": "utf-8", "start_new_session": True}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options) as server:
+        try:
+            address = next((found[0] for line in server.stdout if (found := re.search(r"http://\S+", line))), "")
+            expect(bool(address), "minrl dashboard prints no address")
+            direct, page = urllib.request.build_opener(urllib.request.ProxyHandler({})), b""
+            for _ in range(300):
+                with suppress(OSError):
+                    page = direct.open(address, timeout=30).read()
+                    break
+                time.sleep(0.1)
+            expect(b"<html" in page, f"minrl dashboard does not answer at {address}")
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(server.pid, signal.SIGTERM)
+
+
+def checksums(wheel: Path) -> dict[str, int]:
+    return {each.filename: each.CRC for each in zipfile.ZipFile(wheel).infolist() if ".dist-info/" not in each.filename}
+
+
+def megabytes(folder: Path) -> float:
+    """Of the packages of an environment, without their bytecode."""
+    files = (file for file in (folder / "lib").rglob("*") if file.suffix != ".pyc" and file.is_file())
+    return sum(file.stat().st_size for file in files) / 1e6
+
+
 def check_git_url(folder: Path) -> None:
     """``pip install git+URL`` gives a command that trains, and its trials name the commit."""
     run([*INSTALL, "--no-deps", f"minrl @ git+{ROOT.as_uri()}"])
@@ -96,6 +231,7 @@ def check_git_url(folder: Path) -> None:
     commit = run(["git", "-C", ROOT, "rev-parse", "HEAD"]).strip()
     recorded = json.loads((trial / "environment.json").read_text())["git_commit"]
     expect(recorded == commit, f"the trial names the commit {recorded} instead of {commit}")
+    check_scripts(folder.with_name("git_scripts"), PYTHON)
 
 
 def resolutions() -> dict[str, subprocess.Popen[str]]:
@@ -116,29 +252,37 @@ def resolutions() -> dict[str, subprocess.Popen[str]]:
     }
 
 
-def minrl(folder: Path, *arguments: str, shows: str = "") -> None:
-    """Runs the installed command in `folder`, without the checkout and without anything in the user's home."""
+def minrl(
+    folder: Path, *arguments: str, shows: str = "", code: int = 0, python: Path = PYTHON, **variables: str
+) -> str:
+    """Runs the command that is installed for `python` in `folder`, and returns its output."""
+    begun = time.monotonic()
+    output = run([python.with_name("minrl"), *arguments], code, cwd=folder, env=environment(folder, variables))
+    print(f"{time.monotonic() - begun:5.1f} s  minrl {' '.join(arguments[:3])}", flush=True)
+    expect(shows in output, f"minrl {' '.join(arguments)} does not show {shows!r}:\n{output}")
+    return output
+
+
+def environment(folder: Path, variables: dict[str, str]) -> dict[str, str]:
+    """Without the checkout, and without anything in the user's home."""
     kept = {
         name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_", "PYTHONPATH"))
     }
     home = folder.with_name("home")
     home.mkdir(exist_ok=True)
-    command = [Path(sys.executable).with_name("minrl"), *arguments]
-    begun = time.monotonic()
-    output = run(command, cwd=folder, env={**kept, "HOME": str(home), "NO_COLOR": "1", "COLUMNS": "200"})
-    print(f"{time.monotonic() - begun:5.1f} s  minrl {' '.join(arguments[:3])}", flush=True)
-    expect(shows in output, f"minrl {' '.join(arguments)} does not show {shows!r}:\n{output}")
+    return {**kept, "HOME": str(home), "NO_COLOR": "1", "COLUMNS": "200", **variables}
 
 
-def two_at_a_time(*calls: Callable[[], None]) -> None:
+def two_at_a_time(*calls: Callable[[], object]) -> None:
     with ThreadPoolExecutor(2) as pool:
         for done in [pool.submit(call) for call in calls]:
             done.result()
 
 
-def run(command: list[str | Path], **options: object) -> str:
-    done = subprocess.run([*map(str, command)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **options)
-    expect(done.returncode == 0, f"{' '.join(map(str, command))} ends with {done.returncode}:\n{done.stdout}")
+def run(command: list[str | Path], code: int = 0, **options: object) -> str:
+    words = [*map(str, command)]
+    done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8", **options)
+    expect(done.returncode == code, f"{' '.join(words)} ends with {done.returncode}:\n{done.stdout}")
     return done.stdout
 
 
@@ -156,6 +300,8 @@ def main() -> None:
         empty = Path(scratch, "empty")
         empty.mkdir()
         check_commands(empty)
+        check_scripts(Path(scratch, "scripts"), PYTHON)
+        check_small(Path(scratch), wheel, empty / "runs")
         check_git_url(empty)
         for what, process in resolving.items():
             _, why = process.communicate()

@@ -9,6 +9,7 @@ import pytest
 import ray
 
 from minrl.core.errors import MachineError
+from minrl.sweeps.running import connection
 from minrl.sweeps.running.connection import _options, connected
 from minrl.sweeps.stopping import StopRequest
 from minrl.trainer.config.compose import compose
@@ -22,6 +23,15 @@ def test_only_a_checkout_comes_first_on_the_path_of_a_worker(tmp_path: Path) -> 
     job = _options()["job_config"]
     job._py_driver_sys_path.extend([str(tmp_path), str(ROOT)])
     assert list(job._get_proto_job_config().py_driver_sys_path) == [str(ROOT)]
+
+
+def test_ray_may_rename_its_private_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "JobConfig", lambda: "plain")
+    monkeypatch.setattr(connection, "CONSTANTS", "ray.renamed")
+    monkeypatch.delattr("ray._raylet.AuthenticationTokenLoader")
+    connection._forget_token()
+    with connection._on_loopback():
+        assert _options()["job_config"] == "plain"
 
 
 @pytest.mark.long

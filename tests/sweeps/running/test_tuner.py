@@ -26,12 +26,18 @@ assert ctypes.CDLL(None).prctl(36, 1, 0, 0, 0) == 0
 sys.exit(subprocess.run([sys.executable, "-c", sys.argv[1]]).returncode)
 """
 RAY = """
-import time
+import ipaddress, psutil, time
 from minrl.sweeps.stopping import StopRequest
 from minrl.sweeps.running.connection import connected
+from minrl.trainer.record.owner import is_alive
 from pathlib import Path
 with connected(None, StopRequest(Path("stop"), None), [], None):
+    started = psutil.Process().children(recursive=True)
+    sockets = [each for process in (psutil.Process(), *started) for each in process.net_connections()]
+    hosts = {each.laddr.ip.removeprefix("::ffff:") for each in sockets if each.status == "LISTEN"}
     begun = time.monotonic()
+assert hosts and all(ipaddress.ip_address(host).is_loopback for host in hosts), hosts
+assert started and not [process for process in started if is_alive(process.pid)]
 print("ended in", time.monotonic() - begun)
 """
 
@@ -66,7 +72,7 @@ def test_waiting_ends_with_the_processes_or_with_the_patience(zombie: int) -> No
 @pytest.mark.skipif(sys.platform != "linux", reason="only there can a process take in orphans")
 @pytest.mark.timeout(300)
 def test_ray_starts_and_ends_in_a_bare_container() -> None:
-    """Where nobody reaps what it leaves, and the home cannot be written to."""
+    """Where nobody reaps what it leaves, and the home cannot be written to. It listens only on loopback."""
     bare = {name: value for name, value in os.environ.items() if name != "RAY_AUTH_TOKEN"} | {"HOME": "/proc/none"}
     done = subprocess.run(
         [sys.executable, "-c", FIRST_PROCESS, RAY], env=bare, capture_output=True, text=True, timeout=240
