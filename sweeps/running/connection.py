@@ -37,11 +37,16 @@ ENVIRONMENT = {
     "TUNE_PRINT_ALL_TRIAL_ERRORS": "0",
 }
 START_PATIENCE_S = 60  # for Ray's server, which takes longer than Ray's own 20 seconds if all cores are busy
+START_ATTEMPTS = 3  # Ray gives its agents a fixed 15 s to load, too little on a busy machine or a cold network disk
 END_PATIENCE_S = 5.0  # for workers, which check every second whether their daemon still runs
 OBJECT_STORE_BYTES = 128 * 2**20  # only the jobs' configurations are stored there
 CONSTANTS = "ray._private.ray_constants"
 
 _daemons: list[psutil.Process] = []  # Ray's server and its daemon, if this process started them
+
+
+class _SlowStartError(MachineError):
+    """Ray's daemons did not start in time. Another attempt may succeed."""
 
 
 @contextmanager
@@ -54,8 +59,14 @@ def connected(
     """
     os.environ.update(ENVIRONMENT)
     try:
-        if not ray.is_initialized():
-            _begin(address, stop, trials, concurrency)
+        for left in reversed(range(0 if ray.is_initialized() else START_ATTEMPTS)):
+            try:
+                _begin(address, stop, trials, concurrency)
+                break
+            except _SlowStartError:
+                if not left or stop.requested():
+                    raise
+                _end()
         yield
     finally:
         _end()
@@ -134,7 +145,7 @@ def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
     # Needed until tests/upstream/test_ray.py::test_local_token fails.
     os.environ.setdefault("RAY_AUTH_TOKEN", secrets.token_hex(32))
     os.environ.setdefault("RAY_gcs_server_port_wait_time_s", str(START_PATIENCE_S))
-    os.environ["RAY_prestart_worker_first_driver"] = "0"  # Tune starts a new process for its trials in any case
+    os.environ.update(RAY_prestart_worker_first_driver="0")  # Tune starts new processes for its trials in any case
     try:
         with _on_loopback():
             ray.init(
@@ -151,7 +162,7 @@ def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
                 f"Ray did not start: the path of the temporary folder, {tempfile.gettempdir()}, is too long for its "
                 "sockets. Set a shorter one, e.g. TMPDIR=/tmp"
             ) from error
-        raise MachineError(f"Ray did not start ({reason}): run the same command again") from error
+        raise _SlowStartError(f"Ray did not start ({reason}): run the same command again") from error
 
 
 @contextmanager

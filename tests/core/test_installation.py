@@ -13,7 +13,15 @@ from types import SimpleNamespace
 import pytest
 
 from minrl.core import installation
-from minrl.core.installation import install_command, install_extra, installed_commit, program
+from minrl.core.errors import MissingError
+from minrl.core.installation import (
+    install_command,
+    install_extra,
+    installed_commit,
+    installed_version,
+    program,
+    require_full,
+)
 
 METADATA = """Metadata-Version: 2.4
 Name: minrl
@@ -34,10 +42,10 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """Makes minrl look as if it was installed from there, into an environment that is activated."""
     monkeypatch.setattr(installation, "_installer", lambda: "pip install")
 
-    def install(origin: dict[str, object] | None, sources: Path = tmp_path) -> None:
+    def install(origin: dict[str, object] | None, sources: Path = tmp_path, metadata: str = METADATA) -> None:
         record = sources / "minrl-0.1.0.dist-info"
         record.mkdir(parents=True)
-        (record / "METADATA").write_text(METADATA)
+        (record / "METADATA").write_text(metadata)
         if origin is not None:
             (record / "direct_url.json").write_text(json.dumps(origin))
         monkeypatch.setattr(installation, "_distribution", lambda: Distribution.at(record))
@@ -82,6 +90,50 @@ def test_a_package_comes_with_its_extra_or_by_its_name(installed) -> None:
     assert install_command("gguf") == install_extra("models")
     assert install_command("pytest") == "pip install pytest"
     assert install_command("adlfs") == "pip install adlfs"
+
+
+SKINNY = """Metadata-Version: 2.4
+Name: minrl-skinny
+Version: 0.7.0
+Requires-Dist: numpy>=2.0
+Requires-Dist: pytest>=9.0; extra == 'full'
+Requires-Dist: {}[tune]>=2.60; extra == 'full'
+Requires-Dist: wandb>=0.32; extra == 'wandb'
+"""
+FROM_GIT = {
+    "url": "https://example.org/minrl.git",
+    "vcs_info": {"vcs": "git", "commit_id": COMMIT},
+    "subdirectory": "skinny",
+}
+SOURCE = f"git+https://example.org/minrl.git@{COMMIT}#subdirectory=skinny"
+
+
+def test_the_small_installation_names_the_rest(installed) -> None:
+    installed(FROM_GIT, metadata=SKINNY.format("not-installed"))
+    with pytest.raises(MissingError, match="minrl sweep") as raised:
+        require_full("minrl sweep")
+    assert shlex.split(str(raised.value).partition(": ")[2]) == ["pip", "install", f"minrl-skinny[full] @ {SOURCE}"]
+    assert installed_version() == "0.7.0"
+
+
+@pytest.mark.parametrize("metadata", [METADATA, SKINNY.format("numpy")], ids=["minrl", "with the extra"])
+def test_a_full_installation_lacks_nothing(installed, metadata: str) -> None:
+    installed(FROM_GIT, metadata=metadata)
+    assert require_full("minrl sweep") is None
+
+
+@pytest.mark.parametrize(("lacks", "extras"), [("not-installed", "wandb"), ("numpy", "full,wandb")])
+@pytest.mark.parametrize(
+    ("marker", "command"),
+    [("CACHEDIR.TAG", "uvx --from {} minrl"), ("archive-v0/x/uv-receipt.toml", "uv tool install {}")],
+)
+def test_a_tool_of_uv_gets_a_new_environment(installed, tmp_path, monkeypatch, lacks, extras, marker, command) -> None:
+    """Packages that pip adds to uv's cache would be lost."""
+    installed(FROM_GIT, metadata=SKINNY.format(lacks))
+    (tmp_path / "archive-v0" / "x").mkdir(parents=True)
+    (tmp_path / marker).touch()
+    monkeypatch.setattr(sys, "prefix", str(tmp_path / "archive-v0" / "x"))
+    assert install_command("wandb") == command.format(f"'minrl-skinny[{extras}] @ {SOURCE}'")
 
 
 def test_sources_without_an_installation_are_a_checkout(monkeypatch: pytest.MonkeyPatch) -> None:

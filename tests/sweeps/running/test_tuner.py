@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import psutil
 import pytest
@@ -97,6 +98,22 @@ del os.environ["RAY_AUTH_TOKEN"]
         timeout=240,
     )
     assert done.returncode == 0, done.stderr
+
+
+def test_ray_starts_again_if_its_agent_was_too_slow(tmp_path: Path, environment: dict[str, str]) -> None:
+    """The first agent never reports its ports. Nothing of the first attempt may stay."""
+    (tmp_path / "sitecustomize.py").write_text(f"""
+import os, sys
+if any(each.endswith("dashboard/agent.py") for each in sys.orig_argv) and not os.path.exists("{tmp_path}/slow"):
+    open("{tmp_path}/slow", "w").close()
+    os._exit(1)
+""")
+    path = os.pathsep.join([environment["PYTHONPATH"], str(tmp_path)])
+    script = RAY + "assert [process.name() for process in psutil.Process().children() if is_alive(process.pid)] == []"
+    variables = {**environment, "PYTHONPATH": path, "RAY_raylet_start_wait_time_s": "15"}
+    done = subprocess.run([sys.executable, "-c", script], env=variables, capture_output=True, text=True, timeout=240)
+    assert done.returncode == 0, done.stderr
+    assert (tmp_path / "slow").exists()
 
 
 def test_a_trial_replaces_no_attribute_of_tune() -> None:

@@ -1,0 +1,46 @@
+"""pyproject.toml declares what minrl imports, and allows the versions that are tested."""
+
+from __future__ import annotations
+
+import ast
+import sys
+import tomllib
+from pathlib import Path
+
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+ROOT = Path(__file__).parents[1]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+REQUIRED = [*map(Requirement, PROJECT["dependencies"])]
+OPTIONAL = [
+    Requirement(each) for extra, all_ in PROJECT["optional-dependencies"].items() if extra != "dev" for each in all_
+]
+
+FOLDERS = ("minrl/api", "minrl/cli", "minrl/core", "trainer", "analysis", "sweeps", "dashboards")
+OTHER_TRAINERS = ROOT / "sweeps" / "specs"  # their scripts run in the environments of TRL and verl
+PACKAGE_OF = {"google": "protobuf", "hydra": "hydra-core", "yaml": "pyyaml"}
+
+
+def imported(file: Path) -> set[str]:
+    nodes = list(ast.walk(ast.parse(file.read_bytes())))
+    modules = [name.name for node in nodes if isinstance(node, ast.Import) for name in node.names]
+    modules += [node.module for node in nodes if isinstance(node, ast.ImportFrom) and node.module and not node.level]
+    return {module.partition(".")[0] for module in modules} - {*sys.stdlib_module_names, "minrl"}
+
+
+def test_every_imported_package_is_declared() -> None:
+    files = [file for folder in FOLDERS for file in (ROOT / folder).rglob("*.py") if file.parent != OTHER_TRAINERS]
+    used = {canonicalize_name(PACKAGE_OF.get(name, name)): file for file in files for name in imported(file)}
+    declared = {canonicalize_name(each.name) for each in (*REQUIRED, *OPTIONAL)}
+    assert {"torch", "protobuf", "vllm"} <= used.keys()
+    assert {name: file for name, file in used.items() if name not in declared} == {}
+
+
+def test_every_requirement_has_a_tested_version() -> None:
+    lines = (ROOT / "constraints.txt").read_text().splitlines()
+    lines += [
+        line.partition("?= ")[2] for line in (ROOT / "Makefile").read_text().splitlines() if "TORCH_SPEC ?=" in line
+    ]
+    tested = {canonicalize_name(line.partition("==")[0]): line.partition("==")[2] for line in lines}
+    assert [str(each) for each in REQUIRED if tested[canonicalize_name(each.name)] not in each.specifier] == []

@@ -1,0 +1,35 @@
+"""What minrl assumes of MLflow's database."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.upstream
+
+
+def test_revision(initialised_database: Path) -> None:
+    """Without a known revision, the small installation cannot read a store. Users: analysis/stores/sqlite.py and
+    trainer/tracking/database.py.
+    """
+    from mlflow.store.db.utils import _get_latest_schema_revision
+
+    from minrl.analysis.stores.sqlite import REVISIONS
+
+    with closing(sqlite3.connect(initialised_database)) as database:
+        [(revision,)] = database.execute("SELECT version_num FROM alembic_version")
+    assert revision == _get_latest_schema_revision()
+    assert revision in REVISIONS
+
+
+def test_locations_of_artifacts(initialised_database: Path) -> None:
+    """User: trainer/tracking/database.py corrects these columns after a runs folder was moved."""
+    from minrl.trainer.tracking.database import _PLACES
+
+    columns = "SELECT t.name, c.name FROM sqlite_master t, pragma_table_info(t.name) c WHERE t.type = 'table'"
+    with closing(sqlite3.connect(initialised_database)) as database:
+        found = {each for each in database.execute(columns) if each[1] in ("artifact_uri", "artifact_location")}
+    assert found == {*_PLACES.items(), ("experiments", "artifact_location")}

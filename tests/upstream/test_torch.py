@@ -1,0 +1,37 @@
+"""The private names of torch.distributed with which minrl keeps two worlds in one process."""
+
+from __future__ import annotations
+
+import pytest
+
+pytestmark = pytest.mark.upstream
+
+
+def test_a_group_is_only_in_the_tables_that_minrl_swaps() -> None:
+    """A new table would mix the groups of two worlds. Users: trainer/ranks/world.py and
+    trainer/generators/own_process.py.
+    """
+    import torch.distributed as dist
+    from torch.distributed import distributed_c10d as c10d
+
+    from minrl.trainer.generators.own_process import GROUPS
+    from minrl.trainer.ranks.world import _TABLES
+
+    def sizes() -> dict[str, int]:
+        return {name: len(table) for name, table in vars(c10d).items() if isinstance(table, dict)}
+
+    before = sizes()
+    dist.init_process_group("gloo", store=dist.HashStore(), rank=0, world_size=1)
+    try:
+        assert {name for name, size in sizes().items() if size != before.get(name)} == set(GROUPS)
+        assert {id(getattr(c10d._world, name)) for name in _TABLES} == {id(getattr(c10d, name)) for name in GROUPS}
+        assert c10d._world.group_count == c10d._group_count > 0
+        for name in (
+            "_update_default_pg",
+            "_register_process_group",
+            "_unregister_process_group",
+            "_abort_process_group",
+        ):
+            assert callable(getattr(c10d, name))
+    finally:
+        dist.destroy_process_group()
