@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import ast
+import re
 import sys
 import tomllib
 from pathlib import Path
@@ -19,14 +19,12 @@ OPTIONAL = [
 
 FOLDERS = ("minrl/api", "minrl/cli", "minrl/core", "trainer", "analysis", "sweeps", "dashboards")
 OTHER_TRAINERS = ROOT / "sweeps" / "specs"  # their scripts run in the environments of TRL and verl
+IMPORT = re.compile(r"^ *(?:from (\w+)[\w.]* import |import (\w+)[\w.]*(?: as \w+)?(?:$|  #))", re.MULTILINE)
 PACKAGE_OF = {"google": "protobuf", "hydra": "hydra-core", "yaml": "pyyaml"}
 
 
 def imported(file: Path) -> set[str]:
-    nodes = list(ast.walk(ast.parse(file.read_bytes())))
-    modules = [name.name for node in nodes if isinstance(node, ast.Import) for name in node.names]
-    modules += [node.module for node in nodes if isinstance(node, ast.ImportFrom) and node.module and not node.level]
-    return {module.partition(".")[0] for module in modules} - {*sys.stdlib_module_names, "minrl"}
+    return {"".join(names) for names in IMPORT.findall(file.read_text())} - {*sys.stdlib_module_names, "minrl"}
 
 
 def test_every_imported_package_is_declared() -> None:
