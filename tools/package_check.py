@@ -270,6 +270,7 @@ def environment(folder: Path, variables: dict[str, str]) -> dict[str, str]:
     }
     home = folder.with_name("home")
     home.mkdir(exist_ok=True)
+    kept["RAY_worker_niceness"] = "0"  # else trials wait for the commands that run next to them
     return {**kept, "HOME": str(home), "NO_COLOR": "1", "COLUMNS": "200", **variables}
 
 
