@@ -154,7 +154,7 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
     run([*UV, "venv", "--quiet", "--python", sys.executable, python.parents[1]])
     run([*UV, "pip", "install", "--quiet", "--python", python, *CONSTRAINTS, wheel])
     small, full = megabytes(python.parents[1]), megabytes(Path(sys.prefix))
-    print(f"Without bytecode, minrl-skinny takes {small:.0f} MB and minrl {full:.0f} MB.")
+    print(f"minrl-skinny takes {small:.0f} MB as uv installs it, and minrl {full:.0f} MB as make does, with bytecode.")
     expect(small < full / 4, "the small installation takes more than a quarter of the full one")
 
     folder, hiding = scratch / "laptop", scratch / "hiding"
@@ -218,9 +218,7 @@ def checksums(wheel: Path) -> dict[str, int]:
 
 
 def megabytes(folder: Path) -> float:
-    """Of the packages of an environment, without their bytecode."""
-    files = (file for file in (folder / "lib").rglob("*") if file.suffix != ".pyc" and file.is_file())
-    return sum(file.stat().st_size for file in files) / 1e6
+    return sum(file.stat().st_size for file in (folder / "lib").rglob("*") if file.is_file()) / 1e6
 
 
 def check_git_url(folder: Path) -> None:
