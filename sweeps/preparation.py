@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 from minrl.sweeps.bases import missing_bases
 from minrl.sweeps.estimate.needs import duration_here
 from minrl.sweeps.ledger import FINISHED, TrialRow, read_rows
 from minrl.sweeps.plan import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
-from minrl.sweeps.progress.table import duration
 from minrl.sweeps.repair.leftovers import SUPERSEDED, can_continue, set_aside
 from minrl.sweeps.reuse.recorded import settings_of, with_kept_bases, with_recorded
 from minrl.sweeps.running.job import Job
@@ -30,8 +30,6 @@ from minrl.trainer.tracking.store import Tracking
 
 if TYPE_CHECKING:
     from minrl.sweeps.reuse.archives import Archived
-
-PLAIN: dict[str, Any] = {"highlight": False, "markup": False, "soft_wrap": True}
 
 
 @dataclass(frozen=True)
@@ -134,16 +132,18 @@ def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: 
     if not changed:
         return
     reasons = filter(None, {computed_otherwise(TrialRecord(row.path).environment()) for row in changed})
-    console.print(f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", **PLAIN)
+    console.print(
+        f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", soft_wrap=True
+    )
     if len(again) < len(changed):
         console.print(
             f"{len(changed) - len(again)} will resume with this version: add --rerun-changed to train from the start",
-            **PLAIN,
+            soft_wrap=True,
         )
     if again:
         set_aside(again, submission.spec.name, submission.uri)
         aside = submission.sweep_dir / SUPERSEDED
-        console.print(f"{len(again)} start again from step 0: their records are kept in {aside}", **PLAIN)
+        console.print(f"{len(again)} start again from step 0: their records are kept in {aside}", soft_wrap=True)
 
 
 def announce(submission: Submission, trials: Sequence[Trial], of: str) -> Tracking | None:

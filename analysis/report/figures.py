@@ -21,8 +21,8 @@ from minrl.analysis.tables.final import final_markdown, final_table, with_names
 from minrl.analysis.tables.late import late_report
 from minrl.analysis.tables.spread import spread_markdown
 from minrl.core.errors import ConfigError
-from minrl.core.escapes import to_csv
 from minrl.core.files import write_atomically
+from minrl.core.text_table import to_csv
 
 FORMATS = ("png", "svg", "pdf")
 

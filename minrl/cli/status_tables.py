@@ -8,9 +8,8 @@ from functools import partial
 from pathlib import Path
 
 from rich.console import Console
-from rich.table import Table
-from rich.text import Text
 
+from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.sweeps.ledger import CachedLedger, TrialRow, read_ledger
 from minrl.sweeps.plan import read_plan
 from minrl.sweeps.progress.history import history
@@ -23,11 +22,11 @@ from minrl.sweeps.storage.shared_folder import SharedFolder
 
 def print_sweeps(runs_dir: Path, console: Console) -> None:
     """Prints all sweeps, newest first, with their purpose and notes."""
-    table = Table("submitted", "sweep", "trials", "notes", box=None, pad_edge=False, padding=(0, 2, 0, 0))
+    rows: list[list[Cell]] = []
     for past in history(runs_dir):
-        trials = Text(past.problem, "red") if past.problem else Text(count_states(past.rows))
-        table.add_row(past.date, Text(past.name), trials, Text("\n".join(filter(None, [past.about, *past.notes]))))
-    console.print(table)
+        trials = Styled(past.problem, "red") if past.problem else count_states(past.rows)
+        rows.append([past.date, past.name, trials, "\n".join(filter(None, [past.about, *past.notes]))])
+    console.print(TextTable(["submitted", "sweep", "trials", "notes"], rows))
 
 
 def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:
@@ -54,9 +53,9 @@ def print_archive(given: str, runs_dir: Path, trials: bool, as_json: bool, conso
 
 def print_rows(name: str, of: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
     """Prints the trials of a sweep, or the runs of an imported study. `of` describes their models and tasks."""
-    console.print(f"{name}: {count_states(rows)}", style="bold", highlight=False)
+    console.print(f"{name}: {count_states(rows)}", style="bold")
     if of:
-        console.print(of, style="dim", highlight=False, markup=False, soft_wrap=True)
+        console.print(of, style="dim", soft_wrap=True)
     console.print(trial_table(rows) if trials else matrix(rows, console.width))
     print_details(rows, console)
 

@@ -12,6 +12,7 @@ from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
+from minrl.core.durations import duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed, write_sealed
 from minrl.sweeps.ledger import ENDED, TrialRow, TrialState
@@ -19,7 +20,7 @@ from minrl.sweeps.program.plan import OUTPUT
 from minrl.sweeps.progress.late import SHOWN
 from minrl.sweeps.progress.matrix import matrix, metric, share_done
 from minrl.sweeps.progress.pace import time_left
-from minrl.sweeps.progress.table import details, duration, headline
+from minrl.sweeps.progress.table import details, headline
 from minrl.trainer.display.progress import cut_off, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
@@ -122,7 +123,7 @@ class LiveView:
         self._doing = doing
 
     def notice(self, text: str) -> None:
-        self._console.print(text, highlight=False, markup=False)
+        self._console.print(text)
 
     def _draw(self) -> RenderableType:
         rows = self._following.rows()
@@ -166,7 +167,7 @@ class PlainView:
             self.notice(" · ".join(filter(None, (self._following.headline(), doing, self._following.of))))
 
     def notice(self, text: str) -> None:
-        self._console.print(text, highlight=False, markup=False, soft_wrap=True)
+        self._console.print(text, soft_wrap=True)
 
     def _tell_ended(self, rows: Sequence[TrialRow]) -> None:
         """Prints trials that have ended. One that failed earlier is printed again after this submission has run it."""
