@@ -31,6 +31,7 @@ LONGEST = (
     "test_interrupt.py",
     "test_sweep.py",
     "test_tune.py",
+    "test_ray.py",
     "test_ui.py",
     "test_jobs.py",
     "test_ranks.py",

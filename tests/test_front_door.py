@@ -70,7 +70,7 @@ def test_a_user_without_a_name_has_a_home() -> None:
 @pytest.mark.parametrize(("flags", "encoding"), [((), "utf-8"), (("-E",), "ANSI_X3.4-1968")])
 def test_files_are_in_utf_8_where_the_machine_speaks_another_encoding(flags: tuple[str, ...], encoding: str) -> None:
     """The command starts itself anew, once: an interpreter that is told to ignore its environment stays as it is."""
-    script = "import locale, minrl; minrl.app = lambda **_: print(locale.getpreferredencoding(False)); minrl.main()"
+    script = "import locale, minrl.cli.main as m; m.app = lambda **_: print(locale.getpreferredencoding(0)); m.main()"
     other = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
     command = [sys.executable, *flags, "-X", "utf8=0"] if flags else [sys.executable]
     result = subprocess.run(
