@@ -159,8 +159,7 @@ def owner_alive(status: Status, trial: Path) -> bool:
 
 
 def _elsewhere(status: Status) -> bool:
-    # No trial runs on Windows, where `os.kill` cannot look for a process. WSL has the same host name.
-    return status.host != socket.gethostname() or os.name == "nt"
+    return status.host != socket.gethostname() or os.name != "posix"  # Windows only reads trials, also those of WSL
 
 
 def _last_word(status: Status, trial: Path) -> float:

@@ -58,12 +58,13 @@ def evaluations(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
 
 @pytest.mark.long
 @pytest.mark.usefixtures("recorded_here", "store_of_runs")
+@pytest.mark.parametrize("options", [(), ("--offline",)])
 def test_seeds_are_added_until_the_claim_is_decided(
-    minrl: Minrl, write_spec: WriteSpec, evaluations: list[tuple[int, int]], tmp_path: Path
+    options: tuple[str, ...], minrl: Minrl, write_spec: WriteSpec, evaluations: list[tuple[int, int]], tmp_path: Path
 ) -> None:
     spec, claims = str(write_spec(seeds=[0, 1, 2, 3, 4, 5])), tmp_path / "mine.yaml"
     claims.write_text(NO_MATTER)
-    command = ("sweep", spec, "--until-decided", "1", "--max-seeds", "10", "--claims", str(claims))
+    command = ("sweep", spec, "--until-decided", "1", "--max-seeds", "10", "--claims", str(claims), *options)
     code, output = minrl(*command)
     assert code == 0, output
     told = [line for line in output.splitlines() if line.startswith("with ")]
@@ -90,7 +91,6 @@ def test_seeds_are_added_until_the_claim_is_decided(
             "claim 4 compares reinforce, raftpp, which is not in sweep small",
         ),
         (("--until-decided", "40", "--max-seeds", "9"), "--until-decided 40: the claims are 1, 2, 3"),
-        (("--until-decided", "4", "--max-seeds", "9", "--offline"), "leave out --offline"),
         (("--until-decided", "4", "--max-seeds", "9", "--add-seeds", "5"), "leave out --add-seeds"),
         (("--max-seeds", "9"), "--max-seeds needs --until-decided"),
     ],
