@@ -173,7 +173,7 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
         lambda: there("compare", "small", "--tracking-uri", f"sqlite:///{folder}/runs/mlflow.db", shows="raft"),
         lambda: there("status", "small", shows="done"),
         lambda: there("figures", "small", "--no-png", shows="index.html"),
-        lambda: there("export", "small", "small.zip"),
+        lambda: there("export", "small", "copy.zip"),
         lambda: there("claims", "tiny.zip", shows="same direction"),
         lambda: there("literature", "tiny.zip", shows="literature.html"),
         lambda: check_dashboard([python.with_name("minrl"), "dashboard", "small"], folder, variables),
