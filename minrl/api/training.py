@@ -22,6 +22,7 @@ from minrl.api.opening import open_study
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError, TrialError
 from minrl.core.files import is_module_name, local_path, output_path, write_atomically
+from minrl.core.installation import require_full
 from minrl.core.moved import own_module
 from minrl.core.values import read_yaml, scalar
 from minrl.sweeps.plan import as_override
@@ -117,6 +118,7 @@ def sweep(
     Raises `ConfigError` for a mistake, `TrialError` if a trial fails or the sweep is stopped from outside, and
     `KeyboardInterrupt` after Ctrl-C, when the running trials have saved a checkpoint.
     """
+    require_full("minrl.sweep")
     from minrl.api.sweeping import SweepRequest  # only here, because it takes a second
 
     folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
@@ -164,6 +166,7 @@ def tune(
     over: values of settings, such as ``{"optim.lr": [1e-4, 3e-4]}``; by default three learning rates.
     seeds: for the search; the sweep must not have them. The other arguments and the errors are as in `sweep`.
     """
+    require_full("minrl.tune")
     from minrl.api.sweeping import SweepRequest  # only here, because they take a second
     from minrl.sweeps.tuning.grid import read_over
 
@@ -202,6 +205,7 @@ def train(
     settings: each is a text such as ``"algorithm=grpo"``, a list of such texts, or a dict like ``{"seed": 1}``.
     name: of the trial; by default the algorithm. The other arguments and the errors are as in `sweep`.
     """
+    require_full("minrl.train")
     overrides = _overrides(settings)
     options = name, runs_folder(runs_dir), tracking_address(tracking_uri), offline
     path, code = call_in_child("minrl.trainer.single:train_single", overrides, *options, path=_folders(overrides))
@@ -236,6 +240,7 @@ def evaluate(
     settings: as in `train`. out: a new folder for responses.parquet and summary.json; by default none is kept.
     The other arguments are the options of `minrl evaluate`. Raises `ConfigError` for a mistake.
     """
+    require_full("minrl.evaluate")
     overrides = _overrides(settings)
     with tempfile.TemporaryDirectory(prefix="minrl-") as scratch:
         check_out(folder := Path(scratch, "results") if out is None else output_path(os.fspath(out)))
