@@ -1,6 +1,6 @@
 """Reads a claims file, and reports the first mistake in one line.
 
-Nothing in the file is executed, except for custom endpoints (`analysis.claims.reading`).
+Nothing in the file is executed, except for custom endpoints.
 """
 
 from __future__ import annotations

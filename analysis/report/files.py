@@ -1,4 +1,4 @@
-"""Writes verdicts to files. HTML and Markdown come from `page` and `markdown`; CSV and JSON are made here."""
+"""Writes verdicts to files. HTML comes from `page`; Markdown, CSV and JSON are made here."""
 
 from __future__ import annotations
 

@@ -35,9 +35,6 @@ from minrl.trainer.config.evaluation import EvaluationConfig
 from minrl.trainer.config.model import BaseRecipe, ModelConfig, SftRecipe
 from minrl.trainer.config.program import ProgramConfig
 
-# --- tracking ---------------------------------------------------------------------------------------------------------
-# Where a trial's metrics go besides MLflow.
-
 
 @dataclass
 class TrackingConfig:
@@ -47,12 +44,6 @@ class TrackingConfig:
     """Log to W&B, too (extra `wandb`). `WANDB_MODE=offline` writes files for `wandb sync` to the trial's folder."""
     tensorboard: bool = field(default=False, metadata=OPERATIONAL)
     """Log to TensorBoard, too: `tensorboard --logdir runs/SWEEP`."""
-
-
-# --- schema -----------------------------------------------------------------------------------------------------------
-
-# --- resources --------------------------------------------------------------------------------------------------------
-# What a trial reserves.
 
 
 @dataclass
@@ -67,8 +58,6 @@ class ResourcesConfig:
     """Type of GPU for the estimates of `--dry-run`: `l4-24gb`, `a10g-24gb`, `rtx4090-24gb`, `l40s-48gb`, `a100-40gb`,
     `a100-80gb`, `h100-80gb`, `h200-141gb` or `b200-180gb`."""
 
-
-# --- schema -----------------------------------------------------------------------------------------------------------
 
 __all__ = [
     "SCHEMA_VERSION",
