@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from minrl.cli.options import RunsDir, StoredSweep
+from minrl.core.installation import require_full
 
 
 def status_command(
@@ -44,6 +45,7 @@ def status_command(
 
     console = open_console()
     if address is not None:
+        require_full("minrl status --address")
         from minrl.sweeps.clusters.jobs import connect, status_there
 
         if sweep is None or watch:
