@@ -4,7 +4,6 @@ docs/sweep_file.md is generated from `KEYS`.
 """
 
 from __future__ import annotations
-from minrl.trainer.custom_code import names_in
 
 import itertools
 import re
@@ -37,6 +36,7 @@ from minrl.sweeps.spec_values import (
     whole,
 )
 from minrl.trainer.config.program import ProgramConfig
+from minrl.trainer.custom_code import names_in
 
 SPECS_DIR = Path(__file__).parent / "specs"
 LABEL = re.compile(r"[A-Za-z0-9_.+-]+")

@@ -171,7 +171,15 @@ def test_a_file_that_a_page_names_is_there_with_what_it_names_in_it(page: str) -
         found = [path for path in files if f"/{path.relative_to(ROOT).as_posix()}".endswith(f"/{name}")]
         if not re.search("NAME|PACKAGE", name) and not any(symbol in path.read_text() for path in found):
             missing.append(f"{name} {symbol}".strip())
-    of_a_user = {"parity.py", "graded.py", "rewards.py", "several.py", "judged.py", "my_ablation.yaml", "clip_from_python.yaml"}
+    of_a_user = {
+        "parity.py",
+        "graded.py",
+        "rewards.py",
+        "several.py",
+        "judged.py",
+        "my_ablation.yaml",
+        "clip_from_python.yaml",
+    }
     of_a_trial = {"config.yaml", "report.html", "environment.json"}
     assert [name for name in missing if name not in of_a_user | of_a_trial] == []
 

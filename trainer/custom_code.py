@@ -93,7 +93,7 @@ def pythonpath() -> list[Path]:
 
 
 def module_file(module: str, folder: Path) -> Path | None:
-    """The file of ``a.b`` in `folder`: a/b/__init__.py or a/b.py. A named file must be inside `folder`. Imports nothing."""
+    """The file of ``a.b`` in `folder`: a/b/__init__.py or a/b.py. A named file must be inside it. Imports nothing."""
     if is_file_name(module):
         named = Path(os.path.abspath(folder / local_path(module, "file")))
         return named if named.is_relative_to(os.path.abspath(folder)) and named.is_file() else None

@@ -27,8 +27,8 @@ from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.evaluation import average_power
-from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.custom_code import custom_errors
+from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.loop import Clock, train_step
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.assemble import build_parts

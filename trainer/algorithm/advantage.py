@@ -85,7 +85,10 @@ def assign(
     has_score = [i not in group.unscored for group in groups for i in range(len(group.verdicts))]
     scored = [each for group in groups if (each := _scored(group)).verdicts]
     credits = iter(_assign(scored, algorithm, seed, list(compress(penalties, has_score))))
-    return [_with_unscored(next(credits) if _scored(group).verdicts else Credit((), (), ()), group, bool(penalties)) for group in groups]
+    return [
+        _with_unscored(next(credits) if _scored(group).verdicts else Credit((), (), ()), group, bool(penalties))
+        for group in groups
+    ]
 
 
 def as_rewarded(group: Group, algorithm: AlgorithmConfig, seed: int) -> Group:

@@ -171,13 +171,13 @@ class TaskConfig:
     retries: int = field(default=8, metadata=OPERATIONAL)
     """How often such a call is repeated after a network error. 8 take about a minute."""
     reward: str | None = None
-    """Reward function as `file.py:function` or `module:function`, in place of the answer checker; commas for several."""
+    """Reward function as `file.py:function` or `module:function`, or several with commas. It replaces `verify`."""
     reward_weights: list[float] | None = None
     """The weight of each reward function, in order; null for 1 each."""
     reward_params: dict[str, Any] = field(default_factory=dict)
     """More arguments of the reward functions: `task.reward_params.NAME=VALUE`."""
     correct_by: str | None = None
-    """The function or key of a result that decides if a response is correct; null for `acc` if returned, else `score`."""
+    """The function, or key of its result, that decides what is correct; null for `acc` if returned, else `score`."""
     correct_from: float = 1.0
     """A response is correct if that value is at least this."""
 

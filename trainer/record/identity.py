@@ -23,7 +23,13 @@ from minrl.trainer.custom_code import names_in
 from minrl.trainer.record.chats import once_dropped
 from minrl.trainer.record.contents import file_hash, files_in, hashes
 from minrl.trainer.record.results import sft_hash, toy_base_hash
-from minrl.trainer.record.task_sources import algorithm_code, foreign_source_hash, reward_code, task_packages, task_source_hash
+from minrl.trainer.record.task_sources import (
+    algorithm_code,
+    foreign_source_hash,
+    reward_code,
+    task_packages,
+    task_source_hash,
+)
 from minrl.trainer.tasks import data_parameters, foreign_modules, module_of, one_name
 
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete

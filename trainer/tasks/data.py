@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,36 +17,15 @@ from minrl.core.tables import open_table
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks import layouts
 from minrl.trainer.tasks.layouts import choose, field, has_solutions, read_chat, with_nested
-from minrl.trainer.tasks.math import HELD_BACK, TOP, held_back, named_sets
-from minrl.trainer.tasks.prepared import PROBLEMS, read_prepared
+from minrl.trainer.tasks.math import HELD_BACK, TOP, named_sets
+from minrl.trainer.tasks.prepared import COLUMNS, PROBLEMS, PreparedProblem, read_prepared
+from minrl.trainer.tasks.reward_forms import NO_REWARD, Row, prompt_of
+from minrl.trainer.tasks.sample import held_back
 
 # TRL and verl read `prompt`, and their files often keep the bare question next to it.
 QUESTIONS = (("prompt",), *layouts.QUESTIONS)
 ANSWERS = ((layouts.GROUND_TRUTH,), *layouts.ANSWERS)
-NO_REWARD = "task data has no answer checker: add task.reward=FILE.py:FUNCTION, or use task=math"
 _TEMPLATE_MARK = re.compile(r"<\|(?:im_start|start_header_id|user)\|>|<\uff5cUser\uff5c>|<start_of_turn>|\[INST\]")
-
-
-@dataclass(frozen=True, slots=True)
-class Row:
-    """A problem as reward functions get it.
-
-    - `columns`: the cells as the file has them
-    - `prompt`: a text, or a list of messages. TRL's `completions` have the same form.
-    - `answers`: the columns that may have the reference answer
-    - `source`: the name of the data set
-    """
-
-    columns: Mapping[str, Any]
-    prompt: str | list[dict[str, Any]]
-    answers: Sequence[str]
-    source: str
-
-    @classmethod
-    def of(cls, problem: Problem) -> Row:
-        """The row for a problem of another task."""
-        columns = {"id": problem.id, "answer": problem.answer, "difficulty": problem.difficulty}
-        return cls(columns, problem.messages if _is_chat(problem) else problem.prompt, ["answer"], problem.split_set)
 
 
 class DataTask:
@@ -87,30 +66,30 @@ class DataTask:
 
     def train(self) -> Sequence[Problem]:
         """The training rows in order. Raises `ConfigError` if a held-out question is among them."""
-        held = {problem.prompt: problem for problem in self.heldout()}
+        held = {problem.asked: problem for problem in self.heldout()}
         problems = self._problems(None)
-        shared = [problem for problem in problems if problem.prompt in held]
+        shared = [problem for problem in problems if problem.asked in held]
         if self._eval and shared:
             raise ConfigError(
                 f"{len(shared)} rows of {self._train} have a held-out question, e.g. {shared[0].id} that of "
-                f"{held[shared[0].prompt].id}: remove them from one of the files"
+                f"{held[shared[0].asked].id}: remove them from one of the files"
             )
         if len(shared) == len(problems):
             raise ConfigError(f"all rows of {self._train} have the same question: at least two are needed")
-        return [problem for problem in problems if problem.prompt not in held]
+        return [problem for problem in problems if problem.asked not in held]
 
     def heldout(self) -> Sequence[Problem]:
         """The rows of `eval`, or else all rows with one of the questions that are held back."""
         if self._eval:
             return [problem for name in self._eval for problem in self._problems(name)]
         problems = self._problems(None)
-        held = {each.prompt for each in held_back(list({each.prompt: each for each in problems}.values()))}
-        return [replace(each, split_set=HELD_BACK, difficulty=HELD_BACK) for each in problems if each.prompt in held]
+        held = {each.asked for each in held_back(list({each.asked: each for each in problems}.values()))}
+        return [replace(each, split_set=HELD_BACK, difficulty=HELD_BACK) for each in problems if each.asked in held]
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         raise ConfigError(NO_REWARD)
 
-    def row(self, problem: Problem) -> Row:
+    def reward_row(self, problem: Problem) -> Row:
         return self._rows[problem.id]
 
     def _problems(self, name: str | None) -> list[Problem]:
@@ -124,7 +103,7 @@ class DataTask:
 
     def _read(self, path: Path, name: str | None) -> list[Problem]:
         if (path / PROBLEMS).is_file():
-            rows: list[tuple[int, Mapping[str, Any]]] = list(enumerate(map(asdict, read_prepared(path)), 1))
+            rows: list[tuple[int, Mapping[str, Any]]] = list(enumerate(map(_cells, read_prepared(path)), 1))
         else:
             table = open_table(path)
             rows = [(number, {each: row.get(each) for each in table.columns}) for number, row in table.rows()]
@@ -137,10 +116,10 @@ class DataTask:
         if len(questions) != 1:
             why = f"both {' and '.join(questions[:2])} may hold" if questions else "no column has a usual name for"
             raise ConfigError(f"{path}: {why} the question: add task.params.question=COLUMN, one of {', '.join(plain)}")
-        systems = choose(columns, layouts.SYSTEMS)
+        system_column = layouts.system_column(plain)
         problems = []
         for number, cells in rows:
-            system = field(cells, systems[0]) if systems else None
+            system = cells[system_column] if system_column else None
             try:
                 problem = self._problem(field(cells, questions[0]), system, has_solutions(questions[0]))
             except TypeError as error:
@@ -153,11 +132,13 @@ class DataTask:
                 split_set=name or "data",
                 difficulty=name or "data",
             )
-            prompt: str | list[dict[str, Any]] = problem.messages if _is_chat(problem) else problem.prompt
+            prompt = prompt_of(problem)
             given = layouts.messages_in(field(cells, questions[0]))
             if given and len(given) == len(prompt) and "role" in given[0] and not self._instruction:
                 prompt = [*map(dict, given)]  # as they are, with all their keys
-            self._rows[problem.id] = Row(cells, prompt, answers, name or path.stem)
+            self._rows[problem.id] = Row(
+                cells, prompt, answers, answer, name or path.stem, layouts.structure(cells.get("extra_info"))
+            )
             problems.append(problem)
         return problems
 
@@ -174,14 +155,22 @@ class DataTask:
         # White space at the end matters for a text that the model continues.
         question = cell.encode(errors="replace").decode() if is_text and isinstance(cell, str) else chat.question
         system = self._system if chat.system is None else chat.system
-        return Problem("", question + self._instruction, "", "", "", system, self._chat if is_text else True, turns=chat.turns)
+        return Problem(
+            "", question + self._instruction, "", "", "", system, self._chat if is_text else True, turns=chat.turns
+        )
 
 
-def _is_chat(problem: Problem) -> bool:
-    return bool(problem.chat or problem.turns or problem.system is not None)
+def _cells(problem: PreparedProblem) -> dict[str, Any]:
+    """A row of a prepared set. Its prompt is a list of messages if it has earlier turns."""
+    cells = {name: getattr(problem, name) for name in COLUMNS}
+    if problem.turns:
+        cells["prompt"] = [{"role": role, "content": text} for role, text in (*problem.turns, ("user", problem.prompt))]
+    return cells | {"tolerance": problem.tolerance, "system": problem.system}
 
 
-def _columns(what: str, given: str | None, columns: Sequence[str], usual: Sequence[Sequence[str]], path: Path) -> list[str]:
+def _columns(
+    what: str, given: str | None, columns: Sequence[str], usual: Sequence[Sequence[str]], path: Path
+) -> list[str]:
     """The column that a parameter names, or else those with a usual name."""
     if given is not None and given not in columns:
         raise ConfigError(f"task.params.{what}={given}: {path} has no such column{nearest(str(given), columns)}")

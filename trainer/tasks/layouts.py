@@ -89,7 +89,7 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
     Raises TypeError for what cannot be a prompt: images, tool calls, two different system messages, no question.
     """
     given = text_of(system)
-    messages = _messages(value)
+    messages = messages_in(value)
     if messages is None:
         return Chat(given, (), text_of(value))
     turns = [_turn(message) for message in messages]
@@ -193,7 +193,7 @@ def with_nested(columns: Iterable[str], rows: Iterable[Mapping[str, Any]]) -> li
     rows, found = list(rows), list[str]()
     for column in columns:
         fields = dict.fromkeys(
-            key for row in rows if isinstance(cell := _structure(row.get(column)), dict) for key in cell
+            key for row in rows if isinstance(cell := structure(row.get(column)), dict) for key in cell
         )
         found += [column, *with_nested([f"{column}.{key}" for key in fields], [_flat(column, row) for row in rows])]
     return found
@@ -204,7 +204,7 @@ def field(row: Mapping[str, Any], name: str) -> Any:
     if name in row or "." not in name:
         return row.get(name)
     column, _, rest = name.partition(".")
-    inside = _structure(row.get(column))
+    inside = structure(row.get(column))
     return field(inside, rest) if isinstance(inside, dict) else None
 
 
@@ -224,8 +224,8 @@ def unclear(what: str, found: Sequence[str], shown: str, where: str) -> ConfigEr
     return ConfigError(f"{where}: {why} the {what}; add --{what}-column NAME. Its first rows: {shown}")
 
 
-def _messages(value: object) -> list[Mapping[str, Any]] | None:
-    value = _structure(value)
+def messages_in(value: object) -> list[Mapping[str, Any]] | None:
+    value = structure(value)
     if not isinstance(value, list | tuple) or not value:
         return None
     is_chat = all(isinstance(each, Mapping) and ("role" in each or "from" in each) for each in value)
@@ -253,7 +253,7 @@ def _part(part: object) -> str:
     return part.encode(errors="replace").decode() if isinstance(part, str) else text_of(part) or ""
 
 
-def _structure(value: object) -> object:
+def structure(value: object) -> object:
     """The value of a cell in which a CSV file has a list or an object as text, in JSON or as Python prints it."""
     return _parsed(value) if isinstance(value, str) and re.match(r"""\s*(?:\[\s*)?\{\s*['"]""", value) else value
 
@@ -267,5 +267,5 @@ def _parsed(text: str) -> object:
 
 
 def _flat(column: str, row: Mapping[str, Any]) -> dict[str, Any]:
-    cell = _structure(row.get(column))
+    cell = structure(row.get(column))
     return {f"{column}.{key}": value for key, value in cell.items()} if isinstance(cell, dict) else {}

@@ -60,7 +60,7 @@ from minrl.trainer.tasks.prepared import (
     read_expects,
     read_prepared,
 )
-from minrl.trainer.tasks.sample import fixed_sample
+from minrl.trainer.tasks.sample import held_back
 
 log = logging.getLogger(__name__)
 
@@ -106,7 +106,7 @@ class MathTask:
         Raises `ConfigError` for unusable data.
         """
         self._train = _path("train", train)
-        self._eval = {name: _path(f"eval {name}", path) for name, path in _named(eval).items()}
+        self._eval = {name: _path(f"eval {name}", path) for name, path in named_sets(eval).items()}
         self._raw = {path: read_raw(path) for path in (self._train, *self._eval.values()) if is_raw(path)}
         for path in (self._train, *self._eval.values()):
             if path not in self._raw:
@@ -207,8 +207,7 @@ class MathTask:
     def _held_back(self) -> Sequence[Problem]:
         """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
         if self._held is None:
-            problems = self._problems(self._train, None)
-            self._held = fixed_sample(problems, max(1, min(500, len(problems) // 10)))
+            self._held = held_back(self._problems(self._train, None))
         return self._held
 
     def _rows(self, path: Path) -> list[PreparedProblem]:
@@ -273,7 +272,7 @@ def _word(what: str, word: str, words: type[W]) -> W:
     return words(word)
 
 
-def _named(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
+def named_sets(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
     if isinstance(sets, str):
         raise ConfigError(f"eval={sets!r} is one text: write eval={{<name>: {sets}}}")
     named = dict(sets) if isinstance(sets, Mapping) else {Path(path).name: path for path in sets}

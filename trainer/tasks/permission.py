@@ -15,7 +15,16 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config import AlgorithmConfig, TaskConfig
-from minrl.trainer.custom_code import custom_file, elsewhere, is_file_name, look_beside, module_file, names_in, on_pythonpath, pythonpath
+from minrl.trainer.custom_code import (
+    custom_file,
+    elsewhere,
+    is_file_name,
+    look_beside,
+    module_file,
+    names_in,
+    on_pythonpath,
+    pythonpath,
+)
 from minrl.trainer.tasks import foreign_modules, module_of, offered_modules
 
 OPTION = "--allow-code"

@@ -18,19 +18,64 @@ from copy import deepcopy
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cached_property, partial
-from typing import Any
+from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.former import hint
-from minrl.trainer.rollout import Rollout
-from minrl.trainer.tasks.data import Row
-from minrl.trainer.tasks.layouts import field, structure
+from minrl.trainer.rollout import Problem, Rollout
 
 TEXTS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
 OF_TRL = ("prompts", "completions", "completion_ids")
 OF_VERL = ("data_source", "solution_str", "ground_truth", "extra_info")
 OF_BATCH = tuple(f"{name}s" for name in OF_VERL)
 TURNS = 2  # verl's `num_turns` for one question and one response
+NO_REWARD = "task data has no answer checker: add task.reward=FILE.py:FUNCTION, or use task=math"
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A problem as reward functions get it.
+
+    - `columns`: the cells as the file has them
+    - `prompt`: a text, or a list of messages. TRL's `completions` have the same form.
+    - `answers`: the columns that may have the reference answer; if there is one, `ground_truth` is its cell
+    - `source`: the name of the data set
+    - `extra_info`: verl's column of this name, also if a CSV file has it as text
+    """
+
+    columns: Mapping[str, Any]
+    prompt: str | list[dict[str, Any]]
+    answers: Sequence[str]
+    ground_truth: Any
+    source: str
+    extra_info: Any = None
+
+
+@runtime_checkable
+class TaskWithRows(Protocol):
+    """A task whose problems have more columns than a `Problem` holds, and that has no answer checker."""
+
+    def reward_row(self, problem: Problem) -> Row: ...
+
+
+def rows_of(task: object, problems: Sequence[Problem]) -> list[Row]:
+    if isinstance(task, TaskWithRows):
+        return [task.reward_row(problem) for problem in problems]
+    return [
+        Row(
+            {name: getattr(each, name) for name in ("id", "answer", "difficulty")},
+            prompt_of(each),
+            ["answer"],
+            each.answer,
+            each.split_set,
+        )
+        for each in problems
+    ]
+
+
+def prompt_of(problem: Problem) -> str | list[dict[str, Any]]:
+    """The messages of a problem that needs a chat, and else its text."""
+    return problem.messages if problem.chat or len(problem.messages) > 1 else problem.prompt
 
 
 class Form(Enum):
@@ -56,11 +101,14 @@ class RewardFunction:
             return []
 
     @cached_property
+    def _fixed(self) -> Mapping[str, Any]:
+        return self.function.keywords if isinstance(self.function, partial) else {}
+
+    @cached_property
     def named(self) -> dict[str, inspect.Parameter]:
         """The parameters, without those that a `partial` has set."""
-        fixed = self.function.keywords if isinstance(self.function, partial) else {}
         kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
-        return {each.name: each for each in self._parameters if each.kind in kinds and each.name not in fixed}
+        return {each.name: each for each in self._parameters if each.kind in kinds and each.name not in self._fixed}
 
     @cached_property
     def takes_any(self) -> bool:
@@ -104,9 +152,8 @@ class RewardFunction:
                     f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
-        fixed = self.function.keywords if isinstance(self.function, partial) else {}
         names = [*(passed if self.takes_any else ()), *(name for name in self.named if name in known)]
-        names = [name for name in dict.fromkeys(names) if name not in params and name not in fixed]
+        names = [name for name in dict.fromkeys(names) if name not in params and name not in self._fixed]
         same = {name: shared[name] for name in names if name in shared}
         same |= {name: value for name, value in params.items() if self.takes_any or name in self.named}
         own = [name for name in names if name not in same]
@@ -120,6 +167,8 @@ def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
     """One response's value of an argument. It is a copy, because a function may change it."""
     if form is Form.verl_batch and name in OF_BATCH:
         name = name.removesuffix("s")
+    if name == "response" and form is Form.plain:
+        return rollout.problem.thinking_tag + rollout.response
     if name == "solution_str" or (form is Form.plain and name in TEXTS):
         return rollout.response
     if name == "completions":
@@ -129,7 +178,7 @@ def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
     if name in ("prompt", "prompts"):
         return deepcopy(row.prompt)
     if name == "extra_info" and form in (Form.verl, Form.verl_batch):
-        info = structure(row.columns.get(name)) or {}
+        info = row.extra_info or {}
         added = {"rollout_reward_scores": {}, **({"num_turns": TURNS} if form is Form.verl else {})}  # as verl does
         return deepcopy(added | info if isinstance(info, dict) else info)
     if name == "ground_truth" and (form is not Form.trl or name not in row.columns):
@@ -144,4 +193,4 @@ def _ground_truth(row: Row) -> Any:
         )
     if not row.answers:
         hint(f"{row.source} has no column of answers, so ground_truth is None: task.params.answer=COLUMN names one")
-    return field(row.columns, row.answers[0]) if row.answers else None
+    return row.ground_truth

@@ -19,8 +19,7 @@ from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.custom_code import failure, load_custom, names_in
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
 from minrl.trainer.tasks import Task
-from minrl.trainer.tasks.data import NO_REWARD, DataTask, Row
-from minrl.trainer.tasks.reward_forms import RewardFunction
+from minrl.trainer.tasks.reward_forms import NO_REWARD, RewardFunction, Row, TaskWithRows, rows_of
 from minrl.trainer.tasks.scores import as_number, is_finite, shortened
 from minrl.trainer.tasks.waiting import SERVICE_HINT, FailedCallError, results, status_of
 
@@ -45,7 +44,7 @@ class TrainerState:
 def check_reward(task: Task, config: TaskConfig) -> None:
     """Raises `ConfigError` if the functions do not fit the settings or the columns. Calls none of them."""
     if config.reward is None:
-        if isinstance(task, DataTask):
+        if isinstance(task, TaskWithRows):
             raise ConfigError(NO_REWARD)
         return
     functions = load_functions(config)
@@ -53,7 +52,9 @@ def check_reward(task: Task, config: TaskConfig) -> None:
     for problem in problems:
         for function in functions:
             rollout = Rollout(problem, 0, (), (), "", "stop")
-            function.arguments([rollout], [_row(task, problem)], _shared(TrainerState(), [], {}), config.reward_params)
+            function.arguments(
+                [rollout], rows_of(task, [problem]), _shared(TrainerState(), [], {}), config.reward_params
+            )
     if len(functions) > 1 and config.correct_by is None:
         hint(
             f"a response counts as correct if the sum of all rewards is at least {config.correct_from:g}: "
@@ -71,7 +72,7 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
             label = _label(function) if is_list else name.partition(":")[2]
             given = f"task.reward={name}{f' ({label})' if is_list else ''}"
             if inspect.isclass(function) or not callable(function):
-                raise ConfigError(f"{given} must be a function, a callable object or a list of them, not {shortened(repr(function))}")
+                raise ConfigError(f"{given} must be a function or a list of functions, not {shortened(repr(function))}")
             taken, number = {SCORE, *(each.name for each in found)}, len(found) + 1
             found.append(RewardFunction(given, f"{label}_{number}" if label in taken else label, function))
     weights = config.reward_weights
@@ -94,16 +95,21 @@ def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: Tr
     """
     if not rollouts:
         return []
-    functions, rows = load_functions(config), [_row(task, rollout.problem) for rollout in rollouts]
+    functions, rows = load_functions(config), rows_of(task, [rollout.problem for rollout in rollouts])
     found = [_call(function, rollouts, rows, config, state) for function in functions]
     weights = config.reward_weights or [1.0] * len(functions)
     graded: list[Graded | None] = []
     for rollout, each in zip(rollouts, zip(*found, strict=True), strict=True):
-        scores = {function.name: score for function, (score, _) in zip(functions, each, strict=True) if score is not None}
+        scores = {
+            function.name: score for function, (score, _) in zip(functions, each, strict=True) if score is not None
+        }
         total = sum(weight * score for weight, (score, _) in zip(weights, each, strict=True) if score is not None)
         logged: dict[str, float] = {}
         for function, (_, numbers) in zip(functions, each, strict=True):
-            logged |= {f"{function.name}_{key}" if key in logged or key in scores else key: value for key, value in numbers.items()}
+            logged |= {
+                f"{function.name}_{key}" if key in logged or key in scores else key: value
+                for key, value in numbers.items()
+            }
         by = config.correct_by or (ACCURACY if ACCURACY in logged else SCORE)
         value = {**logged, **scores, SCORE: total}.get(by)
         if value is None and scores and by not in (function.name for function in functions):
@@ -158,11 +164,15 @@ def _shared(state: TrainerState, extras: Sequence[dict[str, Any]], metrics: dict
 
 
 def _as_list(function: RewardFunction, returned: Any, count: int) -> list[Any]:
-    is_list = isinstance(returned, Sequence) and not isinstance(returned, str) or getattr(returned, "ndim", 0) > 0
+    is_list = (isinstance(returned, Sequence) and not isinstance(returned, str)) or getattr(returned, "ndim", 0) > 0
     if not is_list:
-        raise ConfigError(f"{function.given} returned {shortened(repr(returned))}: return a list with one number for each response")
+        raise ConfigError(
+            f"{function.given} returned {shortened(repr(returned))}: return a list, one number for each response"
+        )
     if len(returned) != count:
-        raise ConfigError(f"{function.given} returned {len(returned)} rewards for {count} responses: return one for each")
+        raise ConfigError(
+            f"{function.given} returned {len(returned)} rewards for {count} responses: return one for each"
+        )
     return list(returned)
 
 
@@ -188,10 +198,6 @@ def _advice(error: BaseException, rollout: Rollout | None, row: Row) -> str:
     if isinstance(row.prompt, str) and "string indices" in str(error):
         return "completions are texts, as the prompts are; for lists of messages, set task.params.chat=true"
     return "return a number whatever the response is" + (f"; it was {shortened(rollout.response)!r}" if rollout else "")
-
-
-def _row(task: Task, problem: Problem) -> Row:
-    return task.row(problem) if isinstance(task, DataTask) else Row.of(problem)
 
 
 def _label(function: Any) -> str:

@@ -22,6 +22,11 @@ def fixed_sample(problems: Sequence[Problem], size: int | None) -> list[Problem]
     return [problems[number] for number in sorted(number for _, number in sorted(ranks)[:size])]
 
 
+def held_back(problems: Sequence[Problem]) -> list[Problem]:
+    """A tenth of the problems, at most 500, for evaluation if a data set has no held-out part."""
+    return fixed_sample(problems, max(1, min(500, len(problems) // 10)))
+
+
 def split(task: Task, tuning: bool = False) -> tuple[Sequence[Problem], Sequence[Problem]]:
     """The problems to train on, and those to evaluate on.
 

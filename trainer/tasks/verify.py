@@ -11,7 +11,15 @@ from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 from minrl.trainer.tasks import BatchVerifier, GradingTask, Task
 from minrl.trainer.tasks.rewards import TrainerState, grade
 from minrl.trainer.tasks.scores import as_number, is_finite, shortened
-from minrl.trainer.tasks.waiting import SERVICE_HINT, FailedCallError, alarms_watched, finish, is_async, results, status_of
+from minrl.trainer.tasks.waiting import (
+    SERVICE_HINT,
+    FailedCallError,
+    alarms_watched,
+    finish,
+    is_async,
+    results,
+    status_of,
+)
 
 __all__ = ["TrainerState", "close", "verify"]
 
@@ -19,7 +27,10 @@ UNSCORED = Graded(Verdict.unparsable, 0.0)
 
 
 def verify(
-    task: Task, sampled: Sequence[Sequence[Rollout]], config: TaskConfig | None = None, state: TrainerState | None = None
+    task: Task,
+    sampled: Sequence[Sequence[Rollout]],
+    config: TaskConfig | None = None,
+    state: TrainerState | None = None,
 ) -> list[Group]:
     """Checks all responses, with the reward function in `config` or else by the task. Returns one `Group` per problem.
 
@@ -32,7 +43,11 @@ def verify(
     """
     config, flat = config or TaskConfig(), [rollout for rollouts in sampled for rollout in rollouts]
     with alarms_watched():
-        found = _by_task(task, flat, config) if config.reward is None else grade(task, flat, config, state or TrainerState())
+        found = (
+            _by_task(task, flat, config)
+            if config.reward is None
+            else grade(task, flat, config, state or TrainerState())
+        )
     graded, grades = iter(found), config.reward is not None or isinstance(task, GradingTask)
     return [_group(rollouts, [next(graded) for _ in rollouts], grades) for rollouts in sampled]
 
@@ -48,7 +63,10 @@ def _group(rollouts: Sequence[Rollout], found: Sequence[Graded | None], with_sco
     graded = [each or UNSCORED for each in found]
     scores = tuple(each.score for each in graded) if with_scores else None
     parts = tuple(each.parts for each in graded) if any(each.parts for each in graded) else ()
-    verdicts, unscored = tuple(each.verdict for each in graded), frozenset(i for i, each in enumerate(found) if each is None)
+    verdicts, unscored = (
+        tuple(each.verdict for each in graded),
+        frozenset(i for i, each in enumerate(found) if each is None),
+    )
     return Group(rollouts[0].problem, tuple(rollouts), verdicts, scores, parts=parts, unscored=unscored)
 
 

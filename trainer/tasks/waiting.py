@@ -61,7 +61,7 @@ def is_async(function: Any) -> bool:
 
 
 def answers(calls: Sequence[Call], config: TaskConfig, limited: bool = True) -> list[Any]:
-    """The result of each call, in order. `config` limits how many run at once, their retries, and if `limited` their time.
+    """The result of each call, in order. `config` limits concurrency, retries and, if `limited`, time.
 
     Raises `FailedCallError` for an error in the code, and `ServiceError` for a network error that does not go away.
     """
@@ -74,7 +74,13 @@ def answers(calls: Sequence[Call], config: TaskConfig, limited: bool = True) -> 
     return found
 
 
-def results(function: Callable[..., Any], arguments: Sequence[Arguments], config: TaskConfig, threaded: bool = False, limited: bool = True) -> list[Any]:
+def results(
+    function: Callable[..., Any],
+    arguments: Sequence[Arguments],
+    config: TaskConfig,
+    threaded: bool = False,
+    limited: bool = True,
+) -> list[Any]:
     """The result of a plain or `async` function for each of `arguments`. Raises like `answers`.
 
     Calls of a plain function run one after the other in this thread, unless it is `threaded`.
@@ -241,7 +247,7 @@ def status_of(error: BaseException) -> int | None:
 
 
 def _pause(error: Exception, attempt: int) -> float:
-    """Seconds until the next attempt: as the service asks, or 0.25, 0.5, 1, ...; lengthened at random to spread calls."""
+    """Seconds until the next attempt: as the service asks, or 0.25, 0.5, 1, ...; plus a random share."""
     source = error if hasattr(error, "headers") else getattr(error, "response", None)
     try:
         asked = float(getattr(source, "headers", {})["retry-after"])

@@ -41,7 +41,13 @@ class Evaluation:
 
 
 def evaluate(
-    generator: Sampler, engine: Engine, task: Task, problems: Sequence[Problem], seed: int, config: TrialConfig, step: int = 0
+    generator: Sampler,
+    engine: Engine,
+    task: Task,
+    problems: Sequence[Problem],
+    seed: int,
+    config: TrialConfig,
+    step: int = 0,
 ) -> Evaluation:
     """Samples `evaluation.k` responses to each problem, and measures the val/* metrics.
 

@@ -4,7 +4,6 @@ Imports torch only for a trial that asks for a GPU or starts on this machine.
 """
 
 from __future__ import annotations
-from minrl.core.former import hint
 
 import logging
 from collections.abc import Callable
@@ -12,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core.errors import ConfigError
+from minrl.core.former import hint
 from minrl.trainer.algorithm.advantage import NO_SCORES
 from minrl.trainer.config import ModelConfig, TrialConfig, is_given
 from minrl.trainer.config.choices import GeneratorBackend, Reward

@@ -115,7 +115,8 @@ def test_failures_of_the_judge_change_no_reward(judge: Counter[str], monkeypatch
 
 @pytest.mark.long
 def test_a_trial_trains_on_the_weighted_rewards(minrl: Minrl, tmp_path: Path, tiny_overrides: list[str]) -> None:
-    code = "async def long(response):\n    return len(response)\n\ndef step(response, trainer_state):\n    return trainer_state.global_step"
+    code = "async def long(response):\n    return len(response)\n"
+    code += "def step(response, trainer_state):\n    return trainer_state.global_step"
     (tmp_path / "mine.py").write_text(code)
     settings = ["algorithm=grpo", "task.reward=mine.py:long,mine.py:step", "task.reward_weights=[0.5,2]"]
     result = minrl("train", *settings, *tiny_overrides, "model.base.skill_steps=2", "--offline")

@@ -93,7 +93,9 @@ def test_trls_form_gets_texts_for_texts() -> None:
 
 @pytest.mark.parametrize("kind", ["def", "async def"])
 def test_verls_form_gets_one_response_and_its_parameters(kind: str) -> None:
-    found = calls("data_source, solution_str, ground_truth, extra_info, bonus", "1", VERL, "task.reward_params.bonus=2", kind=kind)
+    found = calls(
+        "data_source, solution_str, ground_truth, extra_info, bonus", "1", VERL, "task.reward_params.bonus=2", kind=kind
+    )
     info = {"i": 1, "num_turns": 2, "rollout_reward_scores": {}}
     same = {"data_source": "sums", "ground_truth": {"sum": 7}, "extra_info": info, "bonus": 2}
     assert found == [{"solution_str": text, **same} for text in ("7", "eight")]
@@ -114,7 +116,11 @@ def test_a_function_that_changes_its_arguments_changes_no_row() -> None:
     ["[True, False]", "numpy.array([1, 0])", "torch.tensor([[1.0], [0.0]])", "[numpy.bool_(1), numpy.float32(0)]"],
 )
 def test_the_numbers_of_numpy_and_torch_are_numbers(result: str) -> None:
-    group = graded(configured(f"import {result.strip('[').partition('.')[0] if '.' in result else 'os'}\nf = lambda completions: {result}"))
+    group = graded(
+        configured(
+            f"import {result.strip('[').partition('.')[0] if '.' in result else 'os'}\nf = lambda completions: {result}"
+        )
+    )
     assert (group.scores, group.verdicts) == ((1.0, 0.0), (Verdict.correct, Verdict.wrong))
     assert {type(score) for score in group.scores or ()} == {float}
 
@@ -138,7 +144,13 @@ def test_several_functions_add_up_with_weights_and_may_abstain() -> None:
     group = graded(config, ["7", "?", "eighteen"])
     assert group.scores == (2 - 0.5, 0, 2 - 0.5)
     assert group.verdicts == (Verdict.correct, Verdict.unparsable, Verdict.wrong)
-    assert mean_scores([group]) == {"score": 1.5, "score_right": 0.5, "score_Long": 8, "score_constant": 0.5, "score_calls": 3}
+    assert mean_scores([group]) == {
+        "score": 1.5,
+        "score_right": 0.5,
+        "score_Long": 8,
+        "score_constant": 0.5,
+        "score_calls": 3,
+    }
 
 
 def test_the_score_is_trained_on_and_unscored_responses_are_in_no_baseline() -> None:
@@ -167,7 +179,7 @@ def test_acc_decides_what_is_correct_unless_a_setting_does(settings: list[str], 
         ("def f(response):\n    exec('import sys; sys.exit(0)')", r"SystemExit \(0\) .* mine.py line 2"),
         ("async def f(completions):\n    raise SystemExit", "SystemExit at mine.py line 2"),
         ("def f(response):\n    raise SystemExit\nf.threaded = True", "SystemExit"),
-        ("import asyncio\nasync def g():\n    raise SystemExit\nasync def f(response):\n    await asyncio.gather(g())", "SystemExit"),
+        ("from asyncio import gather\nasync def g(): raise SystemExit\nasync def f(response): await gather(g())", "SystemExit"),
         ("import asyncio\nasync def f(response):\n    raise asyncio.CancelledError", "CancelledError"),
         ("def f(response):\n    raise BaseException('a\\nb')", r"BaseException \(a b\)"),
         ("f = lambda completions: [completions[0][0]['content']]", "task.params.chat=true"),
@@ -240,7 +252,9 @@ def test_a_text_with_a_chat_template_does_not_get_a_second_one() -> None:
     row = {"prompt": "<|im_start|>user\nHi<|im_end|>\n"}
     with pytest.raises(ConfigError, match=r"task\.params\.chat=false"):
         graded(configured("f = lambda response: 1", row=row))
-    assert graded(configured("f = lambda response: 1", "task.params.chat=false", row=row)).problem.prompt == row["prompt"]
+    assert (
+        graded(configured("f = lambda response: 1", "task.params.chat=false", row=row)).problem.prompt == row["prompt"]
+    )
 
 
 def test_a_function_grades_the_problems_of_another_task() -> None:
@@ -254,7 +268,10 @@ def test_a_function_grades_the_problems_of_another_task() -> None:
 def test_a_file_may_have_any_name_and_import_its_neighbours(file: str) -> None:
     is_package = file.startswith("package")
     write(f"{Path(file).parent}/{'__init__' if is_package else 'next_to_it'}.py", "HALF = 0.5")
-    write(file, f"import math\nfrom {'.' if is_package else 'next_to_it'} import HALF\nf = lambda response: math.sqrt(4) * HALF")
+    write(
+        file,
+        f"import math\nfrom {'.' if is_package else 'next_to_it'} import HALF\nf = lambda response: math.e // 1 * HALF",
+    )
     assert graded(configured("", name=f"{file}:f")).scores == (1, 1)
 
 
