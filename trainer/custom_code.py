@@ -233,18 +233,21 @@ def is_failure(error: BaseException) -> bool:
     return not any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
-def failure(who: str, error: BaseException, hint: str, at: str = "") -> ConfigError:
-    """One line about an error of custom code: what was raised, in which line of the user's files, and what to do."""
+def place_of(error: BaseException) -> str:
+    """The last line in the user's files before an error: ``rewards.py line 3``."""
     frames = traceback.extract_tb(error.__traceback__)
     others = ("<", str(OWN), sys.prefix, sys.base_prefix)
     last = ([each for each in frames if each.filename in _loaded or not each.filename.startswith(others)] or frames)[-1]
+    return f"{Path(last.filename).name} line {last.lineno}"
+
+
+def failure(who: str, error: BaseException, hint: str, at: str = "") -> ConfigError:
+    """One line about an error of custom code: what was raised, where, and what to do."""
     said = shorten(str(error), LONGEST, placeholder=" ...")
     if isinstance(error, SystemExit):
         hint = "custom code must not exit; run generated code in another process, or catch SystemExit"
-    return ConfigError(
-        f"{who} raised {type(error).__name__}{f' ({said})' if said else ''} "
-        f"at {at and f'{at}, '}{Path(last.filename).name} line {last.lineno}: {hint}"
-    )
+    where = ", ".join(filter(None, [at, place_of(error)]))
+    return ConfigError(f"{who} raised {type(error).__name__}{f' ({said})' if said else ''} at {where}: {hint}")
 
 
 @contextmanager

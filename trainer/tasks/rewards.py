@@ -72,7 +72,7 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
             label = _label(function) if is_list else name.partition(":")[2]
             given = f"task.reward={name}{f' ({label})' if is_list else ''}"
             if inspect.isclass(function) or not callable(function):
-                raise ConfigError(f"{given} must be a function or a list of functions, not {shortened(repr(function))}")
+                raise ConfigError(f"{given} must be a function or a list of them, not {shortened(repr(function))}")
             taken, number = {SCORE, *(each.name for each in found)}, len(found) + 1
             found.append(RewardFunction(given, f"{label}_{number}" if label in taken else label, function))
     weights = config.reward_weights
@@ -167,7 +167,7 @@ def _as_list(function: RewardFunction, returned: Any, count: int) -> list[Any]:
     is_list = (isinstance(returned, Sequence) and not isinstance(returned, str)) or getattr(returned, "ndim", 0) > 0
     if not is_list:
         raise ConfigError(
-            f"{function.given} returned {shortened(repr(returned))}: return a list, one number for each response"
+            f"{function.given} returned {shortened(repr(returned))}: return a list with a number per response"
         )
     if len(returned) != count:
         raise ConfigError(

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.custom_code import failure
+from minrl.trainer.custom_code import failure, place_of
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 from minrl.trainer.tasks import BatchVerifier, GradingTask, Task
 from minrl.trainer.tasks.rewards import TrainerState, grade
@@ -104,10 +104,12 @@ def _verify_all(task: BatchVerifier, pairs: Sequence[tuple[Problem, str]], confi
     try:
         [found] = results(task.verify_all, [([pairs], {})], config)
     except FailedCallError as failed:
-        hint = "return a result for every response"
-        if isinstance(failed.error, TypeError) and "NoneType" in str(failed.error):  # TRL's functions may return None
-            hint = "it met a reward of None; return a number for every response, e.g. 0.0"
-        raise failure(who, failed.error, hint) from failed.error
+        error = failed.error
+        if isinstance(error, TypeError) and "NoneType" in str(error):  # TRL's functions may return None
+            raise ConfigError(
+                f"{who} met a reward of None ({place_of(error)}: {error}): return a number for every response, e.g. 0.0"
+            ) from error
+        raise failure(who, error, "return a result for every response") from error
     if not hasattr(found, "__len__"):
         raise ConfigError(f"{who} returned {shortened(repr(found))}: return a list with one result for each response")
     if len(found) != len(pairs):
