@@ -30,6 +30,7 @@ from minrl.core.signals import REQUESTS
 BESIDE = "MINRL_BESIDE"  # an environment variable, so that child processes inherit it
 LONGEST = 400  # characters of an error's own text
 _RELATIVE_IMPORT = re.compile(rb"^\s*from\s+\.", re.MULTILINE)
+_IMPORT = re.compile(r"^\s*(?:from|import)\s+(\w+)", re.MULTILINE)
 
 _loaded: set[str] = set()  # the files of all custom modules that settings have named
 
@@ -182,12 +183,19 @@ def _named_file(given: str, path: str) -> Path:
 
 
 def _import_file(path: str, file: Path) -> ModuleType:
-    """Imports a file once. It can import the modules next to it, and hides no other module, even as ``math.py``."""
+    """Imports a file once. It can import the modules next to it, and hides no other module, even as ``math.py``.
+
+    Raises ImportError if it would get a module from another of the user's folders, which the trial's id would miss.
+    """
     name = import_name(path, file)
     root = import_root(name, file)
     if str(root) not in sys.path:
         sys.path.append(str(root))
     importlib.invalidate_caches()
+    for each in _IMPORT.findall(file.read_text(errors="replace")):
+        other = elsewhere(each, root) if module_file(each, root) else None
+        if other is not None and os.path.isabs(other) and not other.startswith((sys.prefix, sys.base_prefix)):
+            raise ImportError(f"{each} next to it is hidden by {other}: give one of them another name")
     hidden_by = elsewhere(name.partition(".")[0], root)
     if hidden_by is None:
         return importlib.import_module(name)
