@@ -19,11 +19,12 @@ from ray.job_submission import JobDetails, JobStatus, JobSubmissionClient
 from rich.console import Console
 
 from minrl.core.errors import ConfigError, MachineError, nearest
+from minrl.core.files import is_module_name
 from minrl.core.moved import OWN, PACKAGES
 from minrl.sweeps.clusters.checks import check_reachable
 from minrl.sweeps.spec import SweepSpec
 from minrl.trainer.config.program import scripts
-from minrl.trainer.custom_code import module_file
+from minrl.trainer.custom_code import is_file_name, module_file
 from minrl.trainer.record.environment import COMMIT, git_state
 
 FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
@@ -130,7 +131,7 @@ def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
             elif (each / "__init__.py").is_file():
                 shutil.copytree(each, Path(folder, each.name), ignore=shutil.ignore_patterns("__pycache__"))
         for name in (name.partition(":")[0] for name in spec.code_names if file):
-            code = module_file(name, spec.folder)
+            code = module_file(name, spec.folder) if is_file_name(name) or is_module_name(name) else None
             if code is not None and (inside := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
                 for each in code.parent.rglob("*.py"):
                     copy = Path(folder, inside, each.relative_to(code.parent))

@@ -28,6 +28,7 @@ from minrl.trainer.policy.prompts import encode_prompts
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.tasks import Task, load_task
 from minrl.trainer.tasks.overlap import overlap
+from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import fixed_sample
 from minrl.trainer.tasks.verify import close
 
@@ -108,6 +109,7 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     check_installed(config)
     subjects = [replace(each, template_kwargs=config.model.chat_template_kwargs) for each in subjects]
     task = load_task(config.task)
+    check_reward(task, config.task)
     heldout = task.heldout()
     problems = fixed_sample(heldout, asked.problems)
     if not problems:

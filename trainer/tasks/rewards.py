@@ -57,8 +57,8 @@ def check_reward(task: Task, config: TaskConfig) -> None:
             )
     if len(functions) > 1 and config.correct_by is None:
         hint(
-            f"a response counts as correct if the sum of all rewards is at least {config.correct_from:g}: "
-            f"task.correct_by={functions[0].name} lets one function decide"
+            f"a response counts as correct if its `acc`, or else the sum of its rewards, is at least "
+            f"{config.correct_from:g}: task.correct_by=NAME lets one function decide"
         )
 
 
@@ -75,11 +75,9 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
                 raise ConfigError(f"{given} must be a function or a list of them, not {shortened(repr(function))}")
             taken, number = {SCORE, *(each.name for each in found)}, len(found) + 1
             found.append(RewardFunction(given, f"{label}_{number}" if label in taken else label, function))
-    weights = config.reward_weights
+    weights, names = config.reward_weights, ", ".join(each.name for each in found)
     if weights is not None and (len(weights) != len(found) or not all(map(is_finite, weights))):
-        raise ConfigError(
-            f"task.reward_weights={weights} must have one finite number for each of {', '.join(each.name for each in found)}"
-        )
+        raise ConfigError(f"task.reward_weights={weights} must have one finite number for each of {names}")
     for key in config.reward_params:
         if not any(each.takes_any or key in each.named for each in found):
             known = [name for each in found for name in each.named]
@@ -182,13 +180,12 @@ def _result(function: RewardFunction, returned: Any, problem: Problem, logged: M
     score = others.pop(SCORE)
     if score is not None and not is_finite(score):
         raise ConfigError(
-            f"{function.given} returned {shortened(repr(returned))} for problem {problem.id!r}: return a finite number, "
-            "a dict with one under 'score', or None to abstain"
+            f"{function.given} returned {shortened(repr(returned))} for problem {problem.id!r}: return a "
+            "finite number, a dict with one under 'score', or None to abstain"
         )
     numbers = {str(key): number for key, value in others.items() if is_finite(number := as_number(value))}
-    for key in others.keys() - numbers.keys():
-        if others[key] is not None:
-            hint(f"{function.given} logs {key!r}, which is not recorded where it is not a finite number")
+    if texts := [str(key) for key, value in others.items() if str(key) not in numbers and value is not None]:
+        hint(f"only finite numbers are recorded, so not {', '.join(texts)} of {function.given}")
     return None if score is None else as_number(score), numbers
 
 

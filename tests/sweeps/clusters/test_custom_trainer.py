@@ -33,3 +33,15 @@ def test_the_job_brings_the_scripts_that_the_command_names(file: Path) -> None:
 
     with _job_package(load_spec(file), file) as folder:
         assert Path(folder, "bin", "train.sh").read_text() == "exit 0"
+
+
+def test_a_job_has_the_folder_of_a_reward_function(tmp_path: Path) -> None:
+    from minrl.sweeps.clusters.jobs import _job_package  # here, as it imports Ray
+
+    (tmp_path / "my-code").mkdir()
+    for name in ("reward.py", "helper.py", "data.csv"):
+        (tmp_path / "my-code" / name).touch()
+    file = tmp_path / "sweep.yaml"
+    file.write_text("name: s\nscale: tiny\nvariants: {a: ['task.reward=my-code/reward.py:f']}\nseeds: [0]\n")
+    with _job_package(load_spec(file), file) as folder:
+        assert {each.name for each in Path(folder, "my-code").iterdir()} == {"reward.py", "helper.py"}

@@ -15,6 +15,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.seeds import derive
+from minrl.trainer.algorithm.advantage import assign
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.parts import Parts
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
@@ -115,3 +116,15 @@ def test_a_variant_that_does_not_ask_for_it_samples_nothing_more(configured: Com
     dropping = configured("algorithm.rejected=drop", "algorithm.resample_rounds=null")
     assert lab.resample(1, dropping)[1] == Resampled()
     assert (lab.asked, lab.phases) == ([], [])
+
+
+def test_dynamic_sampling_and_advantages_see_the_same_random_rewards(configured: Compose) -> None:
+    config, replaced = configured("algorithm.random_reward=0.5"), 0
+    for step in range(1, 7):
+        groups, found = Lab().resample(step, config)
+        credits = assign([*groups, *found.groups], config.algorithm, derive(config.seed, "assign", step))
+        rejected = [place for place, credit in enumerate(credits[: len(groups)]) if not any(credit.kept)]
+        assert list(found.places) == rejected[: len(found.groups)]
+        assert all(min(credit.rewards) < max(credit.rewards) for credit in credits[len(groups) :])
+        replaced += sum(group.all_wrong for group in found.groups)
+    assert replaced > 0

@@ -19,10 +19,11 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code import BESIDE, custom_errors
 from minrl.trainer.record import task_sources
 from minrl.trainer.record.identity import ids_of
-from minrl.trainer.rollout import Group, Rollout, Verdict
+from minrl.trainer.rollout import Group, Rollout, Turn, Verdict
 from minrl.trainer.tasks import load_task
 from minrl.trainer.tasks.accuracy import mean_scores
 from minrl.trainer.tasks.permission import check_code
+from minrl.trainer.tasks.prepared import PreparedProblem, write_prepared
 from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.verify import TrainerState, verify
 
@@ -273,6 +274,22 @@ def test_a_file_may_have_any_name_and_import_its_neighbours(file: str) -> None:
         f"import math\nfrom {'.' if is_package else 'next_to_it'} import HALF\nf = lambda response: math.e // 1 * HALF",
     )
     assert graded(configured("", name=f"{file}:f")).scores == (1, 1)
+
+
+def test_a_file_does_not_get_the_neighbour_of_another_one() -> None:
+    for number, version in enumerate(("old", "new")):
+        write(f"{version}/helper.py", f"X = {number}")
+        write(f"{version}/reward.py", "from helper import X\nf = lambda response: X")
+    with pytest.raises(ConfigError, match="helper next to it is hidden by"):
+        graded(configured("", name="old/reward.py:f,new/reward.py:f"))
+
+
+def test_a_prepared_set_gives_its_turns_and_answers() -> None:
+    turns = (Turn("user", "Hi"), Turn("assistant", "Hello"))
+    Path("set").mkdir()
+    write_prepared(Path("set"), [PreparedProblem("p", "3+4?", "7", "mine", "easy", turns=turns)], {})
+    code = "f = lambda prompt, response, answer: len(prompt) * (response == answer)"
+    assert graded(configured(code, "task.params.eval.set=set")).scores == (3, 0)
 
 
 def test_the_id_follows_code_parameters_and_data_but_not_their_place() -> None:
