@@ -14,6 +14,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError, nearest
 from minrl.core.values import settings
 from minrl.sweeps.plan import PLAN_FILE, read_plan
+from minrl.trainer.display.no_signal import trial_warnings
 from minrl.trainer.display.progress import held_out_accuracy
 from minrl.trainer.record.continuing import has_more_steps
 from minrl.trainer.record.directory import DIED, PROGRAM, State, Status, TrialRecord
@@ -50,6 +51,7 @@ class TrialRow:
     doing: the current activity of a running trial within a step.
     died: how often the trial's process has died and another one has resumed it.
     ended_at: the last step of a trial that was done, if the sweep now has more steps.
+    warnings: why the trial has no signal to learn from (`trainer.display.no_signal`).
     """
 
     variant: str
@@ -68,6 +70,7 @@ class TrialRow:
     doing: str | None = None
     died: int = 0
     ended_at: int | None = None
+    warnings: tuple[str, ...] = ()
 
     @property
     def label(self) -> str:
@@ -214,6 +217,7 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         doing=doing(record.path) if standing is TrialState.running else None,
         died=(environment or {}).get(DIED, 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
+        warnings=trial_warnings(record, status) if status else (),
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.cautions import cautions
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.effect import UNREAD_BY_TRAIN, note_unread, unread_in
+from minrl.trainer.display.no_signal import trial_warnings
 from minrl.trainer.display.progress import reached, shown_base_training, shown_progress
 from minrl.trainer.record.base import kept_base
 from minrl.trainer.record.continuing import begun_before, has_more_steps
@@ -67,11 +69,11 @@ def _train_rest(
     repair(record, config, identity)
     status = record.status()
     if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
+        _warn(trial_warnings(record, status), set())
         print("already ", end="")
         _conclude(status, record, runs_dir)
         return 0
-    for line in cautions(config):
-        print(f"warning: {line}", file=sys.stderr)
+    _warn(cautions(config), set())
     otherwise = computed_otherwise(record.environment()) if record.exists else None
     if otherwise is not None:
         print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
@@ -105,6 +107,7 @@ def _train(
         ensure_base(config, runs_dir / ".bases", on_step, base)
     stop = StopSignals()
     stop.install()
+    warned: set[str] = set()
     with shown_progress(open_console()) as show:
         run = run_owned(
             *(config, identity, record.path, runs_dir / ".bases", tracking),
@@ -115,6 +118,7 @@ def _train(
         try:
             for status in run:
                 show(status)
+                _warn(trial_warnings(record, status), warned)
                 if stop.number and not status.state.final:
                     run.close()
                     break
@@ -131,6 +135,14 @@ def _train(
         return 0
     print(f"stopped after step {status.step} of {status.steps}; run the same command again to resume")
     return stop.exit_code or 0
+
+
+def _warn(lines: Iterable[str], warned: set[str]) -> None:
+    """Prints the warnings that are not in `warned`, and adds them."""
+    for line in lines:
+        if line not in warned:
+            warned.add(line)
+            print(f"warning: {line}", file=sys.stderr, flush=True)
 
 
 def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:

@@ -27,6 +27,8 @@ from minrl.dashboards.documents.overview import seen_against
 from minrl.dashboards.documents.result import next_step, states, with_mark
 from minrl.dashboards.documents.result import rows as answer_rows
 from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.sweeps.progress.logged_warnings import logged_warnings
+from minrl.sweeps.progress.table import with_trials
 
 TESTED = ("supported", "contradicted", "no relevant difference", "does not fully hold", "undecided")
 
@@ -133,6 +135,10 @@ def _names(runs: Runs) -> dict[str, str]:
 
 
 def _warnings(seen: Snapshot) -> Iterator[str]:
+    warned = logged_warnings(seen.runs)
+    trials = seen.runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
+    named = with_trials((f"{point}, seed {seed}", warned.get(run_id, ())) for run_id, point, seed in trials)
+    yield from (f"{names}: {warning}." for warning, names in named.items())
     yield from (f"{line}." for runs in seen.sources if (line := incomplete(runs)))
     if seen.runs.runs["code_hash"].nunique() > 1:
         yield "The runs were made by different versions of the trainer: a difference may come from the code."

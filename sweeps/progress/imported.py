@@ -9,6 +9,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.completeness import completeness
 from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.logged_warnings import logged_warnings
 
 
 def rows_of(study: Path) -> list[TrialRow]:
@@ -26,6 +27,7 @@ def archived_rows(runs: Runs) -> list[TrialRow]:
         metrics.setdefault(trial_ids[run_id], {})[str(key)] = float(value)
     trials = completeness(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
     longest = int(trials["step"].max())  # stands in for the planned steps of other trainers
+    warnings = {trial_ids[run_id]: tuple(lines) for run_id, lines in logged_warnings(runs).items()}
     return [
         TrialRow(
             variant=str(trial["variant"]),
@@ -38,6 +40,7 @@ def archived_rows(runs: Runs) -> list[TrialRow]:
             steps=int(trial["steps"]) or longest,
             metrics=metrics.get(trial["trial_id"], {}),
             reason=None if trial["reason"] in ("", trial["standing"]) else trial["reason"],
+            warnings=warnings.get(trial["trial_id"], ()),
         )
         for trial in trials.to_dict("records")
     ]

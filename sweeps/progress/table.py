@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import statistics
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rich.console import Console
@@ -196,6 +196,21 @@ def _why(row: TrialRow) -> str:
     return f"step {row.progress}" + (f", {row.reason}" if row.reason else "")
 
 
+def warning_lines(rows: Sequence[TrialRow]) -> dict[str, Text]:
+    """One line for each distinct warning, with the trials that have it."""
+    found = with_trials((row.name, row.warnings) for row in rows)
+    return {warning: Text(f"warning: {names}: {warning}", "yellow") for warning, names in found.items()}
+
+
+def with_trials(warnings: Iterable[tuple[str, Sequence[str]]]) -> dict[str, str]:
+    """From the name and the warnings of each trial: each warning, with ``grpo, seed 0; grpo, seed 1 and 4 more``."""
+    names: dict[str, list[str]] = {}
+    for name, lines in warnings:
+        for line in lines:
+            names.setdefault(line, []).append(name)
+    return {line: few(found, 2, "; ") for line, found in names.items()}
+
+
 def print_details(rows: Sequence[TrialRow], console: Console) -> None:
-    for line in details(rows):
+    for line in (*details(rows), *warning_lines(rows).values()):
         console.print(line, soft_wrap=True)

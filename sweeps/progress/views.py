@@ -16,12 +16,11 @@ from minrl.core.durations import duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed, write_sealed
 from minrl.sweeps.ledger import ENDED, TrialRow, TrialState
-from minrl.sweeps.program.plan import OUTPUT
 from minrl.sweeps.progress.late import SHOWN
 from minrl.sweeps.progress.matrix import matrix, metric, share_done
 from minrl.sweeps.progress.pace import time_left
-from minrl.sweeps.progress.table import details, headline
-from minrl.trainer.display.progress import cut_off, held_out_accuracy
+from minrl.sweeps.progress.table import details, headline, warning_lines
+from minrl.trainer.display.progress import held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
 DETAILS = 5  # maximum number of details in a live display
@@ -54,6 +53,7 @@ class SweepProgress:
         self._done_before = done_before
         self._rows: list[TrialRow] = []
         self._read_at = -1.0
+        self._warned: set[str] = set()
 
     def note(self, sweep_dir: Path) -> None:
         """Stores the arguments for `noted`, so that other processes show the same remaining time."""
@@ -70,6 +70,13 @@ class SweepProgress:
     def begun(self) -> bool:
         """Whether any trial has reported progress since this submission started."""
         return bool(self._begun(self.rows()))
+
+    def new_warnings(self) -> list[Text]:
+        """The warnings that no earlier call has returned."""
+        lines = warning_lines(self.rows())
+        new = [line for warning, line in lines.items() if warning not in self._warned]
+        self._warned.update(lines)
+        return new
 
     def headline(self) -> str:
         """How many trials and steps are done, and how much time is left."""
@@ -116,11 +123,14 @@ class LiveView:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._live.stop()
+        self._following.rows(now=True)
+        _warn(self._console, self._following)
 
     def tick(self, doing: str = "") -> None:
         if _kind(doing) != _kind(self._doing):
             self._since = time.monotonic()
         self._doing = doing
+        _warn(self._console, self._following)
 
     def notice(self, text: str) -> None:
         self._console.print(text)
@@ -155,6 +165,7 @@ class PlainView:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._tell_ended(self._following.rows(now=True))
+        _warn(self._console, self._following)
 
     def tick(self, doing: str = "") -> None:
         """Prints immediately what all trials are waiting for. Its progress is part of the next summary."""
@@ -162,6 +173,7 @@ class PlainView:
             self.notice(_kind(doing))
         self._doing = doing
         self._tell_ended(self._following.rows())
+        _warn(self._console, self._following)
         if time.monotonic() - self._summed_up_at >= SUMMARY_EVERY_S:
             self._summed_up_at = time.monotonic()
             self.notice(" · ".join(filter(None, (self._following.headline(), doing, self._following.of))))
@@ -192,6 +204,11 @@ def watch(console: Console, following: SweepProgress, runs: Callable[[], bool]) 
             time.sleep(1.0)
 
 
+def _warn(console: Console, following: SweepProgress) -> None:
+    for line in following.new_warnings():
+        console.print(line, soft_wrap=True)
+
+
 def _kind(doing: str) -> str:
     """The activity without its progress."""
     return doing.partition(":")[0]
@@ -202,7 +219,6 @@ def _ended_line(row: TrialRow) -> str:
     held_out = metric(held_out_accuracy(row.metrics))
     accuracy = f"held-out accuracy {held_out}" if held_out else f"training accuracy {trained}"
     known = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
-    advice = cut_off(row.metrics, is_own=not (row.path / OUTPUT).is_dir())
-    numbers = [accuracy, *(f"{name} {value}" for name, value in known.items() if value), *advice]
+    numbers = [accuracy, *(f"{name} {value}" for name, value in known.items() if value)]
     found = ", ".join(numbers) if trained or held_out else "no steps"
     return f"{row.name}: {row.standing} at step {row.progress}, {row.reason or found}"

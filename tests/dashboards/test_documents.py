@@ -17,6 +17,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import DOCUMENTS, answer
 from minrl.dashboards.documents.board import alarms
+from minrl.trainer.display.no_signal import no_signal
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.documents.settings import packages
 from minrl.sweeps.plan import describe, expand, write_plan
@@ -169,10 +170,17 @@ def test_what_there_is_not_is_one_line(shown: Session, name: str, asked: dict[st
 # --- alarms -----------------------------------------------------------------------------------------------------------
 
 
+CUT_OFF = "response_length/clip_ratio"
+
+
 def runs_with(**histories: list[float]) -> Runs:
     """One run, whose metrics are named with a dot for the slash."""
-    rows = [("r", key.replace("__", "/"), value) for key, values in histories.items() for value in values]
-    metrics = pd.DataFrame(rows, columns=["run_id", "key", "value"])
+    rows = [
+        ("r", key.replace("__", "/"), step, value)
+        for key, values in histories.items()
+        for step, value in enumerate(values)
+    ]
+    metrics = pd.DataFrame(rows, columns=["run_id", "key", "step", "value"])
     return Runs("s", pd.DataFrame({"run_id": ["r"], "trial_id": ["t"]}), metrics, (), ())
 
 
@@ -180,9 +188,7 @@ def runs_with(**histories: list[float]) -> Runs:
     ("histories", "told"),
     [
         ({"rollout__entropy": [0.3] * 40, "batch__kept_frac": [0.0, 0.5, 0.0, 0.0, 0.0]}, None),
-        ({"batch__kept_frac": [0.5, *[0.0] * 5]}, "nothing to train on for 5 steps"),
         ({"actor__grad_norm": [1.0, float("nan")]}, "actor/grad_norm is not finite"),
-        ({"response_length__clip_ratio": [0.0, *[0.75] * 5]}, "75% of responses are cut off"),
         ({"rollout__entropy": [0.2] * 20 + [1.0] * 5}, "entropy jumped from 0.2 to 1 nats"),
         ({"rollout__kl_k1": [0.001] * 20 + [0.04] * 5}, None),
         ({"rollout__kl_k1": [0.1] * 20 + [0.1, 0.1, 0.1, 9.0, 9.0]}, None),
@@ -190,6 +196,12 @@ def runs_with(**histories: list[float]) -> Runs:
 )
 def test_an_alarm_is_what_lasts(histories: dict[str, list[float]], told: str | None) -> None:
     assert alarms(runs_with(**histories)) == ({} if told is None else {"t": [told]})
+
+
+@pytest.mark.parametrize(("key", "values"), [("batch/kept_frac", [0.5, *[0.0] * 10]), (CUT_OFF, [0.95] * 3)])
+def test_alarms_include_the_warnings_of_the_commands(key: str, values: list[float]) -> None:
+    [warning] = no_signal([{key: value} for value in values], {})
+    assert alarms(runs_with(**{key: values})) == {"t": [warning]}
 
 
 def test_what_an_archive_lacks_is_said_without_its_folder(shown: Session) -> None:

@@ -34,7 +34,8 @@ def custom_terms(inputs: LossInputs, algorithm: AlgorithmConfig) -> CustomTerms:
 def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
     """The terms that `function` returns.
 
-    A loss of shape [B] has one value per response, which each of its tokens gets.
+    A loss of shape [B] has one value per response, which each of its tokens gets. Values on padding become 0, even if
+    they are not finite. Their gradient may be NaN, but does not reach the model (`trainer.policy.logprob.to_rows`).
     """
     returned = function(inputs)
     loss, metrics = returned if isinstance(returned, tuple) and len(returned) == 2 else (returned, {})
@@ -52,9 +53,10 @@ def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
             raise ConfigError(f"{function.given}: metric {name!r} must have a value for each token or each response")
         of_tokens = value.shape == shape
         counted = inputs.mask if of_tokens else torch.ones_like(inputs.mask[:, 0])
-        totals[TOTAL + name] = (value.detach() * counted).sum()
+        totals[TOTAL + name] = (value.detach() * counted).where(counted > 0, 0.0).sum()
         totals[COUNT + name] = counted.sum()
-    return CustomTerms(loss if loss.shape == shape else loss[:, None].expand(shape), totals)
+    by_token = loss if loss.shape == shape else loss[:, None].expand(shape)
+    return CustomTerms(by_token.where(inputs.mask > 0, 0.0), totals)
 
 
 def custom_metrics(totals: Mapping[str, float]) -> dict[str, float]:

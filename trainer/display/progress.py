@@ -130,8 +130,7 @@ def step_line(status: Status, seconds_left: float | None) -> str:
     values = [f"{heading} {_value(status.metrics, key, form)}" for heading, key, form in shown]
     place = 2 if shown is SHOWN else 0
     left = [] if seconds_left is None else [f"{clock(seconds_left)} left"]
-    notes = [*_not_trained(status.metrics), *cut_off(status.metrics)]
-    parts = [*values[:place], *held_out, *values[place:], *notes, *left]
+    parts = [*values[:place], *held_out, *values[place:], *_not_trained(status.metrics), *left]
     return "  ".join([f"step {status.step}/{status.steps}", *parts])
 
 
@@ -161,7 +160,6 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
         for heading, before, after in (("", "beginning", "end"), *rows):
             yield f"{heading:17}  {before:>9}  {after:>7}"
     newest = {key: value for line in lines for key, value in line.metrics.items()}
-    yield from cut_off(newest)
     for key, accuracy in newest.items():
         if key.startswith(final := keys.final(keys.VAL_ALL, "average_at_")):
             size = (
@@ -173,13 +171,6 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
     phases = [keys.timing(phase) for phase in ("step", "evaluate", "final")]
     spent = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
     yield f"in {clock(spent)}, evaluations included"
-
-
-def cut_off(metrics: Mapping[str, float], is_own: bool = True) -> list[str]:
-    """Advice if all responses of a step were cut off, because their answers are missing. is_own: minrl trains."""
-    all_cut = metrics.get(keys.RESPONSE_LENGTH_CLIP_RATIO, 0.0) >= 1
-    setting = " (rollout.max_response_length)" if is_own else " in your trainer"
-    return [f"all responses were cut off: raise their maximum length{setting}"] if all_cut else []
 
 
 def _not_trained(metrics: Mapping[str, float]) -> list[str]:

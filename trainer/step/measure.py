@@ -19,6 +19,7 @@ from minrl.trainer.algorithm.loss import kl_terms
 from minrl.trainer.config.choices import KlLossType
 from minrl.trainer.record.samples import SampleRow
 from minrl.trainer.rollout import Group, Scores, Verdict
+from minrl.trainer.step.varied import varied_shares
 from minrl.trainer.tasks.accuracy import mean_scores
 
 Pieces = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
@@ -72,6 +73,7 @@ def measure(
         keys.GROUP_ALL_CORRECT: _mean([group.all_correct for group in groups]),
         keys.GROUP_ALL_WRONG: _mean([group.all_wrong for group in groups]),
         keys.GROUP_MIXED: _mean([group.mixed for group in groups]),
+        **varied_shares(groups, credits),
         keys.VERIFY_UNPARSABLE: _mean([verdict is Verdict.unparsable for verdict in verdicts]),
         keys.VERIFY_TIMEOUT: _mean([verdict is Verdict.timed_out for verdict in verdicts]),
         keys.RESPONSE_LENGTH_MEAN: _mean(lengths),

@@ -101,7 +101,7 @@ def check_custom(config: TrialConfig) -> None:
         return
     from minrl.trainer.algorithm.custom_check import check_functions  # here, because it brings torch
 
-    check_functions(algorithm, (config.rollout.n, config.evaluation.k))
+    check_functions(algorithm, (config.rollout.n, config.evaluation.k), config.resources.gpus > 0)
 
 
 def check_prompts(config: TrialConfig) -> None:

@@ -8,6 +8,7 @@ export const title = "Board";
 export const question = "How far are the trials, and is something wrong?";
 
 const COLUMN = 140; // pixels for a seed, and for the names
+const NAMED = 2; // trials with the same problem
 
 export async function show(place) {
   return async function update() {
@@ -24,7 +25,8 @@ function sweep({ name, submitted, seeds, rows }) {
   const cells = rows.flatMap((row) => row.cells.map((cell, at) => ({ ...cell, who: `${row.point}, seed ${seeds[at]}` })).filter((cell) => cell.standing));
   const counts = Object.entries(Object.groupBy(cells, (cell) => cell.standing)).map(([standing, found]) => `${found.length} ${standing}`);
   const left = Math.max(0, ...cells.map((cell) => cell.seconds_left ?? 0));
-  const concern = cells.flatMap((cell) => troubles(cell).map((why) => h("li", {}, h("b", {}, cell.who), `: ${why}`)));
+  const troubled = cells.flatMap((cell) => troubles(cell).map((why) => ({ why, who: cell.who })));
+  const concern = [...Map.groupBy(troubled, (each) => each.why)].map(([why, found]) => h("li", {}, h("b", {}, few(found.map((each) => each.who))), `: ${why}`));
   return h(
     "section",
     {},
@@ -36,6 +38,11 @@ function sweep({ name, submitted, seeds, rows }) {
       ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [row.point, ...row.cells.map((cell) => trial(cell))]))
       : table(["variant", `${seeds.length} seeds`], rows.map((row) => [row.point, wrapped(row.cells, seeds)])),
   );
+}
+
+/** The first trials that share a problem, and the number of the others. The table marks all of them. */
+function few(names) {
+  return names.slice(0, NAMED).join("; ") + (names.length > NAMED ? ` and ${names.length - NAMED} more` : "");
 }
 
 /** Many seeds of a variant, wrapped over several lines, because one column per seed would not fit on the page. */

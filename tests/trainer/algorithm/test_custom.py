@@ -48,7 +48,7 @@ def without_policy(batch):
     return batch.advantages * torch.ones(1, requires_grad=True)
 
 def masked_badly(batch):
-    return -batch.advantages * batch.logprobs + 0 * batch.mask.sqrt() * (batch.logprobs * batch.mask).abs().sqrt()
+    return -batch.advantages * batch.logprobs + (batch.logprobs.abs().log() * batch.mask).sum(-1, keepdim=True)
 
 def centred(batch):
     return reinforce(batch) * (batch.logprobs - batch.logprobs.mean()).detach()
@@ -113,7 +113,7 @@ def report(*overrides: str) -> str:
         "not_a_number": "returned NaN or infinity",
         "detached": "has no gradient: compute it from batch.logprobs",
         "without_policy": "has no gradient",
-        "masked_badly": "has a gradient of NaN or infinity, perhaps where batch.mask is 0",
+        "masked_badly": "returned NaN or infinity because of padding: batch.mask is 0",
         "centred": "put @compares_responses",
         "broken": "raised AttributeError in my_idea.py, line 42: 'LossInputs' object has no attribute 'nothing'",
         "logs": "metric 'ratio' must have a value for each token or each response",

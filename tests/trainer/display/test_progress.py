@@ -60,12 +60,6 @@ def test_a_step_that_trained_on_nothing_says_so() -> None:
     assert "kept" not in step_line(status(3, **{keys.BATCH_KEPT: 1.0, keys.BATCH_EMPTY_UPDATES: 0.0}), None)
 
 
-def test_responses_that_were_all_cut_off_are_reported() -> None:
-    hint = "  all responses were cut off: raise their maximum length (rollout.max_response_length)"
-    assert hint in step_line(status(3, **{keys.RESPONSE_LENGTH_CLIP_RATIO: 1.0}), None)
-    assert hint not in step_line(status(3, **{keys.RESPONSE_LENGTH_CLIP_RATIO: 0.9}), None)
-
-
 def test_a_final_evaluation_is_shown_with_its_size() -> None:
     steps = [MetricLine(0, 0, {"val/all/average_at_4": 0.25, "timing_s/evaluate": 2.0})]
     steps += [MetricLine(1, 0, {"val/all/average_at_4": 0.5, "timing_s/step": 3.0, "timing_s/evaluate": 2.0})]

@@ -64,6 +64,7 @@ def test_every_metric_by_hand() -> None:
             keys.GROUP_ALL_CORRECT: 1 / 4,
             keys.GROUP_ALL_WRONG: 2 / 4,
             keys.GROUP_MIXED: 1 / 4,
+            keys.GROUP_VARIED_REWARD: 1 / 4,
             keys.VERIFY_UNPARSABLE: 3 / 8,
             keys.VERIFY_TIMEOUT: 1 / 8,
             keys.RESPONSE_LENGTH_MEAN: 16 / 8,

@@ -1,0 +1,149 @@
+"""Pretends a second device on a CPU, to find the operations that would fail on a GPU.
+
+All tensors stay on the CPU. The storage of a tensor is marked if the tensor was moved to the pretended device, was
+created there, or was computed from marked ones. Backward passes and compiled code are not seen.
+"""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+from weakref import WeakSet
+
+import torch
+from torch import Tensor
+from torch.overrides import TorchFunctionMode
+
+NUMPY = ("numpy", "__array__")
+_MOVES = ("to", "cpu", "cuda", "type", "type_as")
+# These create a tensor on the CPU unless they get a device, even if a size or a value comes from another device.
+_FACTORIES = {"arange", "empty", "eye", "full", "linspace", "ones", "rand", "randint", "randn", "randperm", "zeros"}
+# Only the first tensor decides the device. The others are copied, or give a shape or a size.
+_FIRST_DECIDES = {
+    *("copy_", "_foreach_copy_", "new_tensor", "new_full", "new_zeros", "new_ones", "new_empty", "__set__"),
+    *("expand", "expand_as", "view", "view_as", "reshape", "reshape_as", "resize_as_", "is_same_size", "repeat"),
+    *("narrow", "select", "split", "tensor_split", "topk", "roll", "pad", "one_hot", "backward", "grad"),
+    *("_has_compatible_shallow_copy_type", "_pack_padded_sequence", "__deepcopy__"),
+}
+_JOINS = ("stack", "hstack", "vstack")  # these do not accept 0-dimensional CPU tensors
+_IN_PLACE = ("__iadd__", "__isub__", "__imul__", "__itruediv__")
+
+
+@dataclass(frozen=True)
+class Mixed:
+    """An operation that would fail, and the calls that led to it, the innermost last."""
+
+    operation: str
+    stack: traceback.StackSummary
+
+
+class SecondDevice(TorchFunctionMode):
+    """Within this context, `device` is a separate device, and `found` collects the operations that would fail there.
+
+    With ``cuda``, code that asks for the type of the device takes its path for GPUs. With ``cpu:1``, it takes the path
+    for CPUs, so it may use autocast and random generators.
+    """
+
+    def __init__(self, device: str) -> None:
+        super().__init__()
+        self.device = torch.device(device)
+        self.found: list[Mixed] = []
+        self._marked: WeakSet[torch.UntypedStorage] = WeakSet()
+
+    def __torch_function__(
+        self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
+    ) -> Any:
+        name, kwargs = getattr(func, "__name__", ""), dict(kwargs or {})
+        if name == "__get__":
+            return self._attribute(func, args[0])
+        if name in _MOVES:
+            return self._move(name, func, args, kwargs)
+        if name == "get_device" and self._holds(args[0]):
+            return self.device.index
+        tensors = list(_tensors([args, kwargs]))
+        if self._fails(name, args, kwargs, tensors):
+            self.found.append(Mixed(name, traceback.extract_stack()))
+        if name != "_parse_to" and kwargs.get("device") is not None:
+            return self._placed(func(*args, **{**kwargs, "device": "cpu"}), self._is_named(kwargs["device"]), tensors)
+        result = func(*args, **kwargs)
+        if name in _FACTORIES or (name in ("tensor", "as_tensor") and args and not isinstance(args[0], Tensor)):
+            return result
+        if any(map(self._holds, tensors[:1] if name in _FIRST_DECIDES or name == "__getitem__" else tensors)):
+            given = {id(each.untyped_storage()) for each in tensors}
+            self._marked.update(
+                each.untyped_storage() for each in _tensors(result) if id(each.untyped_storage()) not in given
+            )
+        return result
+
+    def _holds(self, tensor: Tensor) -> bool:
+        return tensor.untyped_storage() in self._marked
+
+    def _is_named(self, device: torch.device | str | int) -> bool:
+        """Whether `device` means the pretended one. A number is that of a GPU."""
+        return isinstance(device, int) or torch.device(device) == self.device or torch.device(device).type == "cuda"
+
+    def _attribute(self, getter: Any, tensor: Tensor) -> Any:
+        name, value = getattr(getter.__self__, "__name__", ""), getter(tensor)
+        if name not in ("device", "is_cuda", "is_cpu", "grad") or not self._holds(tensor):
+            return value
+        if name == "grad":
+            self._marked.update(each.untyped_storage() for each in _tensors(value))
+            return value
+        return self.device if name == "device" else name == f"is_{self.device.type}"
+
+    def _move(self, name: str, func: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
+        source, targets = args[0], [*args[1:], *kwargs.values()]
+        if name in ("cpu", "cuda"):
+            return self._placed(source, name == "cuda", [source])
+        there = self._holds(source)
+        if name == "type":  # a class such as torch.FloatTensor names the CPU, too
+            there = there and not any(isinstance(each, type) for each in targets)
+        elif targets and isinstance(targets[0], Tensor):
+            there = self._holds(targets[0])
+        elif kwargs.get("device") is not None:
+            there, kwargs = self._is_named(kwargs["device"]), {**kwargs, "device": "cpu"}
+        elif len(args) > 1 and isinstance(args[1], torch.device | str | int):
+            there, args = self._is_named(args[1]), (source, "cpu", *args[2:])
+        return self._placed(func(*args, **kwargs), there, [source])
+
+    def _placed(self, result: Any, there: bool, inputs: Sequence[Tensor]) -> Any:
+        """`result` on the pretended device, or else on the CPU. An input that changes its device is copied."""
+        if not isinstance(result, Tensor) or self._holds(result) == there:
+            return result
+        if any(result.untyped_storage() is each.untyped_storage() for each in inputs):
+            result = result.clone()
+        if there:
+            self._marked.add(result.untyped_storage())
+        return result
+
+    def _fails(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any], tensors: Sequence[Tensor]) -> bool:
+        on_cpu = [each for each in tensors if not self._holds(each)]
+        if len(on_cpu) == len(tensors):
+            return False
+        if name in NUMPY:
+            return not kwargs.get("force")
+        if not on_cpu or name in _FIRST_DECIDES or name in _FACTORIES or name in ("tensor", "as_tensor"):
+            return False
+        if name in ("__getitem__", "__setitem__", "index_put", "index_put_"):
+            return self._index_fails(*args[:3])
+        is_in_place = name in _IN_PLACE or (name.endswith("_") and not name.endswith("__"))
+        if name in _JOINS or (is_in_place and not self._holds(tensors[0])):
+            return True
+        return any(each.dim() and each.numel() for each in on_cpu)
+
+    def _index_fails(self, indexed: Tensor, index: Any = (), value: Any = None) -> bool:
+        """Indices may be on the CPU for a tensor on a GPU, but not the reverse. Assignments to slices are copies."""
+        indices, there = [each for each in _tensors(index) if each.dim()], self._holds(indexed)
+        if not there and any(map(self._holds, indices)):
+            return True
+        return bool(indices) and isinstance(value, Tensor) and value.numel() > 1 and self._holds(value) != there
+
+
+def _tensors(value: Any) -> Iterator[Tensor]:
+    if isinstance(value, Tensor):
+        yield value
+    elif isinstance(value, list | tuple | dict):
+        for each in value.values() if isinstance(value, dict) else value:
+            yield from _tensors(each)
