@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from itertools import cycle
 from pathlib import Path
 
 import pytest
 import torch
 from torch.nn.utils.rnn import pad_sequence
+from torch.utils.checkpoint import checkpoint
 
 from minrl.core import keys
 from minrl.trainer.algorithm.second_device import SecondDevice
@@ -18,6 +20,7 @@ from minrl.trainer.config.preset_files import presets
 from minrl.trainer.engines.passes import Passes
 from minrl.trainer.loop import train_step
 from minrl.trainer.parts import assemble
+from minrl.trainer.policy import logprob, rows
 from minrl.trainer.ranks.launch import LocalLauncher
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.record.directory import TrialIdentity
@@ -34,6 +37,9 @@ SMALL = ("trainer.updates_per_step=1", "rollout.prompts_per_step=4", "rollout.ma
 def second(monkeypatch: pytest.MonkeyPatch, tiny_config: Configure) -> SecondDevice:
     pretended = SecondDevice("cpu:1")
     monkeypatch.setattr(assemble, "pick_device", lambda config: pretended.device)
+    monkeypatch.setattr(rows, "_mask_pays", lambda tree: False)  # as on a GPU, which never uses this mask
+    # Backward passes see the true device, which a checkpoint would compare with the pretended one.
+    monkeypatch.setattr(logprob, "checkpoint", partial(checkpoint, determinism_check="none"))
     # Groups of each kind, whatever the toy model writes, so that every algorithm has an update.
     verdicts = cycle([Verdict.correct if each == "1" else Verdict.wrong for each in "1010000011101100"])
     monkeypatch.setattr(load_task(tiny_config().task).__class__, "verify", lambda *given: next(verdicts))
@@ -104,7 +110,7 @@ def test_a_trial_that_resumes_evaluates_and_saves(
 
 
 def test_a_tensor_that_stays_on_the_cpu_is_found(step: Step, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Passes, "_padded", lambda self, rows: pad_sequence(list(rows), batch_first=True))
+    monkeypatch.setattr(Passes, "_padded", lambda self, lines: pad_sequence(list(lines), batch_first=True))
     assert step("algorithm=grpo")[0].startswith("loss.py: sub in log_ratio = ")
 
 

@@ -27,6 +27,7 @@ _FIRST_DECIDES = {
     *("narrow", "select", "split", "tensor_split", "topk", "roll", "pad", "one_hot", "backward", "grad"),
     *("_has_compatible_shallow_copy_type", "_pack_padded_sequence", "__deepcopy__"),
 }
+_DEVICE_TYPES = (torch.device, str, int)
 _JOINS = ("stack", "hstack", "vstack")  # these do not accept 0-dimensional CPU tensors
 _IN_PLACE = ("__iadd__", "__isub__", "__imul__", "__itruediv__")
 
@@ -66,7 +67,8 @@ class SecondDevice(TorchFunctionMode):
         if self._fails(name, args, kwargs, tensors):
             self.found.append(Mixed(name, traceback.extract_stack()))
         if name != "_parse_to" and kwargs.get("device") is not None:
-            return self._placed(func(*args, **{**kwargs, "device": "cpu"}), self._is_named(kwargs["device"]), tensors)
+            there = self._is_named(kwargs["device"])
+            return self._placed(func(*args, **({**kwargs, "device": "cpu"} if there else kwargs)), there, tensors)
         result = func(*args, **kwargs)
         if name in _FACTORIES or (name in ("tensor", "as_tensor") and args and not isinstance(args[0], Tensor)):
             return result
@@ -100,12 +102,13 @@ class SecondDevice(TorchFunctionMode):
         there = self._holds(source)
         if name == "type":  # a class such as torch.FloatTensor names the CPU, too
             there = there and not any(isinstance(each, type) for each in targets)
-        elif targets and isinstance(targets[0], Tensor):
-            there = self._holds(targets[0])
-        elif kwargs.get("device") is not None:
-            there, kwargs = self._is_named(kwargs["device"]), {**kwargs, "device": "cpu"}
-        elif len(args) > 1 and isinstance(args[1], torch.device | str | int):
-            there, args = self._is_named(args[1]), (source, "cpu", *args[2:])
+        elif (like := next(_tensors(targets), None)) is not None:
+            there = self._holds(like)
+        elif (device := next((each for each in targets if type(each) in _DEVICE_TYPES), None)) is not None:
+            there = self._is_named(device)
+            if there:
+                args = [source, *("cpu" if each is device else each for each in args[1:])]
+                kwargs = {key: "cpu" if each is device else each for key, each in kwargs.items()}
         return self._placed(func(*args, **kwargs), there, [source])
 
     def _placed(self, result: Any, there: bool, inputs: Sequence[Tensor]) -> Any:
