@@ -14,7 +14,7 @@ from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.comparability import differences, studied
+from minrl.analysis.runs.comparability import differences, has_mixed_code, studied
 from minrl.analysis.runs.completeness import incomplete
 from minrl.analysis.runs.tuning import is_tuning
 from minrl.analysis.tables.benchmarks import as_text, benchmark_differences
@@ -140,7 +140,7 @@ def _warnings(seen: Snapshot) -> Iterator[str]:
     named = with_trials((f"{point}, seed {seed}", warned.get(run_id, ())) for run_id, point, seed in trials)
     yield from (f"{names}: {warning}." for warning, names in named.items())
     yield from (f"{line}." for runs in seen.sources if (line := incomplete(runs)))
-    if seen.runs.runs["code_hash"].nunique() > 1:
+    if has_mixed_code(seen.runs):
         yield "The runs were made by different versions of the trainer: a difference may come from the code."
     if found := differences(seen.runs, studied(seen.sources)):
         first, second, differing = found

@@ -56,7 +56,7 @@ GROUP_ALL_WRONG = "group/all_wrong_frac"
 GROUP_MIXED = "group/mixed_frac"
 """Share of groups with both. Methods with a group baseline, such as GRPO, learn from these only."""
 GROUP_VARIED_REWARD = "group/varied/reward"
-"""Share of groups whose responses differ in reward. With `rollout.n=1`, all responses of the step count as one group."""
+"""Share of groups whose responses differ in reward. With `rollout.n=1`, the whole step counts as one group."""
 GROUP_VARIED_SCORE = "group/varied/score"
 """The same for the score, for tasks that return scores."""
 GROUP_VARIED_PART = "group/varied/score_<part>"
@@ -140,7 +140,6 @@ VAL_ALL = "all"
 LEVEL = "level_"
 SCORE = "score"
 PART = f"{SCORE}_"  # followed by the name of a part of the score, in metrics and recorded samples
-VARIED = "group/varied/"  # followed by reward, score or score_<part>
 PROBLEMS = "problems"
 UNCLOSED_THINKING = "unclosed_thinking_frac"
 HELDOUT = {  # val/<set>/<name>
@@ -149,6 +148,7 @@ HELDOUT = {  # val/<set>/<name>
     "entropy": "As `rollout/entropy`, on the problems that `evaluation.score_problems` selects. Left out if "
     "evaluations sample in another way than training.",
     "kl_k3": "As `rollout/kl_k3`, on the same problems.",
+    UNCLOSED_THINKING: "As `verify/unclosed_thinking_frac`.",
     SCORE: "Mean score, for tasks that return scores.",
     "score_<part>": "Mean of a named part of the score, before its weight.",
 }
@@ -293,6 +293,11 @@ def parts_in(sample: Mapping[Any, Any]) -> dict[str, float]:
     """The parts of a recorded sample's score, by name. Missing ones (None or NaN) are left out."""
     named = {name.removeprefix(PART): value for name, value in sample.items() if str(name).startswith(PART)}
     return {name: value for name, value in named.items() if value is not None and value == value}
+
+
+def varied(name: str) -> str:
+    """The key for the share of groups in which ``reward``, ``score`` or ``score_<part>`` varies."""
+    return f"group/varied/{name}"
 
 
 def reward(name: str) -> str:

@@ -17,11 +17,11 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import DOCUMENTS, answer
 from minrl.dashboards.documents.board import alarms
-from minrl.trainer.display.no_signal import no_signal
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.documents.settings import packages
 from minrl.sweeps.plan import describe, expand, write_plan
 from minrl.sweeps.spec import SweepSpec
+from minrl.trainer.display.no_signal import no_signal
 
 
 @pytest.fixture(scope="module")

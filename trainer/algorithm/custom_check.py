@@ -167,7 +167,7 @@ def _mixed_devices(function: CustomFunction) -> str | None:
         return None
     batch, gpu = _batch(), SecondDevice("cuda:0")
     eager = torch.compiler.set_stance("force_eager") if "torch._dynamo" in sys.modules else nullcontext()
-    # The function has already run without an error, so an error here means that it needs more of a GPU than is pretended.
+    # The function has already run on the CPU. An error here means that it needs more of a GPU than is pretended.
     with eager, suppress(Exception), gpu:
         terms_of(function, LossInputs(*(getattr(batch, name).to(gpu.device) for name in LossInputs.__slots__)))
     if not gpu.found:

@@ -33,6 +33,7 @@ REWARD = "reward"
 NO_THINKING = "model.chat_template_kwargs.enable_thinking=false"
 _UNCLOSED, _CUT_OFF = keys.VERIFY_UNCLOSED_THINKING, keys.RESPONSE_LENGTH_CLIP_RATIO
 _FAILURES = (_UNCLOSED, _CUT_OFF, keys.VERIFY_TIMEOUT, keys.VERIFY_UNPARSABLE)  # a cause comes before its effects
+_VARIED = keys.varied("")
 _TRL_GROUPS = ("frac_reward_zero_std", "train/frac_reward_zero_std")
 _TRL_PART = re.compile(r"(?:train/)?rewards/(.+)/std")
 _VERL_SCORES = ("critic/score/min", "critic/score/max")
@@ -55,7 +56,7 @@ def no_signal(steps: Sequence[Metrics], settings: Mapping[str, Any], is_over: bo
 
 def is_read(key: str) -> bool:
     """Whether `no_signal` needs this metric."""
-    return key in _FAILURES or key in _OTHERS or key.startswith(keys.VARIED) or bool(_TRL_PART.fullmatch(key))
+    return key in _FAILURES or key in _OTHERS or key.startswith(_VARIED) or bool(_TRL_PART.fullmatch(key))
 
 
 def is_suspect(newest: Metrics) -> bool:
@@ -83,9 +84,10 @@ def _read(path: Path, step: int, is_over: bool, updated_at: float) -> tuple[str,
 
 def _varied(step: Metrics) -> dict[str, float]:
     """For the reward, the score and each of its parts, a number that is 0 if it varied in no group of the step."""
-    found = {key.removeprefix(keys.VARIED): value for key, value in step.items() if key.startswith(keys.VARIED)}
+    found = {key.removeprefix(_VARIED): value for key, value in step.items() if key.startswith(_VARIED)}
     found |= {keys.PART + match[1]: value for key, value in step.items() if (match := _TRL_PART.fullmatch(key))}
-    found |= {REWARD: 1 - step[key] for key in _TRL_GROUPS if key in step}
+    for key in step.keys() & _TRL_GROUPS:
+        found[REWARD] = 1 - step[key]
     if all(key in step for key in _VERL_SCORES):
         found[REWARD] = step[_VERL_SCORES[1]] - step[_VERL_SCORES[0]]
     return {name: value for name, value in found.items() if not math.isnan(value)}

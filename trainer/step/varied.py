@@ -21,6 +21,6 @@ def varied_shares(groups: Sequence[Group], credits: Sequence[Credit]) -> dict[st
         values[keys.GROUP_VARIED_SCORE][place] += group.scores or ()
         for parts in group.parts:
             for name, value in parts.items():
-                values[keys.VARIED + keys.score_of(name)][place].append(value)
+                values[keys.varied(keys.score_of(name))][place].append(value)
     varied = {key: [min(each) < max(each) for each in found.values() if len(each) > 1] for key, found in values.items()}
     return {key: fmean(found) for key, found in varied.items() if found}

@@ -27,6 +27,11 @@ def loss(batch):
     x, old, mask, T = batch.logprobs, batch.old_logprobs, batch.mask, batch.mask.shape[1]
     plain = -batch.advantages * (x - old).exp()
 """
+DIVIDED = """
+def divided(batch):
+    plain, logged = loss(batch)
+    return plain / batch.mask, {"seen": logged["seen"] / batch.mask, "fill": batch.mask.mean(-1)}
+"""
 LINE = len(HEAD.splitlines()) + 1
 Write = Callable[..., AlgorithmConfig]
 
@@ -59,7 +64,8 @@ def test_the_inputs_are_possible(write: Write) -> None:
     [
         "return plain * torch.tensor(0.5) + torch.where(x < -1, x, torch.tensor(0.0))",
         "return plain[torch.arange(len(x))][:, np.arange(T)]",
-        "return plain * TABLE[:T].to(x.device) * TABLE[:T].to(x) * TABLE[:T].type_as(x) * TABLE[:T].to(device=x.device)",
+        "return plain * TABLE[:T].to(x.device) * TABLE[:T].to(x) * TABLE[:T].type_as(x)",
+        "return plain * TABLE[:T].to(device=x.device) * TABLE[:T].to('cpu').to(x.device, non_blocking=True)",
         "return plain * x.new_ones(T) * x.new_tensor([1.0]) * torch.ones_like(x) * torch.full_like(x, 2)",
         "return plain * torch.ones(T, device=x.device) * torch.ones(T, device=x.device.type)",
         "return plain * torch.as_tensor(np.exp(x.detach().cpu().numpy()), device=x.device)",
@@ -157,8 +163,7 @@ def test_a_loss_that_is_nan_on_padding_trains_like_one_that_is_not(
     write: Write, decorator: str, tiny_config: Callable[..., TrialConfig], bases_dir: Path, tmp_path: Path
 ) -> None:
     """Division by the mask changes no token. On padding, it gives NaN in the loss, its gradient and the metric."""
-    write("return plain, {'seen': x}\n\n" + f"{decorator}\ndef divided(batch):\n    plain, logged = loss(batch)\n"
-          "    return plain / batch.mask, {'seen': logged['seen'] / batch.mask, 'fill': batch.mask.mean(-1)}", decorator)  # fmt: skip
+    write(f"return plain, {{'seen': x}}\n\n{decorator}{DIVIDED}", decorator)
     found = []
     for name in ("loss", "divided"):
         config = tiny_config(f"algorithm.loss=idea:{name}", "trainer.steps=2", "rollout.temperature=1.5")

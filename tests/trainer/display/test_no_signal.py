@@ -65,7 +65,8 @@ def test_the_advice_on_thinking_is_a_setting() -> None:
 
 
 @pytest.mark.parametrize(
-    ("step", "prompts", "first"), [({CUT: 1}, 4, 2), ({CUT: 1}, 8, 1), (WRONG, 4, 5), (WRONG, 32, 1), ({PART: 0}, 32, 3)]
+    ("step", "prompts", "first"),
+    [({CUT: 1}, 4, 2), ({CUT: 1}, 8, 1), (WRONG, 4, 5), (WRONG, 32, 1), ({PART: 0}, 32, 3)],
 )
 def test_a_warning_waits_for_enough_samples_or_the_end(step: dict[str, float], prompts: int, first: int) -> None:
     size: dict[str, Any] = {"rollout.prompts_per_step": prompts}
