@@ -20,7 +20,7 @@ def unlogged(metric: str, k: int | None = None) -> str | None:
     section, _, rest = metric.partition("/")
     split_set, _, measure = rest.rpartition("/")
     if section not in ("val", "final") or not split_set:
-        if metric.startswith(keys.reward(keys.PART)):
+        if metric.startswith((keys.reward(keys.PART), keys.varied(keys.PART))):
             return None
         known = in_training()
         return None if metric in known else f"no trial logs {metric!r}{nearest(metric, known)}"
