@@ -250,8 +250,8 @@ def _tried(function: CustomFunction, call: Callable[[], Found], on: str = "") ->
 
 def _place(function: CustomFunction, stack: traceback.StackSummary) -> str:
     """`` in my_idea.py, line 7``: the innermost call in custom code, which may be in a helper's file; else empty."""
-    frames = dropwhile(lambda frame: frame.filename != inspect.getfile(CustomFunction), stack)
+    frames = list(dropwhile(lambda frame: frame.filename != inspect.getfile(CustomFunction), stack))
     custom = [frame for frame in frames if not frame.filename.startswith(_NOT_CUSTOM)]
     code = getattr(inspect.unwrap(function.function), "__code__", None)
-    found = custom or [frame for frame in stack if code is not None and frame.filename == code.co_filename]
+    found = custom or [frame for frame in frames if code is not None and frame.filename == code.co_filename]
     return f" in {Path(found[-1].filename).name}, line {found[-1].lineno}" if found else ""
