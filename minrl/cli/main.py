@@ -175,8 +175,11 @@ def _restart_in_utf8() -> NoReturn:
 
 
 def _run() -> None:
+    from minrl.trainer.custom_code import custom_errors  # needs only the standard library
+
     try:
-        app(prog_name="minrl")
+        with custom_errors():
+            app(prog_name="minrl")
     except ValueError as error:
         from minrl.core.errors import ConfigError, brief  # not above: `minrl --help` needs none of the packages
 

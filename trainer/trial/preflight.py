@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core.errors import ConfigError
+from minrl.core.former import hint
 from minrl.trainer.algorithm.advantage import NO_SCORES
 from minrl.trainer.config import ModelConfig, TrialConfig, is_given
 from minrl.trainer.config.choices import GeneratorBackend, Reward
@@ -24,6 +25,7 @@ from minrl.trainer.policy.lengths import Fitting, PromptRoom, fit_prompts, promp
 from minrl.trainer.policy.prompts import check_framing, check_template_kwargs, prompt_from_files
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks import GradingTask, Task, load_task
+from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import evaluated_in_training
 
 log = logging.getLogger(__name__)
@@ -68,8 +70,11 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     if passed is not None and read in passed:
         return
     task = load_task(config.task)
-    if config.algorithm.reward is Reward.score and not isinstance(task, GradingTask):
+    if config.algorithm.reward is Reward.score and not (config.task.reward or isinstance(task, GradingTask)):
         raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES}")
+    check_reward(task, config.task)
+    if config.task.reward is not None and config.algorithm.reward is not Reward.score:
+        hint(f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward")
     if not is_given(config.model) and _needs_language_model(task):
         raise ConfigError(
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "
