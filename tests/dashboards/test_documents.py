@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -16,10 +17,11 @@ from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import DOCUMENTS, answer
-from minrl.dashboards.documents.board import alarms
+from minrl.dashboards.documents.board import _from_runs, alarms
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.documents.settings import packages
 from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.progress.imported import archived_rows
 from minrl.sweeps.spec import SweepSpec
 from minrl.trainer.display.no_signal import no_signal
 
@@ -202,6 +204,21 @@ def test_an_alarm_is_what_lasts(histories: dict[str, list[float]], told: str | N
 def test_alarms_include_the_warnings_of_the_commands(key: str, values: list[float]) -> None:
     [warning] = no_signal([{key: value} for value in values], {})
     assert alarms(runs_with(**{key: values})) == {"t": [warning]}
+
+
+def test_only_the_run_whose_responses_never_end_has_a_warning(tmp_path: Path) -> None:
+    """In its last ten steps, nearly all are cut off. Other runs recover from more than 80%."""
+    shown = Session([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
+    [runs] = shown.seen().sources
+    [row] = [row for row in archived_rows(runs) if row.warnings]
+    assert row.name == "reinforce_remove_all_wrong, seed 0"
+    assert f"{row.name}: {row.warnings[0]}." in answer(shown, "summary", {})["mind"]
+    imported = replace(
+        runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].where(runs.runs["seed"] < 0)), plan=None
+    )
+    for each in (runs, imported):
+        cells = [cell for line in _from_runs(each)["rows"] for cell in line["cells"]]
+        assert sum(row.warnings[0] in cell["alarms"] for cell in cells) == 1
 
 
 def test_what_an_archive_lacks_is_said_without_its_folder(shown: Session) -> None:

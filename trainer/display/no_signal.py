@@ -51,7 +51,7 @@ def no_signal(steps: Sequence[Metrics], settings: Mapping[str, Any], is_over: bo
     failure, constant = trial.failure(), trial.constant_reward()
     if constant is not None:
         return [failure or constant]  # all other problems follow from it
-    return [line for line in (failure, trial.nothing_kept(), *trial.constant_parts()) if line is not None]
+    return [line for line in (failure or trial.nothing_kept(), *trial.constant_parts()) if line is not None]
 
 
 def is_read(key: str) -> bool:
@@ -185,6 +185,8 @@ class _Trial:
         if key == keys.VERIFY_TIMEOUT:
             limit = "task.params.time_limit_s" if "task.params.time_limit_s" in self.settings else "task.timeout_s"
             return f"raise {limit}, or check what the task waits for"
+        if key == keys.VERIFY_UNPARSABLE and self.settings.get("task.reward"):
+            return "the reward function returns None for them. Check that it can read the responses"
         if key == _UNCLOSED or (is_cut_off and _mean(steps, _UNCLOSED) >= MOST):
             no_thinking = f"turn thinking off, for example with {NO_THINKING}"
             return f"{longer}, or {no_thinking}" if is_cut_off else f"the model ends too early, so {no_thinking}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import compress
 from statistics import fmean
 
 from minrl.core import keys
@@ -17,8 +18,9 @@ def varied_shares(groups: Sequence[Group], credits: Sequence[Credit]) -> dict[st
     values: dict[str, dict[int, list[float]]] = defaultdict(lambda: defaultdict(list))
     for number, (group, credit) in enumerate(zip(groups, credits, strict=True)):
         place = 0 if is_single else number
-        values[keys.GROUP_VARIED_REWARD][place] += credit.rewards
-        values[keys.GROUP_VARIED_SCORE][place] += group.scores or ()
+        scored = [i not in group.unscored for i in range(len(group.rollouts))]
+        values[keys.GROUP_VARIED_REWARD][place] += compress(credit.rewards, scored)
+        values[keys.GROUP_VARIED_SCORE][place] += compress(group.scores or (), scored)
         for parts in group.parts:
             for name, value in parts.items():
                 values[keys.varied(keys.score_of(name))][place].append(value)

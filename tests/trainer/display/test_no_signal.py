@@ -51,6 +51,7 @@ def warnings(steps: Sequence[Mapping[str, float]], is_over: bool = False, **sett
         ({VARIED: 0}, {}, "rollout.temperature"),
         ({**WRONG, PART: 0}, {"algorithm.reward": "score"}, "reward function"),
         ({**WRONG, keys.GROUP_VARIED_SCORE: 1}, {}, "algorithm.reward=score"),
+        ({keys.BATCH_KEPT: 0, UNPARSABLE: 1}, {"task.reward": "r.py:f"}, "None"),
         ({keys.BATCH_KEPT: 0}, {}, "threshold"),
         ({PART: 0, "group/varied/score_right": 0.5}, {}, "'format'"),
     ],
@@ -121,6 +122,8 @@ def test_variation_is_measured_within_groups_among_the_responses_with_a_value(ma
         "group/varied/score_level": 0.0,
         "group/varied/score_some": 1.0,
     }
+    abstained = [replace(make_group(2, n=3), unscored=frozenset({2}))]
+    assert varied_shares(abstained, assign(abstained, AlgorithmConfig(), 0)) == {VARIED: 0.0}
     singles = [make_group(correct, n=1) for correct in (0, 1)]
     assert varied_shares(singles, assign(singles, AlgorithmConfig(), 0)) == {VARIED: 1.0}
 
