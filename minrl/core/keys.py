@@ -55,6 +55,12 @@ GROUP_ALL_WRONG = "group/all_wrong_frac"
 """Share of groups without a correct response."""
 GROUP_MIXED = "group/mixed_frac"
 """Share of groups with both. Methods with a group baseline, such as GRPO, learn from these only."""
+GROUP_VARIED_REWARD = "group/varied/reward"
+"""Share of groups whose responses differ in reward. With `rollout.n=1`, the whole step counts as one group."""
+GROUP_VARIED_SCORE = "group/varied/score"
+"""The same for the score, for tasks that return scores."""
+GROUP_VARIED_PART = "group/varied/score_<part>"
+"""The same for a named part of the score, among the groups in which at least two responses have it."""
 VERIFY_UNPARSABLE = "verify/unparsable_frac"
 """Share of responses in which no answer was found."""
 VERIFY_UNCLOSED_THINKING = "verify/unclosed_thinking_frac"
@@ -287,6 +293,11 @@ def parts_in(sample: Mapping[Any, Any]) -> dict[str, float]:
     """The parts of a recorded sample's score, by name. Missing ones (None or NaN) are left out."""
     named = {name.removeprefix(PART): value for name, value in sample.items() if str(name).startswith(PART)}
     return {name: value for name, value in named.items() if value is not None and value == value}
+
+
+def varied(name: str) -> str:
+    """The key for the share of groups in which ``reward``, ``score`` or ``score_<part>`` varies."""
+    return f"group/varied/{name}"
 
 
 def reward(name: str) -> str:

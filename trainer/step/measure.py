@@ -19,6 +19,7 @@ from minrl.trainer.algorithm.loss import kl_terms
 from minrl.trainer.config.choices import KlLossType
 from minrl.trainer.record.samples import SampleRow, earlier_messages
 from minrl.trainer.rollout import Group, Scores, Verdict
+from minrl.trainer.step.varied import varied_shares
 from minrl.trainer.tasks.accuracy import mean_scores, unclosed_thinking
 
 Pieces = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
@@ -73,6 +74,7 @@ def measure(
         keys.GROUP_ALL_CORRECT: _mean([group.all_correct for group in groups]),
         keys.GROUP_ALL_WRONG: _mean([group.all_wrong for group in groups]),
         keys.GROUP_MIXED: _mean([group.mixed for group in groups]),
+        **varied_shares(groups, credits),
         keys.VERIFY_UNPARSABLE: _mean([verdict is Verdict.unparsable for verdict in verdicts]),
         **({} if unclosed is None else {keys.VERIFY_UNCLOSED_THINKING: unclosed}),
         keys.VERIFY_TIMEOUT: _mean([verdict is Verdict.timed_out for verdict in verdicts]),
