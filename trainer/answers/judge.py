@@ -13,7 +13,7 @@ from minrl.trainer.answers.boxed import last_boxed
 from minrl.trainer.answers.compare import same
 from minrl.trainer.answers.compare_numbers import Slack
 from minrl.trainer.answers.latex import UnreadableError
-from minrl.trainer.answers.notation import clean
+from minrl.trainer.answers.notation import clean, without_text
 from minrl.trainer.answers.quantities import in_a_sentence
 from minrl.trainer.answers.reader import read, read_reference
 from minrl.trainer.answers.readings import (
@@ -33,6 +33,10 @@ from minrl.trainer.answers.readings import (
 )
 from minrl.trainer.rollout import Verdict
 
+_WHOLE = r"(\d{1,3}(?:,\d{3}){1,9}|\d{1,30})"
+_REMAINDER = re.compile(
+    rf"(?:[a-zA-Z] ?(?:\\equiv|=) ?)?{_WHOLE}[\s(]*(?:\\[pb]?)?mod(?:ulo)?\s*(?:\{{ ?{_WHOLE} ?\}}|{_WHOLE})\s*\)?"
+)
 _WORD = re.compile(r"(?<![a-zA-Z\\{])[a-zA-Z]{4,}")  # a formula with two of these is a sentence
 MOST_WORDS = 6  # in an answer in words; longer ones are sentences, which no answer repeats exactly
 
@@ -55,7 +59,8 @@ def judge(reference: Reference, answer: str) -> Verdict:
 
 def _answers(reference: Reference, text: str) -> tuple[Reading, ...]:
     """The readings of an answer. For a word problem without any other number, the only number in its sentence."""
-    readings = _read(text, _wants_number(reference))
+    wants_number = _wants_number(reference)
+    readings = _read(_without_modulus(text) if wants_number else text, wants_number)
     number = any(isinstance(each, Quantity) for each in _references(reference.text, True))
     if reference.expects is not Expects.number or not number:
         return readings
@@ -63,6 +68,15 @@ def _answers(reference: Reference, text: str) -> tuple[Reading, ...]:
         return readings
     spoken = in_a_sentence(clean(text))
     return readings if spoken is None else (spoken,)
+
+
+def _without_modulus(text: str) -> str:
+    r"""The remainder in ``x \equiv 72 \pmod{100}``. Any other text, or a number that is not reduced, stays as it is."""
+    found = _REMAINDER.fullmatch(without_text(clean(text)).strip()) if "mod" in text else None
+    if found is None:
+        return text
+    remainder, modulus = (int(number.replace(",", "")) for number in (found[1], found[2] or found[3]))
+    return found[1] if remainder < modulus else text
 
 
 def can_judge(reference: Reference) -> bool:

@@ -19,10 +19,12 @@ _CHARACTERS = {
     "∈": r"\in ", "∅": r"\emptyset ", "ℝ": r"\mathbb{R}", "°": r"^\circ ", "º": r"^\circ ", "′": "'", "″": "''",
     "’": "'", "‘": "'", "“": '"', "”": '"', "…": r"\dots ", "⋯": r"\dots ", "，": ",", "；": ";", "：": ":",
     "（": "(", "）": ")", "【": "[", "】": "]", "。": ".", "％": "%", "＝": "=", "＋": "+", "＜": "<", "＞": ">",
+    **dict.fromkeys("«»「」„", '"'),
     "￥": "¥", "＄": "$", "－": "-", "／": "/", "．": ".",
     "⟨": r"\langle ", "⟩": r"\rangle ", "\u00a0": " ", "\u2009": " ", "\u202f": " ",
     "\u2008": " ", "\u2005": " ", "\u2006": " ", "\u200a": " ", "\u200b": "", "\ufeff": "", "\u2061": "", "\u2062": "",
     **{chr(ord("０") + digit): str(digit) for digit in range(10)},
+    **{chr(0x1D7CE + at): str(at % 10) for at in range(50)},  # digits in five mathematical fonts
 }  # fmt: skip
 _GREEK = (
     "alpha beta gamma delta epsilon zeta eta theta iota kappa lambda mu nu xi omicron pi rho  sigma tau upsilon phi "
@@ -37,10 +39,12 @@ _ROOT = re.compile(r"([√∛])\s*(\(|\d+(?:\.\d+)?|[A-Za-z])?")
 # Replaced wherever they occur, in this order.
 _REPLACED: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
     (r",\\!\s*", ","),
+    (r"\\(?:mathtt|mathnormal|emph|textnormal|textup|textsl|textsc|textmd)\s*\{", r"\\mathrm{"),
+    (r"\\mathbb\s*\{\s*(\d+)\s*\}|^\\rm\s+([\d.]+)$", r"\1\2"),
     (r"\{\s*\\(?:rm|text)\s+([^{}]*)\}|\\mathrm\s+([a-zA-Z\d])(?![a-zA-Z])", r"\\mathrm{\1\2}"),
     (r"\\(?:text|mathrm)\s*\{\s*([eixyz]|[\d.,+\-/ ]*\d|\\pi)\s*\}(?!\s*_)", r" \1 "),  # never a unit
-    (r"\\(?:large|Large|LARGE|huge|Huge|small|normalsize|bf|it)(?![a-zA-Z])", " "),
-    (r"\\(?:textcolor|color)\s*\{[a-zA-Z]+\}", " "),
+    (r"\\(?:large|Large|LARGE|huge|Huge|small|normalsize|bf|it|tt|sf)(?![a-zA-Z])", " "),
+    (r"\\(?:textcolor|colorbox|color)\s*\{#?\w+\}", " "),
     (r"\{([^{}]*?)\\over(?![a-z])([^{}]*)\}", r"\\frac{\1}{\2}"),
     (r"(?<![^{}\s])\{?([^{}\s]+)\s*\\choose(?![a-z])\s*([^{}\s]+)\}?", r"\\binom{\1}{\2}"),
     (r"_\s*\{\s*\(\s*(\d+)\s*\)\s*\}|_\s*\{\s*\\text\s*\{\s*(?:base)?\s*(\d+)\s*\}\s*\}",
@@ -110,14 +114,19 @@ _SQRT = re.compile(r"\\sqrt\s*(\[[^\[\]]*\])?\s*" + _BARE_ARGUMENT)
 _POWER_OF_BRACKET = re.compile(r"\^\s*\(")
 _SQRT_OF_BRACKET = re.compile(r"\\sqrt\s*\(")
 _E_NOTATION = re.compile(r"(?<![a-zA-Z\d.])(\d+(?:\.\d*)?|\.\d+)[eE]([+-]?\d+)(?![\d.]*[a-zA-Z{])")
-_QUOTES = ('"', "'", "`", "**", "__")
+_QUOTES = (*((quote, quote) for quote in ('"', "'", "`", "**", "*", "__")), ("``", "''"), ("`", "'"))
+_QUOTED_TEXT = re.compile(r"""\\text\s*\{\s*((?:"|``)[^{}]*(?:"|''))\s*\}""")
+_LAYOUT = re.compile(
+    r"\\begin\{(align(?:ed)?\*?|gather(?:ed)?\*?|equation\*?|split|cases|array)\}(?:\{[lcr| ]*\})?(.*)\\end\{\1\}",
+    re.DOTALL,
+)
 _AROUND = (("$$", "$$"), ("$", "$"), (r"\(", r"\)"), (r"\[", r"\]"))
 
 
 @lru_cache(maxsize=4096)  # the same text is read as an answer, as a number and as words
 def clean(text: str) -> str:
     r"""`text` in one spelling: no spacing or sizing commands, plain ASCII, ``\frac{a}{b}``, ``\text{}``, ``\$``."""
-    text = _without_frame(_ascii(text).strip())
+    text = _without_layout(_without_frame(_ascii(text).strip()))
     for pattern, replacement in _PATTERNS:
         text = pattern.sub(replacement, text)
     text = _unwrapped(text)
@@ -193,9 +202,10 @@ def _argument(text: str | None) -> str:
 
 def _without_frame(text: str) -> str:
     r"""`text` without the dollar signs around formulas. One before an amount is a currency, and stays as ``\$``."""
-    for quote in _QUOTES:
-        inner = text[len(quote) : -len(quote)]
-        if text.startswith(quote) and text.endswith(quote) and inner.strip() and quote not in inner:
+    quoted = _QUOTED_TEXT.sub(r"\1", text) if _QUOTED_TEXT.fullmatch(text) else text.removesuffix(".")
+    for left, right in _QUOTES:
+        inner = quoted[len(left) : -len(right)]
+        if quoted.startswith(left) and quoted.endswith(right) and inner.strip() and left not in inner:
             return _without_frame(inner.strip())
     text = text.rstrip(" .,;") if text.rstrip(" .,;").endswith("$") else text
     for left, right in _AROUND:
@@ -206,6 +216,18 @@ def _without_frame(text: str) -> str:
     if bare.count("$") == 1 and (amount := re.match(r"(-?\s*)\$\s*(?=[\d.])", bare)):
         return text.replace(amount[0], amount[1] + "\\$", 1)
     return re.sub(r"(?<!\\)\$", " ", text)
+
+
+def _without_layout(text: str) -> str:
+    """The content of an environment that only arranges one value or some equations. Matrices and cases stay."""
+    found = _LAYOUT.fullmatch(text)
+    if found is None:
+        return text
+    rows = [re.sub(r"&?\s*=\s*&?", " = ", row).strip(" \n,") for row in found[2].split("\\\\")]
+    rows = [row for row in rows if row]
+    if any("&" in row or (len(rows) > 1 and "=" not in row) for row in rows):
+        return text
+    return "".join(row if place == 0 or row.startswith("=") else f", {row}" for place, row in enumerate(rows))
 
 
 def _unwrapped(text: str) -> str:

@@ -30,6 +30,9 @@ NUMERAL = re.compile(
     rf"(?P<sign>[+-] ?)?(?:(?P<based>{_BASED})|(?P<mixed>{_MIXED})|(?P<fraction>{_FRACTION})|(?P<plain>{_SIGNED}))"
 )
 
+_PART = rf"(?:{_SIGNED}|[+-]? ?\( ?{_SIGNED} ?\)|\{{ ?{_SIGNED} ?\}})"
+_IN_PARTS = re.compile(rf"([+-]?) ?(?:({_PART}) ?/ ?({_PART})|\\frac\{{ ?({_PART}) ?\}}\{{ ?({_PART}) ?\}})")
+
 _BASES = {"two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "seven": 7, "eight": 8, "nine": 9, "ten": 10,
           "eleven": 11, "twelve": 12, "sixteen": 16}  # fmt: skip
 
@@ -51,6 +54,8 @@ class Numeral:
 def numeral(text: str) -> Numeral | None:
     """The number in `text`, which may be in brackets; None if it is anything else."""
     bare = _without_brackets(text.strip())
+    if not NUMERAL.fullmatch(bare) and (parts := _IN_PARTS.fullmatch(bare) or _IN_PARTS.fullmatch(text.strip())):
+        return _quotient(parts)
     if bare.startswith(("-(", "- (")) and bare.endswith(")"):
         bare = f"-{_without_brackets(bare.lstrip('- '))}"
     found = NUMERAL.fullmatch(bare)
@@ -78,6 +83,14 @@ def has_last_digit(value: Fraction) -> bool:
         while rest % prime == 0:
             rest //= prime
     return rest == 1
+
+
+def _quotient(found: re.Match[str]) -> Numeral | None:
+    """A fraction with brackets or signs in its parts: (-3)/4, 3/-4."""
+    over, under = (numeral(part) for part in found.groups()[1:] if part)
+    if over is None or under is None or under.value == 0:
+        return None
+    return Numeral(over.value / under.value * (-1 if found[1] == "-" else 1))
 
 
 def _without_brackets(text: str) -> str:

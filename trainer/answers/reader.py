@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from minrl.trainer.answers import units
 from minrl.trainer.answers.dates import is_date
-from minrl.trainer.answers.notation import split_top
+from minrl.trainer.answers.notation import group_end, split_top
 from minrl.trainer.answers.quantities import clock, quantity
 from minrl.trainer.answers.readings import (
     Both,
@@ -202,6 +202,8 @@ def _bracketed(text: str) -> Reading | None:
     builder = _SET_BUILDER.fullmatch(text)
     if builder:
         return _inner(builder[1])
+    if text.startswith("{") and group_end(text, 0) == len(text) and len(split_top(text[1:-1], _COMMA)) > 1:
+        text = rf"\{{{text[1:-1]}\}}"  # a set whose braces lack their backslashes
     if text.startswith(r"\{") and text.endswith(r"\}"):
         inside = split_top(text[2:-2], re.compile("[,;]"))
         return _several([_inner(part) for part in inside if part])

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 
 from minrl.trainer.answers import Take
-from minrl.trainer.answers.boxed import last_boxed
+from minrl.trainer.answers.boxed import PLACEHOLDER, last_boxed
 from minrl.trainer.answers.last_number import last_number
 from minrl.trainer.answers.thinking import without_thinking
 
 OPENS, CLOSES = "<answer>", "</answer>"
+_MENTION = re.compile(f"{OPENS}{PLACEHOLDER}{CLOSES}")
 # How a response continues if the model does not stop: with the next question of an exercise, or the next chat turn.
 _NEXT = re.compile(
     r"\n[ \t]{0,9}(?:#+ *|\*\*)?(?:(?:Question|Problem|Exercise|Human|User|Q)(?:\*\*)? ?:|<\|im_start\|>)"
@@ -57,6 +58,6 @@ def given(answer: str, take: Take) -> str:
 
 def _last_tagged(text: str) -> str | None:
     """The text in the last tag, which may have several lines. As with boxes, the last tag must be closed."""
-    _, opens, rest = text.rpartition(OPENS)
+    _, opens, rest = _MENTION.sub("", text).rpartition(OPENS)
     answer, closes, _ = rest.partition(CLOSES)
     return (answer.strip() or None) if opens and closes else None
