@@ -72,7 +72,7 @@ class Problem:
     - `chat`: True for a message that needs the model's chat template, after the `system` text if there is one; models
       without a template are rejected. False for plain text to continue. None for the model's template if it has one.
     - `expects`, `tolerance`: see `trainer.answers.Reference`, for an answer checker that uses them
-    - `turns`: the earlier messages of a chat, between `system` and `prompt`
+    - `turns`: the earlier messages of a chat as (role, content), between `system` and `prompt`
     - `thinking_tag`: set by samplers if the whole prompt ends with a tag such as ``<think>``, so that responses lack it
     """
 

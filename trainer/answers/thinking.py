@@ -53,6 +53,11 @@ def after_thinking(response: str) -> str | None:
     return without_thinking(response).last
 
 
+def closed(tag: str, response: str) -> str:
+    """The response to a prompt that ends with `tag`, after the closing tag if it would otherwise be all thinking."""
+    return f"{TAGS[tag]}\n\n{response}" if tag and after_thinking(tag + response) is None else response
+
+
 def has_thinking_tag(text: str) -> bool:
     return _TAG.search(text) is not None
 

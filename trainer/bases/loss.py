@@ -7,17 +7,24 @@ from collections.abc import Sequence
 import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
+from minrl.trainer.answers.thinking import closed
 from minrl.trainer.policy.collate import collate_for
 from minrl.trainer.policy.logprob import logprobs_and_entropies
-from minrl.trainer.policy.prompts import encode_prompts
+from minrl.trainer.policy.prompts import encode_prompts, with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
 
 LOGIT_CHUNK_TOKENS = 1024
 
 
 def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem, str]]) -> list[Rollout]:
-    """Encodes prompts exactly as for sampling. Each response ends with the end-of-sequence token."""
+    """Encodes prompts exactly as for sampling. Each response ends with the end-of-sequence token.
+
+    If the chat template opens the thinking and a response does not close it, the closing tag is put first.
+    """
     prompts = encode_prompts(tokenizer, [problem for problem, _ in examples])
+    if tokenizer.chat_template is not None:
+        asked = with_thinking_tags(tokenizer, [problem for problem, _ in examples], prompts)
+        examples = [(each, closed(each.thinking_tag, text)) for each, (_, text) in zip(asked, examples, strict=True)]
     said = tokenizer([response for _, response in examples], add_special_tokens=False)["input_ids"]
     return [
         Rollout(problem, 0, tuple(prompt), (*ids, tokenizer.eos_token_id), response, "stop")

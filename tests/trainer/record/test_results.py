@@ -51,7 +51,7 @@ def test_a_few_steps_give_the_recorded_numbers(
 
 
 def test_a_trial_learns_what_has_changed_since_it_was_computed() -> None:
-    first, *_, today = VERSIONS
+    first, *_, today = (version for version in VERSIONS if version.applies is None)
     assert computed_otherwise({"code_hash": today.label}) is None
     assert today.reason in (computed_otherwise({"code_hash": first.label}) or "")
     assert "between two releases" in (computed_otherwise({"code_hash": "0123456789abcdef"}) or "")

@@ -59,6 +59,7 @@ def test_rows_become_problems_of_a_chat(addition: VerifiersTask) -> None:
     train, heldout = addition.train(), addition.heldout()
     assert (len(train), len(heldout)) == (20, 5)
     assert {(problem.system, problem.chat) for problem in train} == {("Answer by a number alone.", True)}
+    assert next(addition.supervision(0))[0] in train
     assert {problem.split_set for problem in heldout} == {"eval"}
     assert {int(problem.prompt.partition(" ")[0]) // 100 for problem in heldout} == {1}
     assert {problem.difficulty for problem in train} == {"small", "train"}

@@ -40,7 +40,7 @@ REFUSED = [
     ("verifiers_lab:Opened", "has rows without a prompt"),
     ("verifiers_lab:Boxed", "needs a container: its rows have image"),
     ("verifiers_lab:Pictured", "has images in its prompts"),
-    ("verifiers_lab:FewShot", "has prompts of several messages (user, assistant, user)"),
+    ("verifiers_lab:Prefilled", "has prompts that do not end with the user's message (user, assistant)"),
     ("verifiers_lab:Tooled", "has tools"),
     ("verifiers_lab:Judged", "calls a judge model over the network"),
     ("verifiers_lab:Running", "needs a runtime: its reward runs"),
@@ -61,6 +61,11 @@ REFUSED = [
 @pytest.mark.parametrize(("name", "why"), REFUSED, ids=[name.partition(":")[2] for name, _ in REFUSED])
 def test_what_is_no_task_of_one_reply_is_refused_by_name(name: str, why: str) -> None:
     assert why in said(name)
+
+
+def test_earlier_turns_are_part_of_a_row() -> None:
+    [[row, *_]] = load({"environment": "verifiers_lab:FewShot", "sets": [{"arguments": {}, "most": None}]})["sets"]
+    assert (row["system"], row["turns"], row["prompt"]) == (None, [["user", "1+1"], ["assistant", "2"]], "2+2")
 
 
 def test_what_is_one_is_not_refused() -> None:

@@ -167,6 +167,10 @@ class FewShot(PlainSet):
     }
 
 
+class Prefilled(PlainSet):
+    data = {"prompt": [{"role": "user", "content": "1+1"}, {"role": "assistant", "content": "It is"}]}  # noqa: RUF012
+
+
 class Tool(vf.Toolset[vf.ToolsetConfig]):
     @vf.tool
     def echo(self, text: str) -> str:
