@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import psutil
 import pytest
@@ -26,12 +27,18 @@ assert ctypes.CDLL(None).prctl(36, 1, 0, 0, 0) == 0
 sys.exit(subprocess.run([sys.executable, "-c", sys.argv[1]]).returncode)
 """
 RAY = """
-import time
+import ipaddress, psutil, time
 from minrl.sweeps.stopping import StopRequest
 from minrl.sweeps.running.connection import connected
+from minrl.trainer.record.owner import is_alive
 from pathlib import Path
 with connected(None, StopRequest(Path("stop"), None), [], None):
+    started = psutil.Process().children(recursive=True)
+    sockets = [each for process in (psutil.Process(), *started) for each in process.net_connections()]
+    hosts = {each.laddr.ip.removeprefix("::ffff:") for each in sockets if each.status == "LISTEN"}
     begun = time.monotonic()
+assert hosts and all(ipaddress.ip_address(host).is_loopback for host in hosts), hosts
+assert started and not [process for process in started if is_alive(process.pid)]
 print("ended in", time.monotonic() - begun)
 """
 
@@ -66,7 +73,7 @@ def test_waiting_ends_with_the_processes_or_with_the_patience(zombie: int) -> No
 @pytest.mark.skipif(sys.platform != "linux", reason="only there can a process take in orphans")
 @pytest.mark.timeout(300)
 def test_ray_starts_and_ends_in_a_bare_container() -> None:
-    """Where nobody reaps what it leaves, and the home cannot be written to."""
+    """Where nobody reaps what it leaves, and the home cannot be written to. It listens only on loopback."""
     bare = {name: value for name, value in os.environ.items() if name != "RAY_AUTH_TOKEN"} | {"HOME": "/proc/none"}
     done = subprocess.run(
         [sys.executable, "-c", FIRST_PROCESS, RAY], env=bare, capture_output=True, text=True, timeout=240
@@ -91,6 +98,22 @@ del os.environ["RAY_AUTH_TOKEN"]
         timeout=240,
     )
     assert done.returncode == 0, done.stderr
+
+
+def test_ray_starts_again_if_its_agent_was_too_slow(tmp_path: Path, environment: dict[str, str]) -> None:
+    """The first agent never reports its ports. Nothing of the first attempt may stay."""
+    (tmp_path / "sitecustomize.py").write_text(f"""
+import os, sys
+if any(each.endswith("dashboard/agent.py") for each in sys.orig_argv) and not os.path.exists("{tmp_path}/slow"):
+    open("{tmp_path}/slow", "w").close()
+    os._exit(1)
+""")
+    path = os.pathsep.join([environment["PYTHONPATH"], str(tmp_path)])
+    script = RAY + "assert [process.name() for process in psutil.Process().children() if is_alive(process.pid)] == []"
+    variables = {**environment, "PYTHONPATH": path, "RAY_raylet_start_wait_time_s": "15"}
+    done = subprocess.run([sys.executable, "-c", script], env=variables, capture_output=True, text=True, timeout=240)
+    assert done.returncode == 0, done.stderr
+    assert (tmp_path / "slow").exists()
 
 
 def test_a_trial_replaces_no_attribute_of_tune() -> None:
