@@ -60,13 +60,14 @@ def read_generation(model: Path | str, config: PreTrainedConfig) -> GenerationCo
 
 def decode_response(tokenizer: PreTrainedTokenizerBase, response_ids: Sequence[int], ends: Sequence[int]) -> str:
     """The text to grade. It keeps special tokens such as ``</think>``, but none that ends, pads or begins a text."""
-    hidden = _hidden(tokenizer, tuple(ends))
-    return str(tokenizer.decode([token for token in response_ids if token not in hidden], skip_special_tokens=False))
+    said = response_ids[:-1] if response_ids and response_ids[-1] in ends else response_ids
+    hidden = _hidden(tokenizer)
+    return str(tokenizer.decode([token for token in said if token not in hidden], skip_special_tokens=False))
 
 
 @lru_cache(maxsize=8)
-def _hidden(tokenizer: PreTrainedTokenizerBase, ends: tuple[int, ...]) -> frozenset[int]:
+def _hidden(tokenizer: PreTrainedTokenizerBase) -> frozenset[int]:
     named = (getattr(tokenizer, f"{name}_id") for name in UNSPOKEN)
     added = tokenizer.added_tokens_decoder.items()
     marks = (number for number, token in added if token.special and token.content in TURN_MARKS)
-    return frozenset(token for token in (*ends, *named, *marks) if token is not None)
+    return frozenset(token for token in (*named, *marks) if token is not None)

@@ -11,6 +11,7 @@ import json
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -28,6 +29,9 @@ NO_END = (
 
 
 SPEAKING = ("ForCausalLM", "LMHead", "ForConditionalGeneration")  # parts of class names with a language-model head
+# Some templates insert today's date (Llama 3.x). Then a trial that runs tomorrow would have other prompts than its
+# baseline. So the date is always this one, which the same templates use if they do not know the date.
+DATE = datetime(2024, 7, 26)
 UNSPOKEN = ("eos_token", "pad_token", "bos_token", "unk_token")  # the tokens that are never part of a response's text
 _CLOSING_TAG = re.compile(r"<\|?/[^<>]+>|\[/[^\[\]]+\]|<\|end_of_(?:thought|solution)\|>")
 
@@ -122,17 +126,22 @@ def template(folder: Path) -> str | None:
     return held if isinstance(held, str) else None
 
 
-def rendered(folder: Path, text: str, messages: Iterable[Mapping[str, str]], kwargs: Mapping[str, Any]) -> str | None:
-    """What the chat template `text` of a local model makes of messages, with the arguments `kwargs`.
+def rendered(
+    folder: Path, messages: Iterable[Mapping[str, str]], kwargs: Mapping[str, Any] | None = None
+) -> str | None:
+    """The text that a local model's chat template makes of messages and arguments; None if the model has no template.
 
-    None if this function cannot render the template, which transformers may still be able to. Raises `RefusedError` if
-    the template itself rejects the messages.
+    Also None if this function cannot render the template, which transformers may still be able to. Raises
+    `RefusedError` if the template itself rejects the messages.
     """
+    text = template(folder)
+    if text is None:
+        return None
     from jinja2 import TemplateError
 
     given = {"messages": list(messages), "add_generation_prompt": True, "tools": None, "documents": None}
     try:
-        return _jinja().from_string(text).render({**given, **_special_tokens(folder), **kwargs})
+        return _jinja().from_string(text).render({**given, **_special_tokens(folder), **(kwargs or {})})
     except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError):
         return None
 
@@ -184,7 +193,7 @@ def _jinja() -> Environment:
         trim_blocks=True, lstrip_blocks=True, extensions=[Generation, loopcontrols]
     )
     environment.filters["tojson"] = partial(json.dumps, ensure_ascii=False)
-    environment.globals |= {"raise_exception": refuse, "strftime_now": str}
+    environment.globals |= {"raise_exception": refuse, "strftime_now": DATE.strftime}
     return environment
 
 

@@ -5,22 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
+from difflib import get_close_matches
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.answers.thinking import tag_at_end
-from minrl.trainer.policy.folder import RefusedError, names_read, rendered, template
+from minrl.trainer.policy.folder import DATE, RefusedError, names_read, rendered, template
 from minrl.trainer.rollout import Problem, Turn
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-# Some templates insert today's date (Llama 3.x). Then a trial that runs tomorrow would have other prompts than its
-# baseline. So the date is always this one, which the same templates use if they do not know the date.
-DATE = datetime(2024, 7, 26)
 _NOW = re.compile(r"""strftime_now\(\s*(['"])(.*?)\1\s*\)""")
 _MARKS = re.compile(r"<[^<>\s]{1,40}>|\[/?[A-Z_]+\]")  # <|im_start|>, [INST]
 _ROLE = re.compile(r"(?:^|(?<=\s))(?:system|developer|user|human)\s*(?:\n|$)", re.IGNORECASE)
@@ -57,7 +54,7 @@ def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: st
         if name in _GIVEN:
             raise ConfigError(f"{SETTING}.{name} cannot be set, because minrl sets it: leave it out")
         if (read := names_read(text)) is not None and name not in read:
-            hint = nearest(name, sorted(read - _GIVEN)) or ": leave it out"
+            hint = nearest(name, get_close_matches(name, read - _GIVEN, cutoff=2 / 3)) or ": leave it out"
             raise ConfigError(f"the chat template of {model} never reads {SETTING}.{name}{hint}")
 
 
@@ -174,11 +171,10 @@ def check_framing(folder: Path, problems: Sequence[Problem], kwargs: Mapping[str
 
 def prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any]) -> str | None:
     """The whole prompt, from a model's files alone; None if they are not enough to render the template."""
-    text = template(folder)
-    if not is_framed(problem, text is not None, str(folder)):
+    if not is_framed(problem, template(folder) is not None, str(folder)):
         return problem.prompt
     try:
-        return rendered(folder, _with_fixed_date(text or ""), problem.messages, kwargs)
+        return rendered(folder, problem.messages, kwargs)
     except RefusedError as error:
         raise _refused(problem, str(folder), str(error)) from error
 

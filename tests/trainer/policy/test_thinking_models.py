@@ -23,7 +23,7 @@ from minrl.trainer.record.results import code_hash, computed_otherwise
 from minrl.trainer.record.samples import earlier_messages
 from minrl.trainer.rollout import Group, Problem, Rollout, Turn, Verdict
 from minrl.trainer.tasks.accuracy import unclosed_thinking
-from minrl.trainer.tasks.word_problems import WordProblems
+from minrl.trainer.tasks.word_problems import WordProblemsTask
 
 PLAIN = "{% for m in messages %}[{{ m.role }}]{{ m.content }}{% endfor %}[assistant]"
 THINKS = PLAIN + "<think>\n{% if enable_thinking is false %}</think>{% endif %}"
@@ -68,7 +68,7 @@ def test_samplers_note_that_the_template_opened_the_thinking(tmp_path: Path, kwa
     for sampler in (native, TransformersGenerator(model, tokenizer, config, True)):
         [[rollout]] = sampler.sample([ASKED], 1, seed=0)
         assert (rollout.problem, rollout.problem.thinking_tag) == (ASKED, tag)
-    assert WordProblems().verify(rollout.problem, "7") is (Verdict.unparsable if tag else Verdict.correct)
+    assert WordProblemsTask(1, 1).verify(rollout.problem, "7") is (Verdict.unparsable if tag else Verdict.correct)
     [example] = encode(tokenizer, [(ASKED, "7")])
     assert example.response == ("</think>\n\n7" if tag else "7")
 

@@ -84,7 +84,10 @@ def test_question_and_answer_are_found_without_naming_a_column(tmp_path: Path, r
         ({"q": "2+2?", "answer": "4"}, "no column has a usual name for the question; add --question-column NAME"),
         ({"question": "2+2?", "problem": "3+3?", "answer": "4"}, "both question and problem may hold the question"),
         ({"question": "2+2?", "answer": "4", "final_answer": "5"}, "both answer and final_answer may hold the answer"),
-        ({"prompt": user("2+2?") + user("and 3+3?"), "answer": "4"}, "row 1: 2 messages of the user instead of one"),
+        (
+            {"prompt": [*user("2+2?"), {"role": "assistant", "content": "It is"}], "answer": "4"},
+            "row 1: a last message",
+        ),
     ],
 )
 def test_an_unclear_layout_is_rejected_with_its_first_rows(tmp_path: Path, row: dict[str, Any], says: str) -> None:
