@@ -112,6 +112,18 @@ def test_what_other_code_has_done_elsewhere_is_not_taken_over(sweep: Callable[..
     assert "1 to run, 0 done; nothing was written" in sweep("--dry-run")
 
 
+def test_a_dry_run_shows_a_prompt_and_escapes_it(minrl: Minrl, write_spec: WriteSpec, recorded_here: Path) -> None:
+    data = recorded_here.parent / "rows.jsonl"
+    rows = [{"system": "[red]\x1b[2J", "question": f"What is {n}+0?", "answer": n} for n in range(2)]
+    data.write_text("".join(json.dumps(row) + "\n" for row in rows))
+    pytest.importorskip("math_verify", reason="needs Math-Verify")
+    overrides = ["task=math", f"task.params.train={data}", "task.params.chat=false"]
+    code, printed = minrl("sweep", str(write_spec(overrides=overrides)), "--dry-run")
+    assert code == 0
+    assert "[red]\\x1b[2J" in printed
+    assert "+0?" in printed
+
+
 def test_more_ranks_than_cores_are_rejected_before_anything_is_written(
     minrl: Minrl, write_spec: WriteSpec, recorded_here: Path
 ) -> None:

@@ -10,9 +10,10 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.comparability import check_comparable, studied
+from minrl.analysis.runs.comparability import check_comparable, has_mixed_code, studied
 from minrl.analysis.runs.load import load
 from minrl.core.errors import ConfigError
+from minrl.trainer.record.results import current_labels
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -121,3 +122,11 @@ def test_what_sweeps_study_is_read_off_their_plans(pair: Runs) -> None:
         *("algorithm.*", "rollout.n", "optim.lr", "task.params.x", "seed"),
     )
     assert studied([of(None, "model.lora_rank")]) == ("algorithm.*", "model.lora_rank", "optim.lr")  # LoRA's is higher
+
+
+def test_one_version_may_give_two_models_different_labels(pair: Runs) -> None:
+    plain, *_, tagged = current_labels()
+    mixed = changed(pair, "code_hash", [plain, plain, tagged, tagged])
+    assert not has_mixed_code(changed(mixed, "model.path", ["a", "a", "b", "b"]))
+    assert has_mixed_code(changed(mixed, "model.path", ["a", "b", "b", "b"]))
+    assert has_mixed_code(mixed)
