@@ -259,11 +259,11 @@ def failure(who: str, error: BaseException, hint: str, at: str = "") -> ConfigEr
 
 
 @contextmanager
-def custom_errors() -> Iterator[None]:
-    """Turns an error or an exit that comes through a custom module into a `ConfigError`."""
+def custom_errors(kind: type[BaseException] = BaseException) -> Iterator[None]:
+    """Turns an error or an exit of this `kind` that comes through a custom module into a `ConfigError`."""
     try:
         yield
-    except BaseException as error:
+    except kind as error:
         called = [each for each in traceback.extract_tb(error.__traceback__) if each.filename in _loaded]
         if not called or not is_failure(error):
             raise

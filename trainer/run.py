@@ -113,7 +113,7 @@ def run_owned(
     base = base or base_hash(config)
     trial = _Trial(config, record, bases_dir, tracking, launcher or LocalLauncher(), status, on_phase, base)
     try:
-        with heartbeat(path) as note, custom_errors():
+        with heartbeat(path) as note, custom_errors(SystemExit):  # an exit of custom code is no interruption
             yield from trial.run(note)
     except GeneratorExit:
         trial.interrupt()

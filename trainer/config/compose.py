@@ -365,7 +365,7 @@ def _one_line(error: Exception) -> str:
 
 
 FREE_FORM = (
-    *("task.params", "task.reward_params", "trainer.stop_at", "trainer.stop_below"),
+    *("task.params", "trainer.stop_at", "trainer.stop_below", "task.reward_params"),
     *("algorithm.advantage_params", "algorithm.loss_params", "model.chat_template_kwargs"),
 )
 
