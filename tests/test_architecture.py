@@ -176,6 +176,7 @@ def test_a_file_that_a_page_names_is_there_with_what_it_names_in_it(page: str) -
         "graded.py",
         "rewards.py",
         "several.py",
+        "control.yaml",
         "judged.py",
         "my_ablation.yaml",
         "clip_from_python.yaml",

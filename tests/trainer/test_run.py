@@ -97,7 +97,12 @@ def test_with_learning_rate_zero_every_preset_measures_the_same(
     reinforce_at_rest: list[dict[str, float]],
 ) -> None:
     record = run(tiny_config(*AT_REST, f"algorithm={preset}"), tmp_path / "trial", bases_dir)
-    assert shared(record) == reinforce_at_rest
+    found = shared(record)
+    if preset == "random_reward":  # this metric describes the drawn rewards; all others must stay the true ones
+        for own, true in zip(found[1:], reinforce_at_rest[1:], strict=True):
+            assert own[keys.GROUP_VARIED_REWARD] > true[keys.GROUP_VARIED_REWARD]
+            own[keys.GROUP_VARIED_REWARD] = true[keys.GROUP_VARIED_REWARD]
+    assert found == reinforce_at_rest
     assert len(reinforce_at_rest) == 3, "the evaluation before the first step, and two steps"
     assert all(keys.ROLLOUT_ENTROPY in metrics and keys.GROUP_MIXED in metrics for metrics in reinforce_at_rest[1:])
 

@@ -141,9 +141,11 @@ def _call(
         at = "" if rollout is None else f"problem {rollout.problem.id!r}"
         raise failure(function.given, failed.error, _advice(failed.error, rollout, rows[0]), at) from failed.error
     values = _as_list(function, returned[0], len(rollouts)) if batched else returned
-    means = {name: fmean(each) for name, each in metrics.items()}
+    # A metric of the call goes to one scored response. On all of them, it would look like a part that never varies.
+    first = next((place for place, value in enumerate(values) if value is not None), 0)
+    extras[first] |= {name: fmean(each) for name, each in metrics.items()}
     return [
-        _result(function, value, rollout.problem, means | extra)
+        _result(function, value, rollout.problem, extra)
         for value, rollout, extra in zip(values, rollouts, extras, strict=True)
     ]
 
@@ -175,6 +177,7 @@ def _as_list(function: RewardFunction, returned: Any, count: int) -> list[Any]:
 
 
 def _result(function: RewardFunction, returned: Any, problem: Problem, logged: Mapping[str, Any]) -> Result:
+    logged = {f"logged_{key}" if key in (SCORE, ACCURACY) else key: x for key, x in logged.items()}  # decides nothing
     has_score = isinstance(returned, Mapping) and SCORE in returned
     others = {**logged, **returned} if has_score else {**logged, SCORE: returned}
     score = others.pop(SCORE)

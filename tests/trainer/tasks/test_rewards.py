@@ -206,6 +206,11 @@ def test_a_setting_that_does_not_fit_the_function_is_rejected(setting: str) -> N
         graded(configured("f = lambda response: 1", setting))
 
 
+def test_a_logged_accuracy_does_not_decide_what_is_correct() -> None:
+    group = graded(configured("f = lambda completions, log_metric: log_metric('acc', 0.5) or [1, 0]"))
+    assert (group.verdicts, group.parts) == ((Verdict.correct, Verdict.wrong), ({"logged_acc": 0.5}, {}))
+
+
 def test_an_exit_by_a_signal_is_no_failure_of_the_function() -> None:
     before = signal.signal(signal.SIGUSR1, lambda *_: sys.exit(1))
     try:
