@@ -67,8 +67,6 @@ class ModelConfig:
 
     path: str | None = None
     """A local folder or a name on the Hugging Face Hub."""
-    chat_template_kwargs: dict[str, Any] = field(default_factory=dict)
-    """Arguments of the model's chat template: `model.chat_template_kwargs.enable_thinking=false`."""
     architecture: Architecture = Architecture.qwen2
     """Toy model: its architecture."""
     hidden_size: int = 64
@@ -103,3 +101,5 @@ class ModelConfig:
     """LoRA: the adapters' output is multiplied by `lora_alpha / lora_rank`."""
     lora_merge: bool = field(default=True, metadata=OPERATIONAL)
     """LoRA: save the merged model in `policy/`, and not the adapter alone."""
+    chat_template_kwargs: dict[str, Any] = field(default_factory=dict)
+    """Arguments of the model's chat template: `model.chat_template_kwargs.enable_thinking=false`."""

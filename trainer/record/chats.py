@@ -22,7 +22,8 @@ def once_dropped(config: TrialConfig) -> bool:
 
             heldout = params.get("eval") or ()
             paths = [params.get("train"), *(heldout.values() if isinstance(heldout, Mapping) else heldout)]
-            return any(has_chats(local_path(path, "task.params").resolve()) for path in paths if isinstance(path, str))
+            places = [local_path(path, "task.params") for path in paths if path and isinstance(path, str)]
+            return any(has_chats(place.resolve()) for place in places if place.exists())
         case "trainer.tasks.environments.reasoning_gym":
             return tuned and (params.get("system") is not None or params.get("chat") is False)
         case "trainer.tasks.environments.verifiers_env":
