@@ -59,7 +59,7 @@ def acting(unread: Unread) -> set[str]:
 
 def test_what_acts_in_an_evaluation() -> None:
     sampling = {f"rollout.{name}" for name in ("backend", "max_response_length", "max_tokens_in_flight", "sleep")}
-    assert acting(UNREAD_BY_EVALUATE) == OF_A_TASK | sampling | {
+    assert acting(UNREAD_BY_EVALUATE) == OF_A_TASK | {"model.chat_template_kwargs"} | sampling | {
         *("rollout.temperature", "evaluation.temperature", "evaluation.top_p"),
         "rollout.gpu_memory_utilization",
         "engine.dtype",
@@ -69,7 +69,7 @@ def test_what_acts_in_an_evaluation() -> None:
 
 def test_what_acts_on_a_base() -> None:
     lengths = {f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")}
-    assert acting(UNREAD_BY_BASE) == OF_A_TASK | OF_A_BASE | lengths
+    assert acting(UNREAD_BY_BASE) == OF_A_TASK | {"model.chat_template_kwargs"} | OF_A_BASE | lengths
 
 
 def test_what_acts_in_a_trial() -> None:
