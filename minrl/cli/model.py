@@ -52,8 +52,8 @@ def merge_command(
     [bold]minrl model merge runs/single/grpo-seed0-1a2b3c4d[/]
 
     Only trials with model.lora_merge=false need this. The model is written to
-    policy/, in float32. The adapter stays in policy/adapter. If you name a trial,
-    its averaged policy is merged too.
+    policy/, in the precision of its training. The adapter stays in policy/adapter.
+    If you name a trial, its averaged policy is merged too.
     """
     from minrl.core.errors import ConfigError
     from minrl.trainer.config.machine import ADAPTER

@@ -33,7 +33,7 @@ from minrl.trainer.engines.passes import Passes
 from minrl.trainer.engines.totals import actor_metrics, all_finite, joined
 from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.policy.logprob import logprobs_and_entropies
-from minrl.trainer.policy.lora import merged_weights, trained
+from minrl.trainer.policy.lora import merged_weights, merging_layers, trained
 from minrl.trainer.ranks.world import World
 from minrl.trainer.rollout import Rollout, Scores
 
@@ -190,6 +190,10 @@ def _initialize(root: _Root, config: TrialConfig, bf16: bool) -> Any:
     _count_from_zero()
     load_ops(offloaded=config.engine.offload is not Offload.none)
     _import_muon()
+    if config.engine.zero_stage == 3:  # it would gather a submodule's weights only when that is called
+        for layer in merging_layers(root):
+            for parameter in layer.parameters():
+                deepspeed.zero.register_external_parameter(layer, parameter)
     engine, *_ = deepspeed.initialize(
         model=root,
         optimizer=_optimizer(root, config),

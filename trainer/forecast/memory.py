@@ -39,7 +39,8 @@ class Memory:
     """Bytes on the fullest GPU (or of the process, on a CPU), and in the host's memory if DeepSpeed offloads.
 
     - copy: the generator's own weights, if it has any. For vLLM on a GPU they are part of `generator`.
-    - casts: a bfloat16 copy of the weights, if the engine has float32 weights but computes in bfloat16
+    - casts: a bfloat16 copy of the weights, if the engine has float32 weights but computes in bfloat16. With
+      adapters in bfloat16, the merged weight of one layer.
     - scoring: what a forward pass over a micro-batch needs
     - generator: its cache, and for `native` also the weights during sampling. For vLLM on a GPU, the whole share that
       it takes.
@@ -176,6 +177,7 @@ def memory_of(
     stored = shape.num_layers * shape.hidden_size * width if engine.gradient_checkpointing else 0
     update, scored = _passes(config, shape, prompt_tokens)
     logit = shape.vocab_size * LOGITS_BYTES
+    cast = shape.hidden_size * shape.intermediate_size if rank else 0 if sharded else parameters
     return Memory(
         weights=weights,
         optimizer=optimizer,
@@ -184,7 +186,7 @@ def memory_of(
         gradients=gradients,
         activations=update.tokens * (layers * kept + stored + 8 * shape.hidden_size),  # the last norm is in no layer
         logits=update.predicted * logit + (0 if rank else shape.head_parameters * width),
-        casts=2.0 * parameters if bf16 and not sharded and not rank else 0.0,
+        casts=2.0 * cast if bf16 else 0.0,
         scoring=scored.tokens * kept + scored.predicted * logit,  # a layer's values are freed after the next layer
         generator=_generator(config, shape, parameters, device, bf16, prompt_tokens),
         host=host,

@@ -86,11 +86,11 @@ class Shape:
 
         compute: bytes per value in matrix products. residual: bytes per value between the layers. With autocast these
         are 2 and 4: normalised values stay in float32, and each projection stores a bfloat16 copy of its input. With
-        adapters of a `rank`, frozen norms store less, and each of the seven adapters stores its small intermediate
-        values.
+        adapters of a `rank`, frozen norms store less. In float32, each of the seven adapters also stores its small
+        intermediate values.
         """
-        full, frozen = {(4, 4): (32, 24), (2, 4): (30, 24), (2, 2): (20, 16)}[compute, residual]
-        stream = (frozen if rank else full) * self.hidden_size + 7 * compute * rank
+        full, frozen = {(4, 4): (32, 24), (2, 4): (30, 22), (2, 2): (20, 16)}[compute, residual]
+        stream = (frozen if rank else full) * self.hidden_size + (7 * compute * rank if compute == 4 else 0)
         return stream + 2 * compute * self.kv_width + 4 * compute * self.intermediate_size
 
     def attention_bytes(self, compute: int) -> int:

@@ -3,6 +3,11 @@
 A layer W then computes W x + (alpha / rank) B (A x). B starts at zero, so training starts from the base model. With its
 adapters off, the policy equals the base model, so the reference needs no copy. Samplers get W + (alpha / rank) B A.
 
+In bfloat16 these two forms are different policies: rounding removes small changes from both, but not the same ones. So
+there the layers also train with the rounded sum (`_MergedProduct`). As in full training with mixed precision, the
+gradient ignores the rounding, and the optimizer's float32 weights keep small changes until they add up. vLLM's own LoRA
+would help only the sampler, because a saved model is one sum. It also supports fewer models and ranks.
+
 peft is imported in functions, because full training does not need it.
 """
 
@@ -11,15 +16,18 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import torch
 from safetensors.torch import save_file
 from torch import Tensor, nn
+from torch.nn import functional
 from transformers import PreTrainedModel
 
-from minrl.core.files import as_made_here, disk_errors
+from minrl.core.errors import ConfigError
+from minrl.core.files import as_made_here, disk_errors, write_json
 from minrl.core.seeds import derive
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.machine import ADAPTER as FOLDER
@@ -28,6 +36,7 @@ from minrl.trainer.policy.saving import GENERATION, save_model
 
 ADAPTER = "default"  # peft's name for a single adapter
 WEIGHTS = "adapter_model.safetensors"
+ROUNDING = "rounding.json"  # next to that file, if the trial merged in bfloat16
 _PREFIX = "base_model.model."  # of the weights' names in that file
 
 Whole = Callable[[nn.Parameter], Tensor]  # returns all values of a parameter, also if it is sharded
@@ -47,7 +56,7 @@ def load_models(
 def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None:
     """Freezes `model`, and adds a float32 adapter to each linear layer except the head.
 
-    Equal seeds give equal adapters.
+    Equal seeds give equal adapters. Raises `ConfigError` for a model whose adapters could not be merged.
     """
     from peft import LoraConfig, inject_adapter_in_model
 
@@ -57,8 +66,66 @@ def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
         inject_adapter_in_model(settings, model, ADAPTER)
+    if model.peft_config[ADAPTER].target_parameters:  # peft has also adapted experts, which are no linear layers
+        raise ConfigError(
+            f"model.lora_rank={config.lora_rank} does not support the experts of {type(model).__name__}: "
+            "set model.lora_rank=0, or use a dense model"
+        )
     for parameter in trained(model).values():
         parameter.data = parameter.data.float()
+    for layer in (layers := merging_layers(model)):
+        layer.__class__ = _merging(type(layer))
+    # On a CPU, LayerNorm does not accept float32 states with bfloat16 weights.
+    if layers and not any(isinstance(module, nn.LayerNorm) for module in model.modules()):
+        model.get_input_embeddings().register_forward_hook(_widened)
+
+
+def _widened(embedding: nn.Module, tokens: object, states: Tensor) -> Tensor:
+    """With autocast, keeps the states between layers in float32, as the float32 weights of full training do."""
+    return states.float() if torch.is_autocast_enabled(states.device.type) else states
+
+
+def merging_layers(model: nn.Module) -> list[nn.Module]:
+    """The layers that compute with their merged weight. They read their submodules' parameters without calling them."""
+    layers: list[Any] = [module for module in model.modules() if is_adapted(module)]
+    return [layer for layer in layers if layer.base_layer.weight.dtype is not torch.float32]
+
+
+@cache
+def _merging(of_peft: type) -> type:
+    """peft's class of a layer, with a forward pass that merges first."""
+
+    def forward(layer: Any, x: Tensor) -> Tensor:
+        if layer.disable_adapters:
+            return cast(Tensor, layer.base_layer(x))
+        down, up = layer.lora_A[ADAPTER].weight, layer.lora_B[ADAPTER].weight
+        return cast(Tensor, _MergedProduct.apply(x.to(layer.base_layer.weight.dtype), down, up, layer))
+
+    return type(f"Merging{of_peft.__name__}", (of_peft,), {"forward": forward})
+
+
+class _MergedProduct(torch.autograd.Function):
+    """x `merged(layer)`^T + bias, with the gradients of x and of the adapter's matrices `down` and `up`.
+
+    Stores only x, because the merged weights of all layers would be a second model. The backward pass reads the weights
+    from the layer again: ZeRO-3 releases them in between.
+    """
+
+    @staticmethod
+    def forward(ctx: Any, x: Tensor, down: Tensor, up: Tensor, layer: Any) -> Tensor:
+        ctx.layer = layer
+        ctx.save_for_backward(x)
+        weight = merged(layer)
+        return functional.linear(x, weight.T if layer.fan_in_fan_out else weight, layer.base_layer.bias)
+
+    @staticmethod
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, Tensor, Tensor, None]:
+        layer, [x], of_x = ctx.layer, ctx.saved_tensors, None
+        if ctx.needs_input_grad[0]:
+            of_x = gradient @ (merged(layer).T if layer.fan_in_fan_out else merged(layer))
+        down, up = (part[ADAPTER].weight.to(x.dtype) for part in (layer.lora_A, layer.lora_B))
+        inputs, outputs, scale = x.flatten(0, -2), gradient.flatten(0, -2), layer.scaling[ADAPTER]
+        return of_x, (scale * (outputs @ up)).T @ inputs, outputs.T @ (scale * (inputs @ down.T)), None
 
 
 def trained(model: nn.Module) -> dict[str, nn.Parameter]:
@@ -106,12 +173,17 @@ def detached(parameter: nn.Parameter) -> Tensor:
 
 
 def merged(layer: Any, whole: Whole = detached) -> Tensor:
-    """The weight of a linear layer. If the layer has an adapter, it is merged in, and the result is float32."""
+    """The weight of a linear layer. If the layer has an adapter, it is merged in, in the type of the weight."""
     if not is_adapted(layer):
         return whole(layer.weight)
-    down, up = (whole(part[ADAPTER].weight).float() for part in (layer.lora_A, layer.lora_B))
-    update: Tensor = layer.scaling[ADAPTER] * (up @ down)
-    return whole(layer.get_base_layer().weight).float() + (update.T if layer.fan_in_fan_out else update)
+    weight, scale = whole(layer.get_base_layer().weight), float(layer.scaling[ADAPTER])
+    # The adapter is rounded first, because DeepSpeed has it only so, and all engines must give the same weight.
+    down, up = (whole(part[ADAPTER].weight).to(weight.dtype) for part in (layer.lora_A, layer.lora_B))
+    if weight.dtype is torch.float32:
+        update = scale * (up @ down)
+        return weight + (update.T if layer.fan_in_fan_out else update)
+    left, right = (down.T, up.T) if layer.fan_in_fan_out else (up, down)
+    return torch.addmm(weight, left, right, alpha=scale)  # adds in float32 and rounds once, without a float32 copy
 
 
 def merged_weights(model: nn.Module, whole: Whole = detached) -> Iterator[tuple[str, Tensor]]:
@@ -134,11 +206,12 @@ def save_adapted(
 
 
 def merge_saved(folder: Path) -> None:
-    """Writes the merged float32 model to `folder`, where `save_adapted` has written only the adapter."""
+    """Writes the merged model to `folder`, where `save_adapted` has written only the adapter."""
     from peft import PeftConfig, PeftModel
 
     base = PeftConfig.from_pretrained(folder / FOLDER).base_model_name_or_path
-    model = load_policy(base, torch.float32)
+    rounded = (folder / FOLDER / ROUNDING).is_file()
+    model = load_policy(base, torch.bfloat16 if rounded else torch.float32)
     PeftModel.from_pretrained(model, folder / FOLDER, is_trainable=True)  # changes `model` itself
     with tempfile.TemporaryDirectory(dir=folder, prefix=".merged") as temporary:
         save_model(model, Path(temporary), dict(merged_weights(model)))
@@ -169,3 +242,5 @@ def _save_adapter(model: PreTrainedModel, adapter: Mapping[str, Tensor], folder:
     with disk_errors(folder):
         settings.save_pretrained(folder)
         save_file(tensors, folder / WEIGHTS, {"format": "pt"})
+        if merging_layers(model):
+            write_json(folder / ROUNDING, {"dtype": "bfloat16"})

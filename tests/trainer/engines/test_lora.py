@@ -11,15 +11,18 @@ from pathlib import Path
 import pytest
 import torch
 from torch import Tensor
+from transformers import AutoModelForCausalLM
 
 from minrl.core import keys
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.policy.lora import has_adapters, load_models
-from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
+from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.policy.lora import has_adapters, load_models, merge_saved
+from minrl.trainer.policy.model import build_model, character_tokenizer, load_pair, load_policy
 from tests.trainer.engines.test_deepspeed import (
     MAX_LENGTH,
     ROLLOUTS,
     SHAPE,
+    Engine,
     assert_close,
     config,
     deepspeed,
@@ -31,6 +34,7 @@ pytest.importorskip("peft")  # in an environment that was made before LoRA
 
 CPU = torch.device("cpu")
 LORA = ("model.lora_rank=4", "optim.lr=1e-3")
+BFLOAT16 = "engine.dtype=bfloat16"
 UPDATES = range(6)
 
 
@@ -42,8 +46,8 @@ def base(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def adapted(base: Path, *overrides: str) -> TorchEngine:
-    chosen = config(0, 1, *LORA, *overrides)
-    policy, reference = load_models(base, torch.float32, chosen, CPU)
+    chosen = config(1, 1, *LORA, *overrides)
+    policy, reference = load_models(base, compute_dtype(chosen.engine, CPU), chosen, CPU)
     return TorchEngine(policy, reference, chosen.engine, chosen.optim, MAX_LENGTH, CPU)
 
 
@@ -124,3 +128,50 @@ def test_deepspeed_trains_adapters_as_the_torch_engine_does(base: Path, stage: i
         torch_engine.load_state(state)
         train(torch_engine, range(3, 6))
         assert_close(weights(torch_engine), expected)
+
+
+# --- bfloat16 ---------------------------------------------------------------------------------------------------------
+
+
+def scored_by(folder: Path, dtype: torch.dtype, *overrides: str) -> Tensor:
+    """The log-probabilities of the engine of full training, with the model in `folder`."""
+    chosen = config(1, 1, *overrides)
+    engine = TorchEngine(*load_pair(folder, dtype, chosen.engine, CPU), chosen.engine, chosen.optim, MAX_LENGTH, CPU)
+    return torch.cat(list(engine.score(ROLLOUTS).logprobs))
+
+
+def assert_saved_as_sampled(engine: Engine, folder: Path) -> None:
+    """Samplers get the same weights as are saved, at once in `folder` / "now" and by a later merge."""
+    engine.save_policy(folder / "now")
+    engine.save_policy(folder / "later", merged=False)
+    merge_saved(folder / "later")
+    for when in ("now", "later"):
+        saved = AutoModelForCausalLM.from_pretrained(folder / when, dtype="auto")
+        assert_close(dict(saved.named_parameters(remove_duplicate=False)), weights(engine), atol=0)
+
+
+def test_in_bfloat16_the_saved_model_scores_as_the_engine_to_the_same_bits(base: Path, tmp_path: Path) -> None:
+    engine = adapted(base, BFLOAT16, "engine.gradient_checkpointing=true")
+    train(engine, range(2))
+    assert_saved_as_sampled(engine, tmp_path)
+    scores = engine.score(ROLLOUTS)
+    assert torch.equal(torch.cat(list(scores.logprobs)), scored_by(tmp_path / "now", torch.float32, BFLOAT16))
+    assert not torch.equal(torch.cat(list(scores.logprobs)), torch.cat(list(scores.ref_logprobs)))
+
+
+@pytest.mark.deepspeed
+@pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed")
+@pytest.mark.parametrize(("stage", "ranks", "recompute"), [(1, 1, False), (3, 2, True)])
+def test_deepspeed_in_bfloat16_trains_the_policy_that_it_saves(
+    base: Path, stage: int, ranks: int, recompute: bool, tmp_path: Path
+) -> None:
+    # Of this rank, ZeRO-3 also shards some of the adapters' matrices.
+    settings = ("model.lora_rank=64", BFLOAT16, f"engine.gradient_checkpointing={recompute}")
+    expected = train(adapted(base, *settings), range(4))[::3]  # in between, rounding decides which tokens are clipped
+    with closing(deepspeed(base, stage, ranks, *settings)) as engine:
+        for ours, theirs in zip(train(engine, range(4))[::3], expected, strict=True):
+            assert ours[keys.ACTOR_GRAD_NORM] == pytest.approx(theirs[keys.ACTOR_GRAD_NORM], rel=0.01)
+        assert_saved_as_sampled(engine, tmp_path)
+        scored = torch.cat(list(engine.score(ROLLOUTS).logprobs))
+    if ranks == 1:  # two ranks have other micro-batches, which round differently
+        assert torch.equal(scored, scored_by(tmp_path / "now", torch.bfloat16))

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 import torch
 from torch import Tensor
-from transformers import AutoModelForCausalLM, PreTrainedModel
+from transformers import AutoConfig, AutoModelForCausalLM, PreTrainedModel
 
+from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.policy.lora import adapters_off, add_adapters, merged_weights, own_state, save_adapted, trained
 from minrl.trainer.policy.model import build_model, character_tokenizer
@@ -23,15 +24,23 @@ def base() -> PreTrainedModel:
     return build_model(SHAPE, character_tokenizer(), seed=1).eval()
 
 
-def adapted(moved: bool = True) -> PreTrainedModel:
+def of_kind(kind: str, dtype: torch.dtype, **settings: int) -> PreTrainedModel:
+    sizes = {"hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 2, "num_attention_heads": 2}
+    shape = AutoConfig.for_model(kind, vocab_size=50, num_key_value_heads=2, **sizes, **settings)
+    with torch.random.fork_rng():
+        torch.manual_seed(1)
+        return AutoModelForCausalLM.from_config(shape, dtype=torch.bfloat16).to(dtype).eval()
+
+
+def adapted(moved: bool = True, model: PreTrainedModel | None = None, size: float = 0.02) -> PreTrainedModel:
     """With adapters that change the model, as after training."""
-    model = base()
+    model = model or base()
     add_adapters(model, SHAPE, seed=2)
     if moved:
         noise = torch.Generator().manual_seed(3)
         for name, parameter in trained(model).items():
             if ".lora_B." in name:
-                parameter.data += 0.02 * torch.randn(parameter.shape, generator=noise)
+                parameter.data += size * torch.randn(parameter.shape, generator=noise)
     return model
 
 
@@ -96,3 +105,48 @@ def test_a_saved_policy_loads_merged_and_its_adapter_on_the_base(tmp_path: Path)
     torch.testing.assert_close(logits(by_peft), expected, rtol=0, atol=1e-6)
     by_transformers = AutoModelForCausalLM.from_pretrained(tmp_path / "policy" / "adapter")
     torch.testing.assert_close(logits(by_transformers), expected, rtol=0, atol=1e-6)
+
+
+# --- bfloat16 ---------------------------------------------------------------------------------------------------------
+
+# GPT-2 has transposed weights, biases and LayerNorm, and peft warns about the first.
+KINDS = ["qwen2", pytest.param("gpt2", marks=pytest.mark.filterwarnings("ignore:fan_in_fan_out"))]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("size", [5e-5, 0.02], ids=["mostly rounded away", "large"])
+def test_in_bfloat16_the_trained_policy_is_its_merged_weights_to_the_same_bits(kind: str, size: float) -> None:
+    model, plain = adapted(model=of_kind(kind, torch.bfloat16), size=size), of_kind(kind, torch.bfloat16)
+    untrained = logits(plain)
+    plain.load_state_dict(dict(merged_weights(model)))
+    assert torch.equal(logits(model), logits(plain))
+    assert not torch.equal(logits(model), untrained)
+    with adapters_off(model):
+        assert torch.equal(logits(model), untrained)
+
+
+def test_in_bfloat16_the_sum_is_rounded_once() -> None:
+    model = adapted(model=of_kind("qwen2", torch.bfloat16), size=2e-4)
+    layer = model.get_submodule("model.layers.1.mlp.down_proj")
+    down, up = (part["default"].weight.bfloat16().double() for part in (layer.lora_A, layer.lora_B))
+    by_hand = (layer.base_layer.weight.double() + 8 * up @ down).bfloat16()
+    assert torch.equal(dict(merged_weights(model))["model.layers.1.mlp.down_proj.weight"], by_hand)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_in_bfloat16_gradients_are_those_of_peft_in_float32(kind: str) -> None:
+    narrow, wide = (adapted(model=of_kind(kind, dtype)) for dtype in (torch.bfloat16, torch.float32))
+    wide.load_state_dict(own_state(narrow), strict=False)
+    with torch.autocast("cpu", torch.bfloat16):
+        loss = narrow(TOKENS, labels=TOKENS).loss
+    (loss + wide(TOKENS, labels=TOKENS).loss).backward()
+    for ours, theirs in zip(trained(narrow).values(), trained(wide).values(), strict=True):
+        assert ours.grad is not None
+        assert theirs.grad is not None
+        assert (ours.grad - theirs.grad).norm() < 0.03 * theirs.grad.norm()
+
+
+def test_experts_are_rejected_because_their_adapters_are_not_merged() -> None:
+    model = of_kind("qwen3_moe", torch.float32, num_experts=2, num_experts_per_tok=1, moe_intermediate_size=8)
+    with pytest.raises(ConfigError, match=r"Qwen3MoeForCausalLM: set model\.lora_rank=0"):
+        add_adapters(model, SHAPE, seed=2)

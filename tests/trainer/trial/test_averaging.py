@@ -118,9 +118,13 @@ def test_a_checkpoint_without_this_average_gives_none(
 
 
 @pytest.mark.long
-def test_with_lora_the_adapters_are_averaged_and_merged_later(train: Train, minrl: Minrl, tmp_path: Path) -> None:
+@pytest.mark.parametrize("dtype", ["float32", "bfloat16"])
+def test_with_lora_the_adapters_are_averaged_and_merged_later(
+    dtype: str, train: Train, minrl: Minrl, tmp_path: Path
+) -> None:
     pytest.importorskip("peft")
-    record = train(tmp_path / "trial", "model.lora_rank=2", "model.lora_merge=false", "optim.lr=0.01")
+    settings = ("model.lora_rank=2", "model.lora_merge=false", "optim.lr=0.01", f"engine.dtype={dtype}")
+    record = train(tmp_path / "trial", *settings)
     assert_average(record, OF_THREE, "adapter/adapter_model.safetensors")
     at_once = results(record)
     assert minrl("model", "merge", "trial").returncode == 0
