@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -101,7 +102,8 @@ class TorchEngine:
     def state(self) -> dict[str, Any]:
         critic = {} if self._critic is None else self._critic.state()
         state = {"policy": own_state(self.policy), "optimizer": self._optimizer.state_dict(), **critic}
-        copied = DefaultStager(IN_ONE_PROCESS).stage(state)  # keeps tied weights tied
+        with closing(DefaultStager(IN_ONE_PROCESS)) as stager:  # else it holds the copy until a garbage collection
+            copied = stager.stage(state)  # keeps tied weights tied
         assert isinstance(copied, dict)  # and no future, as it is not asynchronous
         return copied
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import math
 import random
+import weakref
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache
@@ -381,3 +383,16 @@ def test_where_the_generator_tells_the_policy_is_asked_of_one_response_in_sixtee
         torch.testing.assert_close((found.logprobs[row], found.entropies[row]), expected, atol=1e-5, rtol=0)
         torch.testing.assert_close(found.ref_logprobs[row], own.ref_logprobs[row], atol=1e-5, rtol=0)
     assert not own.told
+
+
+def test_the_copy_for_a_checkpoint_is_freed_without_a_garbage_collection() -> None:
+    trained = engine()
+    gc.disable()
+    try:
+        state = trained.state()
+        storages = [weakref.ref(weight.untyped_storage()) for weight in state["policy"].values()]
+        assert all(storage() is not None for storage in storages)
+        del state
+        assert all(storage() is None for storage in storages)
+    finally:
+        gc.enable()
