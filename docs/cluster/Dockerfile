@@ -2,7 +2,7 @@
 FROM python:3.11-slim
 
 # For GPUs, install ".[gpu,cluster,s3]" below, without TORCH_SPEC and constraints.txt.
-# DeepSpeed compiles a small operator on its first start; KubeRay asks with wget whether a node is well.
+# DeepSpeed, and Triton for vLLM, compile code on their first start; KubeRay asks with wget whether a node is well.
 RUN apt-get update && apt-get install -y --no-install-recommends g++ wget && rm -rf /var/lib/apt/lists/*
 
 WORKDIR /minrl

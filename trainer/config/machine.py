@@ -70,11 +70,21 @@ def check_installed(config: TrialConfig) -> None:
             "rollout.backend=vllm needs vLLM, which is not installed: set rollout=transformers, or on a machine with a "
             f"GPU run {install_extra('gpu')}"
         )
+    if config.rollout.backend is GeneratorBackend.vllm and config.resources.gpus > 0 and not _has_c_compiler():
+        raise MissingError(
+            "rollout.backend=vllm needs a C compiler on a GPU, because Triton compiles code at its first start: "
+            "install gcc, or set rollout=native"
+        )
     if config.engine.backend is EngineBackend.deepspeed and not (which("c++") or which("g++")):
         raise MissingError(
             "engine.backend=deepspeed needs a C++ compiler, because DeepSpeed compiles code at its first start: "
             "install g++, or set engine=torch"
         )
+
+
+def _has_c_compiler() -> bool:
+    """Whether Triton finds one."""
+    return bool(os.environ.get("CC") or which("gcc") or which("clang"))
 
 
 def check_peft(config: TrialConfig) -> None:

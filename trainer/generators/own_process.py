@@ -4,7 +4,7 @@ vLLM assumes that the process is its own:
 
 - It opens torch.distributed's default group, which an engine with several ranks needs, and closes any group when it
   ends.
-- Its CPU worker replaces torch.set_num_threads by a function that does nothing.
+- Its CPU worker replaces torch.set_num_threads by a function that does nothing. Its GPU worker sets one thread.
 - It sets environment variables that child processes and other engines would take for the user's.
 - At its end, the garbage collector checks all modules again, although trials have frozen them.
 """
@@ -26,6 +26,8 @@ import torch.distributed.distributed_c10d as c10d
 ENVIRONMENT = {
     "VLLM_ENABLE_V1_MULTIPROCESSING": "0",  # in this process: weights by reference, and the same schedule every time
     "VLLM_CPU_OMP_THREADS_BIND": "nobind",  # several trials share a machine: pinned, all would use the same cores
+    # FlashInfer's sampler compiles with nvcc when vLLM starts, and requests with seeds never use it.
+    "VLLM_USE_FLASHINFER_SAMPLER": "0",
     "VLLM_NO_USAGE_STATS": "1",
     "VLLM_LOGGING_LEVEL": "ERROR",
 }
@@ -49,11 +51,13 @@ class OwnProcess:
         self._variables = {**ENVIRONMENT, "VLLM_BATCH_INVARIANT": "1"} if same_bits and not on_cpu else ENVIRONMENT
         self._groups: dict[str, Any] = {name: {} for name in GROUPS}
         self._groups |= {"_world": c10d._World(), "_group_count": next(NAMES)}
+        self._threads: int | None = None  # as vLLM has left them
 
     @contextmanager
     def __call__(self) -> Iterator[None]:
         with ExitStack() as undo:
             undo.enter_context(self._exchanged_groups())
+            undo.enter_context(self._own_threads())
             undo.enter_context(_restored())
             for name, value in self._variables.items():
                 os.environ.setdefault(name, value)
@@ -71,6 +75,17 @@ class OwnProcess:
                 except StopIteration:
                     return
             yield item
+
+    @contextmanager
+    def _own_threads(self) -> Iterator[None]:
+        """Keeps vLLM's number of threads to its blocks. With another number, its compiled code would compile again."""
+        threads = torch.get_num_threads()
+        torch.set_num_threads(self._threads or threads)
+        try:
+            yield
+        finally:
+            self._threads = torch.get_num_threads()
+            torch.set_num_threads(threads)
 
     @contextmanager
     def _exchanged_groups(self) -> Iterator[None]:

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
 import pytest
 import torch
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.config import machine
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_installed
 from minrl.trainer.evaluation import sampling
+from minrl.trainer.generators.own_process import OwnProcess
 from minrl.trainer.generators.vllm_limits import check_same_bits
 
 
@@ -63,3 +66,40 @@ def test_a_missing_vllm_is_told_with_what_to_install(monkeypatch: pytest.MonkeyP
     check_installed(compose([]))
     with pytest.raises(ConfigError, match=r"vLLM, which is not installed: set rollout=transformers, or .*\[gpu\]"):
         check_installed(compose(["rollout=vllm"]))
+
+
+def test_on_a_gpu_vllm_needs_a_c_compiler(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(machine, "find_spec", lambda name: object())
+    monkeypatch.setenv("PATH", "")
+    monkeypatch.delenv("CC", raising=False)
+    on_gpu = compose(["rollout=vllm", "resources.gpus=1"])
+    check_installed(compose(["rollout=vllm"]))
+    with pytest.raises(ConfigError, match="install gcc"):
+        check_installed(on_gpu)
+    monkeypatch.setenv("CC", "cc")
+    check_installed(on_gpu)
+
+
+@pytest.mark.parametrize(("given", "seen"), [({}, "0"), ({"VLLM_USE_FLASHINFER_SAMPLER": "1"}, "1")])
+def test_vllm_starts_without_the_sampler_that_needs_nvcc(
+    given: dict[str, str], seen: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "environ", dict(given))
+    with OwnProcess(on_cpu=False)():
+        assert os.environ["VLLM_USE_FLASHINFER_SAMPLER"] == seen
+
+
+def test_vllm_and_the_engine_each_keep_their_number_of_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "environ", {})
+    guest, threads = OwnProcess(on_cpu=False), torch.get_num_threads()
+    try:
+        torch.set_num_threads(3)
+        with guest():
+            assert torch.get_num_threads() == 3
+            torch.set_num_threads(1)  # as vLLM's GPU worker does
+        assert torch.get_num_threads() == 3
+        with guest():
+            assert torch.get_num_threads() == 1
+        assert torch.get_num_threads() == 3
+    finally:
+        torch.set_num_threads(threads)
