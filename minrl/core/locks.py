@@ -1,4 +1,4 @@
-"""Locks on files, which end with the process that holds them. Some network file systems have none."""
+"""Locks on files, which end with the process that holds them. Some network file systems have none, or local ones."""
 
 from __future__ import annotations
 
@@ -13,6 +13,9 @@ from pathlib import Path
 from typing import IO
 
 _UNSUPPORTED = (errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)  # Lustre with noflock, NFS without lockd
+MOUNTS = Path("/proc/self/mountinfo")
+# Mount options with which `flock` succeeds, but other machines do not see the lock (Lustre, GFS2, NFS, SMB).
+_LOCAL = ("localflock", "localflocks", "nolock", "local_lock=all", "local_lock=flock", "nobrl")
 
 
 def lock(file: int | IO[str], wait: bool, shared: bool = False) -> bool:
@@ -29,6 +32,18 @@ def lock(file: int | IO[str], wait: bool, shared: bool = False) -> bool:
             return False
         raise
     return True
+
+
+def local_lock_option(folder: Path) -> str | None:
+    """The mount option that limits locks in `folder` to one machine; None if there is none, or outside Linux."""
+    device = folder.stat().st_dev
+    try:
+        mounts = [line.split() for line in MOUNTS.read_text(errors="replace").splitlines()]
+    except OSError:
+        return None
+    # The third field is the device, and the last one has the options of the file system.
+    own = (fields[-1].split(",") for fields in mounts if fields[2] == f"{os.major(device)}:{os.minor(device)}")
+    return next((option for options in own for option in options if option in _LOCAL), None)
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from minrl.core.addresses import sqlite_file
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.locks import lock
+from minrl.core.locks import local_lock_option, lock
 from minrl.core.repeater import Repeater
 from minrl.trainer.record.directory import MIRROR, TrialRecord
 from minrl.trainer.tracking.mirror import Mirror
@@ -29,10 +29,12 @@ def turn(uri: str | None) -> Iterator[None]:
         yield
         return
     file.parent.mkdir(parents=True, exist_ok=True)
+    option = local_lock_option(file.parent)
     with open(file.with_name(f".{file.name}.turn"), "a") as waiting:
-        if not lock(waiting, wait=True):
+        if option or not lock(waiting, wait=True):
+            lacking = f"file locks between machines (it is mounted with {option})" if option else "file locks"
             raise ConfigError(
-                f"{file.parent} has no file locks, which workers need to share {file.name}: set --tracking-uri to an "
+                f"{file.parent} has no {lacking}, which workers need to share {file.name}: set --tracking-uri to an "
                 "MLflow server, or add --offline"
             )
         yield

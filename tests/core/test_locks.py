@@ -6,14 +6,18 @@ import errno
 import fcntl
 import os
 import tempfile
+from contextlib import nullcontext
 from pathlib import Path
 from typing import IO
 
 import pytest
 
-from minrl.core.locks import lock, locked
+from minrl.core import locks
+from minrl.core.errors import ConfigError
+from minrl.core.locks import local_lock_option, lock, locked
 from minrl.sweeps.repair.leftovers import SweepRunningError, joined
 from minrl.sweeps.repair.leftovers import locked as sweep_locked
+from minrl.sweeps.running.central_mirror import turn
 from minrl.trainer.bases.kept import made_once
 from minrl.trainer.record.owner import owned
 
@@ -76,3 +80,32 @@ def test_a_base_model_is_made_and_a_trial_owned(shared: Path) -> None:
     with owned(shared / "trial"):
         (shared / "trial" / "x").touch()
     assert (shared / "trial" / "x").exists()
+
+
+@pytest.mark.parametrize(
+    ("mount", "option"),
+    [
+        ("lustre mds@tcp:/fs rw,localflock,lazystatfs", "localflock"),
+        ("lustre mds@tcp:/fs rw,flock,lazystatfs", None),
+        ("nfs host:/fs rw,vers=3,hard,nolock,local_lock=all", "nolock"),
+        ("nfs4 host:/fs rw,vers=4.1,local_lock=flock,addr=host", "local_lock=flock"),
+        ("nfs4 host:/fs rw,vers=4.1,local_lock=none,addr=host", None),
+        ("nfs host:/fs rw,vers=3,local_lock=posix", None),
+        ("cifs //host/fs rw,nobrl", "nobrl"),
+    ],
+)
+def test_workers_do_not_share_sqlite_where_locks_hold_on_one_machine_only(
+    mount: str, option: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    major, minor = os.major(tmp_path.stat().st_dev), os.minor(tmp_path.stat().st_dev)
+    (tmp_path / "mounts").write_text(
+        f"20 1 {major}:{minor + 1} / /other rw - nfs host:/other rw,local_lock=all\n"
+        f"21 1 {major}:{minor} / /shared\\040runs rw,relatime shared:7 - {mount}\n"
+    )
+    monkeypatch.setattr(locks, "MOUNTS", tmp_path / "mounts")
+    assert local_lock_option(tmp_path) == option
+    with (
+        pytest.raises(ConfigError, match=option) if option else nullcontext(),
+        turn(f"sqlite:///{tmp_path}/mlflow.db"),
+    ):
+        pass
