@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import glob
+import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -189,8 +190,9 @@ def why_outdated(record: TrialRecord) -> str | None:
     """`computed_otherwise` for a trial's record."""
     environment = record.environment()
     try:
-        is_toy = environment.get(MODEL_CONTENTS, "") is None  # spares reading the settings
-        return computed_otherwise(environment, None if is_toy else record.written_config())
+        is_toy = environment.get(MODEL_CONTENTS, "") is None
+        is_plain = is_toy and not re.search(rb"lora_rank: [1-9]", record.config_text())  # spares parsing the settings
+        return computed_otherwise(environment, None if is_plain else record.written_config())
     except (DamagedError, FileNotFoundError):  # reported as a fault of the trial
         return computed_otherwise(environment)
 

@@ -55,6 +55,11 @@ def _has_tags(folder: Path) -> bool:
     return has_tags(folder)
 
 
+def _is_lora_in_bfloat16(settings: Settings) -> bool:
+    dtype, gpus = settings.get("engine", {}).get("dtype"), settings.get("resources", {}).get("gpus")
+    return bool(settings.get("model", {}).get("lora_rank") and (dtype == "bfloat16" or (dtype == "auto" and gpus)))
+
+
 VERSIONS = (
     Version(
         "bed64552b76a8447",
@@ -78,6 +83,11 @@ VERSIONS = (
         "3c7d1f5a90b2e648",
         "only the text after a model's thinking is graded, and rewards see tags that are special tokens",
         applies=_uses_tags,
+    ),
+    Version(
+        "a41f6c08d93e7b25",
+        "LoRA in bfloat16 trains the merged weights that it samples from and saves",
+        applies=_is_lora_in_bfloat16,
     ),
 )
 

@@ -11,7 +11,9 @@ import pytest
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.record.directory import TrialIdentity, TrialRecord
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.continuing import why_outdated
+from minrl.trainer.record.directory import MODEL_CONTENTS, TrialIdentity, TrialRecord
 from minrl.trainer.record.results import VERSIONS, code_hash, computed_otherwise, toy_base_hash
 from minrl.trainer.run import run_trial
 
@@ -56,6 +58,22 @@ def test_a_trial_learns_what_has_changed_since_it_was_computed() -> None:
     assert today.reason in (computed_otherwise({"code_hash": first.label}) or "")
     assert "between two releases" in (computed_otherwise({"code_hash": "0123456789abcdef"}) or "")
     assert len({version.label for version in VERSIONS}) == len(VERSIONS)
+
+
+@pytest.mark.parametrize(
+    ("overrides", "is_changed"),
+    [
+        (["model.lora_rank=4", "engine.dtype=bfloat16"], True),
+        (["model.lora_rank=4", "resources.gpus=1"], True),
+        (["model.lora_rank=4", "resources.gpus=1", "engine.dtype=float32"], False),
+        (["model.lora_rank=4"], False),
+        (["engine.dtype=bfloat16"], False),
+    ],
+)
+def test_only_lora_in_bfloat16_has_other_results(overrides: list[str], is_changed: bool, tmp_path: Path) -> None:
+    record, earlier = TrialRecord(tmp_path / "trial"), {"code_hash": code_hash(), MODEL_CONTENTS: None}
+    record.create(compose(overrides), TrialIdentity("sweep", "variant", 0, "0" * 16), earlier)
+    assert (why_outdated(record) is not None) is is_changed
 
 
 def test_a_base_model_belongs_to_its_task() -> None:
