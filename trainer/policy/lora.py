@@ -36,8 +36,8 @@ from minrl.trainer.policy.saving import GENERATION, save_model
 
 ADAPTER = "default"  # peft's name for a single adapter
 WEIGHTS = "adapter_model.safetensors"
-ROUNDING = "rounding.json"  # next to that file, if the trial merged in bfloat16
 _PREFIX = "base_model.model."  # of the weights' names in that file
+ROUNDING = "rounding.json"  # next to that file, if the trial merged in bfloat16
 
 Whole = Callable[[nn.Parameter], Tensor]  # returns all values of a parameter, also if it is sharded
 
