@@ -85,7 +85,7 @@ def _widened(embedding: nn.Module, tokens: object, states: Tensor) -> Tensor:
     return states.float() if torch.is_autocast_enabled(states.device.type) else states
 
 
-def merging_layers(model: nn.Module) -> list[nn.Module]:
+def merging_layers(model: nn.Module) -> list[Any]:
     """The layers that compute with their merged weight. They read their submodules' parameters without calling them."""
     layers: list[Any] = [module for module in model.modules() if is_adapted(module)]
     return [layer for layer in layers if layer.base_layer.weight.dtype is not torch.float32]
@@ -99,7 +99,8 @@ def _merging(of_peft: type) -> type:
         if layer.disable_adapters:
             return cast(Tensor, layer.base_layer(x))
         down, up = layer.lora_A[ADAPTER].weight, layer.lora_B[ADAPTER].weight
-        return cast(Tensor, _MergedProduct.apply(x.to(layer.base_layer.weight.dtype), down, up, layer))
+        x = x.to(layer.base_layer.weight.dtype)
+        return cast(Tensor, _MergedProduct.apply(x, down, up, layer))  # type: ignore[no-untyped-call]
 
     return type(f"Merging{of_peft.__name__}", (of_peft,), {"forward": forward})
 
