@@ -74,7 +74,7 @@ def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None
     for parameter in trained(model).values():
         parameter.data = parameter.data.float()
     for layer in (layers := merging_layers(model)):
-        layer.__class__ = _merging(type(layer))
+        layer.__class__ = _merging(layer.__class__)
     # On a CPU, LayerNorm does not accept float32 states with bfloat16 weights.
     if layers and not any(isinstance(module, nn.LayerNorm) for module in model.modules()):
         model.get_input_embeddings().register_forward_hook(_widened)

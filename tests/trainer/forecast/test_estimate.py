@@ -345,12 +345,17 @@ def test_a_shuffled_update_has_the_prompts_of_the_whole_step() -> None:
 
 def test_documented_commands_fit_the_gpu_that_they_name() -> None:
     """A command that names no GPU in a comment above it must fit in 24 GB."""
-    same_shape = {"Qwen/Qwen2.5-1.5B-Instruct": "qwen2_5_math_1_5b", "Qwen/Qwen2.5-7B-Instruct": "qwen2_5_math_7b"}
+    shapes = {  # add one for each new model in the pages
+        "Qwen/Qwen2.5-1.5B-Instruct": "model=qwen2_5_math_1_5b",
+        "Qwen/Qwen2.5-7B-Instruct": "model=qwen2_5_math_7b",
+        "Qwen/Qwen3-1.7B": "model=qwen2_5_math_1_5b model.hidden_size=2048 model.intermediate_size=6144 "
+        "model.num_heads=16 model.num_kv_heads=8",
+    }
     gpus = {"": "l4-24gb", "40": "a100-40gb", "80": "a100-80gb"}
     root = Path(__file__).parents[3]
     pages = "".join(page.read_text() for page in (root / "README.md", *(root / "docs").glob("*.md")))
     commands = re.findall(r"(?:GPU with (\d+) GB.*\n)?minrl train (scale=one_gpu .*)model\.path=(\S+/\S+)(.*)", pages)
     assert commands
     for size, before, model, after in commands:
-        named = (f"model={same_shape[model]}", f"resources.accelerator={gpus[size]}")
-        assert estimate(without_weights(compose([*f"{before}{after}".split(), *named]))).warnings == (), model
+        config = compose(f"{before} {after} {shapes[model]} resources.accelerator={gpus[size]}".split())
+        assert estimate(without_weights(config)).warnings == (), model
