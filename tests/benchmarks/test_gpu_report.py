@@ -80,7 +80,7 @@ def test_the_engines_that_are_installed_run(tmp_path: Path, monkeypatch: pytest.
     """Without Ray, under which tests/sweeps has trials of both engines."""
 
     def sweep(command: Sequence[object], check: bool, cwd: Path, env: Mapping[str, str]) -> None:
-        done = run_minrl([str(argument) for argument in command[2:]], cwd, env)
+        done = run_minrl([str(argument) for argument in command[command.index("minrl") + 1 :]], cwd, env)
         assert done.returncode == 0, done.stderr
 
     train_here(monkeypatch)

@@ -104,12 +104,12 @@ def test_a_node_with_other_code_is_named(
     for name, value in SIGNED.items():
         monkeypatch.setenv(name, value)
     write_spec()
-    other = tmp_path / "other" / "trainer"
+    other = tmp_path / "other" / "minrl"
     other.mkdir(parents=True)
     (other / "__init__.py").touch()
     with node(tmp_path, f"--address={address}", PYTHONPATH=str(other.parent), PYTHONDONTWRITEBYTECODE="1"):
         subprocess.run([sys.executable, "-c", WAIT, address], check=True, capture_output=True)
-        assert "cannot import minrl (it lacks minrl.trainer.record)" in refused(minrl, tmp_path, "--address", address)
+        assert "cannot import minrl (it lacks minrl.trainer)" in refused(minrl, tmp_path, "--address", address)
 
 
 HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu", "transformers": "5.23.0"}}

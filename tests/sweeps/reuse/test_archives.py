@@ -96,7 +96,7 @@ def test_a_restored_trial_has_no_model(run, minrl, write_spec, archive):
 
 
 def test_trials_of_a_custom_trainer_are_reused(run, tmp_path, trained_here):
-    shutil.copy(Path(__file__).parent / "external" / "trainer.py", tmp_path)
+    shutil.copy(Path(__file__).parents[1] / "external" / "trainer.py", tmp_path)
     spec = tmp_path / "mine.yaml"
     spec.write_text(
         "name: mine\ncommand: python trainer.py --seed {seed} --out {dir} --bonus {bonus}\nmetrics: jsonl\n"
