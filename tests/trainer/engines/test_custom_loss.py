@@ -96,8 +96,11 @@ def test_a_loss_that_compares_responses_does_not_depend_on_micro_batches() -> No
 
 def test_a_metric_that_is_not_finite_is_left_out_and_ends_nothing(tmp_path: Path) -> None:
     (tmp_path / "logs_nan.py").write_text(
-        "def loss(batch):\n    return -batch.advantages * batch.logprobs, {'odd': batch.mask.log() * 0}\n"
+        "def loss(batch):\n"
+        "    metrics = {'odd': (1 - batch.mask).log() * 0, 'odd_on_padding': batch.mask.log() * 0 + 2}\n"
+        "    return -batch.advantages * batch.logprobs, metrics\n"
     )
     metrics, _ = updated(AlgorithmConfig(loss="logs_nan:loss"))
     assert "actor/odd" not in metrics
+    assert metrics["actor/odd_on_padding"] == pytest.approx(2)
     assert all(map(math.isfinite, metrics.values()))

@@ -42,6 +42,7 @@ ENUMS = (
 OTHERS = {
     **{"engine.backend": "deepspeed", "rollout.backend": "vllm", "task.name": "math"},
     **{f"algorithm.{name}": f"trainer.algorithm.methods:{name}" for name in ("advantage", "loss")},
+    **{"task.reward": "statistics:mean", "task.reward_weights": [2.0]},
 }
 WITHOUT_EFFECT = {
     *("scale", "resources.cpus", "resources.accelerator", "trainer.keep_state", "model.lora_merge"),
