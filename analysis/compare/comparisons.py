@@ -8,6 +8,8 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
+import pandas as pd
+
 from minrl.analysis.compare.difference import PairedDifference, paired_difference
 from minrl.analysis.compare.estimator import Differences, Method, looks_of
 from minrl.analysis.compare.over_problems import ByProblem
@@ -157,8 +159,11 @@ class Comparisons:
         """
         if self.budget is not XAxis.step:
             return float("nan")
-        endpoint = self.endpoint(endpoint)
-        return float(self._pairing.values(variant, self.measured(endpoint)).mean())
+        return float(self.values(variant, endpoint).mean())
+
+    def values(self, variant: str, endpoint: str) -> pd.Series[float]:
+        """The endpoint of each finished run of a variant at equal steps, by run_id; NaN if it was not measured."""
+        return self._pairing.values(variant, self.measured(self.endpoint(endpoint)))
 
     def endpoint(self, name: str, variant: str | None = None) -> str:
         """The endpoint or metric that `name` stands for.

@@ -49,9 +49,12 @@ def difference_from(runs: Runs, reference: str, shown: Collection[str] | None = 
 
     shown: names only these variants. They are still corrected for all, as in `minrl compare`.
     """
-    if is_tuning(runs):
-        return ""
-    comparisons = Comparisons([runs], checks=False, unpaired=unpaired)
+    return "" if is_tuning(runs) else finding_of(Comparisons([runs], checks=False, unpaired=unpaired), reference, shown)
+
+
+def finding_of(comparisons: Comparisons, reference: str, shown: Collection[str] | None = None) -> str:
+    """`difference_from` for runs whose comparisons exist already."""
+    runs = comparisons.runs
     main = main_rankings(comparisons, reference)
     found = [main[name] for name in map(comparisons.endpoint, headlines(runs))]
     tested = [each.difference for ranked in found for each in ranked if each.difference.is_tested]

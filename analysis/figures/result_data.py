@@ -1,0 +1,249 @@
+"""The data of the figure `result`: a row for each variant, a dot for each run, and the difference from the baseline.
+
+All values come from `Comparisons`, so the figure agrees with `minrl compare`. The classes hold only plain text, numbers
+and None, so `dataclasses.asdict` turns them into JSON for the dashboard.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from math import inf, isfinite
+from typing import Literal
+
+from minrl.analysis.compare import accounts
+from minrl.analysis.compare.beside import run_notes_of
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PLUS_MINUS, spread, written
+from minrl.analysis.compare.ranking import Ranked, main_rankings, ranking, rankings
+from minrl.analysis.figures.findings import finding_of, variant_names
+from minrl.analysis.figures.style import looks, place_of, spaced
+from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.conditions import FAILED, Condition, conditions, counted
+from minrl.analysis.measures.headlines import columns, headlines
+from minrl.analysis.measures.numbers import number
+from minrl.analysis.runs import Runs, without_seed
+from minrl.analysis.runs.replicates import BASE_SEED, bases
+from minrl.analysis.runs.tuning import is_tuning
+from minrl.core import keys
+
+Kind = Literal["complete", "collapsed", "failed", "unused"]
+Side = Literal["above", "below", ""]
+DIGITS = 3
+_SYMBOLS = {
+    "collapsed": "triangle: collapsed run",
+    "failed": "cross: failed run, at its last values",
+    "unused": "open circle: run that the difference does not use",
+}
+
+
+@dataclass(frozen=True)
+class Dot:
+    """One finished run. seed: None if an imported run has none. text: describes it in one line."""
+
+    run_id: str
+    seed: int | None
+    value: float
+    kind: Kind
+    text: str
+
+
+@dataclass(frozen=True)
+class Row:
+    """The runs of one variant, and its difference from the baseline. Values that do not exist are None or "".
+
+    label: the variant; or the point, if the runs allow no differences (only one variant, or `minrl tune`).
+    mark: counts the runs that are not complete or not used, as in ``1 diverged, 1 of 10 collapsed``.
+    low, high: the 95% interval of `effect`. p: corrected as in `minrl compare`. side: "" unless it is significant.
+    difference, interval: as text, ``+0.037`` and ``(0.020 to 0.055)``. margin: a short form of the interval of a test.
+    """
+
+    label: str
+    name: str
+    dots: tuple[Dot, ...]
+    mean: float | None
+    mean_text: str
+    mark: str = ""
+    is_baseline: bool = False
+    effect: float | None = None
+    low: float | None = None
+    high: float | None = None
+    p: float | None = None
+    side: Side = ""
+    difference: str = ""
+    interval: str = ""
+    margin: str = ""
+
+
+@dataclass(frozen=True)
+class Panel:
+    """One endpoint or benchmark. is_headline: whether the finding is about it."""
+
+    endpoint: str
+    title: str
+    unit: str
+    is_headline: bool
+    rows: tuple[Row, ...]
+
+
+@dataclass(frozen=True)
+class Result:
+    """panels: the main one first. All have the same rows, in the order of the first one's differences.
+
+    key: how to read the figure. notes: lines that name every run that is left out, is not complete, or has collapsed.
+    """
+
+    against: str
+    against_name: str
+    panels: tuple[Panel, ...]
+    finding: str
+    key: str
+    notes: tuple[str, ...]
+
+
+def result_of(comparisons: Comparisons, against: str) -> Result:
+    """The result at equal steps, with the variant `against` as the baseline."""
+    runs, names = comparisons.runs, variant_names(comparisons.variants)
+    is_compared = len(names) > 1 and not is_tuning(runs)
+    found = _rankings(comparisons, against, is_compared)
+    main = {*map(comparisons.endpoint, headlines(runs))}
+    panels = []
+    for endpoint, ranked in found.items():
+        measured = comparisons.measured(endpoint)
+        rows = _compared(comparisons, endpoint, ranked, names) if is_compared else _by_point(comparisons, endpoint)
+        panels.append(Panel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
+    order = {row.label: place for panel in panels[:1] for place, row in enumerate(panel.rows)}
+    panels = [replace(each, rows=tuple(sorted(each.rows, key=lambda row: order[row.label]))) for each in panels]
+    notes = run_notes_of([each.difference for ranked in found.values() for each in ranked])
+    finding = _unfinished(runs) or (finding_of(comparisons, against) if is_compared and panels else "")
+    return Result(against, names[against], tuple(panels), finding, _key(panels, names[against]), tuple(notes))
+
+
+def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict[str, list[Ranked]]:
+    """The differences at each endpoint of the figure, corrected in the same groups as in `minrl compare`."""
+    runs = comparisons.runs
+    if not runs.logged:
+        return {}
+    # With axes, the table of benchmarks has a row for each point, and so another correction.
+    sets = [MEAN, *comparisons.benchmarks.values()] if comparisons.benchmarks and not runs.axes else []
+    if not is_compared:
+        return {comparisons.endpoint(name): [] for name in [*(headlines(runs) or columns(runs)), *sets]}
+    found = main_rankings(comparisons, against)
+    if not found:
+        return {name: ranking(comparisons, against, name) for name in map(comparisons.endpoint, columns(runs))}
+    return found if MEAN in found else found | rankings(comparisons, against, sets) | found
+
+
+def _compared(comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[Row]:
+    """The rows in the order of `ranked`, with the baseline before the first variant that is below it."""
+    first = ranked[0].difference
+    known = [run for each in ranked for run in each.difference.accounts]
+    unused = {str(run.run_id) for run in known} - {str(run.run_id) for run in known if run.used}
+    dots = _dots(comparisons, endpoint, unused)
+    scale = comparisons.scale(endpoint)
+
+    def row(variant: str) -> Row:
+        return _row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
+
+    rows = [_with_difference(row(each.difference.of), each) for each in ranked]
+    mark = accounts.mark(first.accounts, first.against, partners=False)
+    place = next((at for at, each in enumerate(rows) if each.effect is None or each.effect < 0), len(rows))
+    rows.insert(place, replace(row(first.against), mark=mark, is_baseline=True, difference="baseline"))
+    return rows
+
+
+def _by_point(comparisons: Comparisons, endpoint: str) -> list[Row]:
+    """A row for each point, highest mean first."""
+    runs, scale = comparisons.runs, comparisons.scale(endpoint)
+    dots = [each for own in _dots(comparisons, endpoint, set()).values() for each in own]
+    condition = conditions(comparisons.histories, comparisons.measured(endpoint))["condition"]
+    rows = []
+    for point, look in looks(runs.drawn).items():
+        own = [dot for dot, of in dots if of == point]
+        fallen = sum(dot.kind == "collapsed" for dot in own)
+        marks = [
+            counted(condition[runs.runs["run_id"][runs.runs["point"] == point]]),
+            f"{fallen} {accounts.COLLAPSED}" if fallen else "",
+        ]
+        rows.append(replace(_row(point, look.name, own, scale), mark=", ".join(filter(None, marks))))
+    return sorted(rows, key=lambda row: inf if row.mean is None else -row.mean)
+
+
+def _row(label: str, name: str, dots: Sequence[Dot], scale: float) -> Row:
+    mean = sum(dot.value for dot in dots) / len(dots) if dots else None
+    return Row(label, name, tuple(dots), mean, "" if mean is None else _minus(number(mean, scale, DIGITS)))
+
+
+def _with_difference(row: Row, ranked: Ranked) -> Row:
+    found = ranked.difference
+    if not found.n:
+        return replace(row, mark=found.mark, difference="not compared")
+    row = replace(row, mark=found.mark, effect=found.effect, difference=_minus(written(found, found.effect, DIGITS)))
+    if not found.is_tested:
+        return replace(row, interval=f"({text})" if (text := spread(found, DIGITS)) else "")
+    low, high, half = (written(found, it, DIGITS, "") for it in (found.low, found.high, (found.high - found.low) / 2))
+    side: Side = "" if not ranked.is_clear else "above" if found.effect > 0 else "below"
+    row = replace(row, low=found.low, high=found.high, p=ranked.p, side=side)
+    return replace(row, interval=_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
+
+
+def _dots(comparisons: Comparisons, endpoint: str, unused: set[str]) -> dict[str, list[tuple[Dot, str]]]:
+    """The runs that have a value, each with its point, by variant."""
+    runs, scale = comparisons.runs, comparisons.scale(endpoint)
+    condition = conditions(comparisons.histories, comparisons.measured(endpoint))["condition"].to_dict()
+    names, points = _run_names(runs), dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
+    found: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
+    for variant, own in found.items():
+        for run, value in comparisons.values(variant, endpoint).items():
+            if not isfinite(value):
+                continue
+            (seed, name), collapse = names[str(run)], comparisons.collapses.found.get(str(run))
+            kind: Kind = "unused" if run in unused else "complete"
+            kind = "collapsed" if collapse else "failed" if condition[run] in FAILED else kind
+            facts = [
+                _minus(number(value, scale, DIGITS)),
+                str(condition[run]) if condition[run] != Condition.complete else "",
+                f"{accounts.COLLAPSED} ({collapse.words})" if collapse else "",
+                "not used in the difference" if run in unused else "",
+            ]
+            text = ": ".join(filter(None, [name, ", ".join(filter(None, facts))]))
+            own.append((Dot(str(run), seed, float(value), kind, text), points[run]))
+    return found
+
+
+def _run_names(runs: Runs) -> dict[str, tuple[int | None, str]]:
+    """The seed of each run, and what distinguishes it within its variant: ``n = 8, base 1, seed 3``."""
+    table, seedless, has_bases = runs.runs, without_seed(runs), len(bases(runs)) > 1
+    found = {}
+    for at, (run, point, seed) in enumerate(zip(table["run_id"], table["point"], table["seed"], strict=True)):
+        base = f"base {table[BASE_SEED].iloc[at]}" if has_bases else ""
+        parts = [spaced(place_of(str(point))), base, "" if run in seedless else f"seed {seed}"]
+        found[str(run)] = None if run in seedless else int(seed), ", ".join(filter(None, parts))
+    return found
+
+
+def _unfinished(runs: Runs) -> str:
+    """Replaces the finding while runs are running; otherwise ""."""
+    state = runs.runs["state"]
+    if not (state == "running").any():
+        return ""
+    return f"{state.isin(keys.ENDED).sum()} of {len(state) + len(runs.missing)} runs have finished: no finding yet"
+
+
+def _key(panels: Sequence[Panel], against: str) -> str:
+    """Explains the marks that these panels have, and no others."""
+    rows = [row for panel in panels for row in panel.rows]
+    kinds = {dot.kind for row in rows for dot in row.dots}
+    parts = ["Dot: one run", *["line: mean"] * any(len(row.dots) > 1 for row in rows)]
+    parts += [words for kind, words in _SYMBOLS.items() if kind in kinds]
+    found = ["; ".join(parts)]
+    if any(row.effect is not None for row in rows):
+        is_tested = any(row.p is not None for row in rows)
+        found.append(f"Numbers: difference from {against}" + ", with its 95% interval" * is_tested)
+    if any(row.side for row in rows):
+        found.append("Star and colour: significant after correction (Holm, 5%)")
+    return ". ".join(found)
+
+
+def _minus(text: str) -> str:
+    return text.replace("-", "\N{MINUS SIGN}")
