@@ -29,6 +29,13 @@ def test_help_lists_every_command_with_what_it_does(minrl: Minrl) -> None:
         assert summary in result.stdout
 
 
+def test_help_shows_the_common_commands_first(minrl: Minrl) -> None:
+    text = minrl("--help").stdout
+    order = sorted(COMMANDS, key=lambda command: text.index(COMMANDS[command][2]))
+    assert order[:5] == ["sweep", "compare", "report", "dashboard", "figures"]
+    assert len({COMMANDS[command][1] for command in order[:6]}) == 2
+
+
 @pytest.mark.long
 def test_help_starts_at_once() -> None:
     """The aim is 0.5 s of one free core. Its own processor time counts, whatever else the machine does."""

@@ -5,7 +5,9 @@ Invalid input ends with one line on stderr and exit code 2.
 
 from __future__ import annotations
 
+import atexit
 import errno
+import gc
 import importlib
 import locale
 import os
@@ -13,38 +15,35 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Annotated, Any, NoReturn
 
 import typer
 from typer.core import TyperGroup
 
+_FIRST, _RESULTS, _SWEEPS = "Start here", "More on results", "Manage sweeps"
 # command: its module and function, its panel, and its line in `minrl --help`
 COMMANDS = {
-    "sweep": ("sweep:sweep_command", "Sweeps", "Train every variant of a sweep file with every seed."),
-    "tune": ("tune:tune_command", "Sweeps", "Find the best learning rate for each variant of a sweep file."),
-    "work": ("work:work_command", "Sweeps", "Train free trials of a sweep, next to other workers."),
-    "status": ("status:status_command", "Sweeps", "Show the progress of all trials."),
-    "reevaluate": (
-        "reevaluate:reevaluate_command",
-        "Sweeps",
-        "Evaluate finished trials with more responses.",
-    ),
-    "stop": ("stop:stop_command", "Sweeps", "Stop one trial for good, or a submitted sweep."),
-    "note": ("status:note_command", "Sweeps", "Add a note to a sweep."),
-    "doctor": ("repair:doctor_command", "Sweeps", "Find and repair corrupted files."),
-    "sync": ("repair:sync_command", "Sweeps", "Send missing metrics to MLflow."),
+    "sweep": ("sweep:sweep_command", _FIRST, "Train every variant of a sweep file with every seed."),
+    "compare": ("compare:compare_command", _FIRST, "Compare variants: of a sweep, or of your own logs."),
+    "report": ("report:report_command", _FIRST, "Write the results as one HTML file, to read or send."),
+    "dashboard": ("dashboard:dashboard_command", _FIRST, "Follow a running sweep in the browser."),
+    "figures": ("figures:figures_command", _FIRST, "Draw figures as PNG, PDF and HTML, with their data."),
+    "claims": ("claims:claims_command", _RESULTS, "Test the claims of a claims file on your runs."),
+    "literature": ("literature:literature_command", _RESULTS, "Test published papers' claims on your runs."),
+    "import": ("importing:import_command", _RESULTS, "Store runs of TRL, verl, W&B and others as a study."),
+    "export": ("export:export_command", _RESULTS, "Pack runs into an archive that minrl can open."),
+    "ui": ("ui:ui_command", _RESULTS, "Open sweeps in MLflow."),
+    "status": ("status:status_command", _SWEEPS, "Show the progress of all trials."),
+    "tune": ("tune:tune_command", _SWEEPS, "Find the best learning rate for each variant."),
+    "reevaluate": ("reevaluate:reevaluate_command", _SWEEPS, "Evaluate finished trials with more responses."),
+    "stop": ("stop:stop_command", _SWEEPS, "Stop one trial for good, or a submitted sweep."),
+    "note": ("status:note_command", _SWEEPS, "Add a note to a sweep."),
+    "doctor": ("repair:doctor_command", _SWEEPS, "Find and repair corrupted files."),
+    "sync": ("repair:sync_command", _SWEEPS, "Send missing metrics to MLflow."),
+    "work": ("work:work_command", "Clusters", "Train free trials of a sweep, next to other workers."),
     "submit": ("cluster:submit_app", "Clusters", "Run a sweep on a Ray cluster."),
     "logs": ("cluster:logs_command", "Clusters", "Show the output of a submitted sweep."),
-    "figures": ("figures:figures_command", "Results", "Draw curves and differences as HTML, CSV and PNG."),
-    "import": ("importing:import_command", "Results", "Import runs of TRL, verl, W&B, MLflow and others."),
-    "compare": ("compare:compare_command", "Results", "Compare variants, with confidence intervals."),
-    "claims": ("claims:claims_command", "Results", "Test claims about methods on your runs."),
-    "literature": ("literature:literature_command", "Results", "Compare papers' claims with your runs."),
-    "report": ("report:report_command", "Results", "Write the dashboard as one HTML file."),
-    "export": ("export:export_command", "Results", "Write sweeps to an archive."),
-    "dashboard": ("dashboard:dashboard_command", "Results", "Show sweeps in the browser."),
-    "ui": ("ui:ui_command", "Results", "Open sweeps in MLflow."),
     "train": ("train:train_command", "Models and data", "Train one model, without Ray."),
     "base": ("base:base_command", "Models and data", "Train the base model, and show its accuracy."),
     "evaluate": ("evaluate:evaluate_command", "Models and data", "Measure the accuracy of a model."),
@@ -97,7 +96,7 @@ app = typer.Typer(
     pretty_exceptions_enable=False,
     # color: or `typer.echo` would silently remove sequences from text in a pipe, before `guarded` can escape them
     context_settings={"help_option_names": HELP, "color": True},
-    epilog="Start with [bold]minrl sweep quickstart[/], then [bold]minrl dashboard quickstart[/].",
+    epilog="Try [bold]minrl compare FOLDER[/] on your logs, or [bold]minrl sweep demo[/] to train a toy model.",
 )
 
 
@@ -160,8 +159,21 @@ def main() -> None:
         os.environ["HOME"] = "/"  # as container runtimes set it; MLflow raises without one
     from minrl.core.terminal import guarded  # as above
 
-    with guarded():
+    on_results = len(sys.argv) > 1 and sys.argv[1] in ON_RESULTS
+    with guarded(), _collecting_rarely() if on_results else nullcontext():
         _run()
+
+
+@contextmanager
+def _collecting_rarely() -> Iterator[None]:
+    """Imports make many objects and little garbage. Searching them, and again at the exit, slows a short command."""
+    before = gc.get_threshold()
+    gc.set_threshold(100_000)
+    atexit.register(gc.freeze)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*before)
 
 
 def _restart_in_utf8() -> NoReturn:
