@@ -7,6 +7,7 @@ RUNS ?= runs
 PACKAGE_VENV ?= .venv-package
 
 BIN := $(VENV)/bin
+COMPILE := yes
 TORCH := $(VENV)/.torch
 STAMP := $(VENV)/.installed
 DEVELOP := $(VENV)/.develops
@@ -39,13 +40,13 @@ $(TORCH):
 		"error: minrl needs Python 3.11 to 3.14, and $(PYTHON) is %d.%d: run make PYTHON=python3.12 ..." % v)'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --quiet --no-compile --constraint constraints.txt "$(TORCH_SPEC)" uv
-	@$(BIN)/python -m compileall -qq -j 0 $(VENV)/lib || true # some packages carry templates that are no Python
+	@$(if $(COMPILE),$(BIN)/python -m compileall -qq -j 0 $(VENV)/lib || )true # some packages carry templates that are no Python
 	@touch $(TORCH)
 
 # uv installs in seconds what takes pip minutes.
-WITH_uv := $(BIN)/python .ci/uv.py pip install --quiet --python $(BIN)/python --compile-bytecode
-WITH_pip := $(BIN)/python -m pip install --quiet
-ADD := $(or $(WITH_$(INSTALLER)),$(error INSTALLER=$(INSTALLER): must be uv or pip))
+WITH_uv = $(BIN)/python .ci/uv.py pip install --quiet --python $(BIN)/python $(if $(COMPILE),--compile-bytecode)
+WITH_pip = $(BIN)/python -m pip install --quiet $(if $(COMPILE),,--no-compile)
+ADD = $(or $(WITH_$(INSTALLER)),$(error INSTALLER=$(INSTALLER): must be uv or pip))
 
 $(STAMP): pyproject.toml constraints.txt | $(TORCH)
 	$(ADD) --constraint constraints.txt --editable .
@@ -56,13 +57,14 @@ $(DEVELOP): pyproject.toml constraints.txt | $(TORCH)
 	@touch $(STAMP) $(DEVELOP)
 	@rm -f $(VLLM)
 
-quickstart: $(STAMP) ## Install, run 5 variants x 5 seeds on the CPU, draw the figures
-	$(BIN)/minrl sweep quickstart --runs-dir $(RUNS)
-	$(BIN)/minrl figures quickstart --runs-dir $(RUNS)
+# Python compiles the few files that a sweep imports, which is faster than compiling every package first.
+quickstart: COMPILE :=
+quickstart: export PYTHONDONTWRITEBYTECODE :=
+quickstart: $(STAMP) ## Install, train 2 variants x 5 seeds on the CPU, write the report
+	$(BIN)/minrl sweep demo --runs-dir $(RUNS)
 	@echo
-	@echo "Look at   $(abspath $(RUNS))/quickstart/figures/index.html"
-	@echo "Browse    $(BIN)/minrl dashboard quickstart --runs-dir $(RUNS)"
-	@echo "Next      $(BIN)/minrl sweep paper_ablation --dry-run"
+	@echo "Open the report in a browser:"
+	@$(BIN)/minrl report demo --runs-dir $(abspath $(RUNS))
 
 lint: $(DEVELOP)
 	$(BIN)/ruff check .

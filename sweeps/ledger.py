@@ -119,7 +119,7 @@ def newest_sweep(runs_dir: Path) -> str:
 
 def no_sweep(runs_dir: Path) -> ConfigError:
     """The error for a runs folder without sweeps."""
-    return ConfigError(f"no sweep in {runs_dir}: run `minrl sweep quickstart`, or give another --runs-dir")
+    return ConfigError(f"no sweep in {runs_dir}: run `minrl sweep demo`, or give another --runs-dir")
 
 
 def reject_archive(name: str) -> None:

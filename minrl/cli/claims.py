@@ -106,7 +106,7 @@ def claims_command(
         print_asked(check, sweeps, runs_dir, open_console())
         return
     if not sweeps:
-        raise ConfigError("name the sweeps to test, as in `minrl claims quickstart`")
+        raise ConfigError("name the sweeps to test, as in `minrl claims demo`")
     from minrl.analysis.claims.declared import claim_ids
     from minrl.analysis.claims.reading import find_claims, load_claims
     from minrl.analysis.judging.judge import scope_named, verdicts_on

@@ -45,7 +45,7 @@ def export_command(
 ) -> None:
     """Write sweeps to one archive, to share or keep.
 
-    [bold]minrl export quickstart quickstart.zip[/]
+    [bold]minrl export demo demo.zip[/]
     [bold]minrl export paper_ablation positive_only toy.zip[/]
 
     Commands accept the archive in place of a sweep. It has the settings and

@@ -32,7 +32,7 @@ def reevaluate_command(
 ) -> None:
     """Evaluate all finished trials of a sweep with more responses.
 
-    [bold]minrl reevaluate quickstart[/]                         64 responses to every held-out problem
+    [bold]minrl reevaluate demo[/]                               64 responses to every held-out problem
     [bold]minrl reevaluate my_ablation --k 16 --problems 500[/]
 
     Uses the saved policies: nothing is trained again. Differences between

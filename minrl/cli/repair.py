@@ -67,9 +67,9 @@ def sync_command(
 ) -> None:
     """Send missing metrics and files of finished trials to MLflow.
 
-    [bold]minrl sync[/]                              all sweeps and trials of `minrl train`
-    [bold]minrl sync quickstart[/]                   one sweep
-    [bold]minrl sync quickstart --policy raftpp[/]   also store trained models
+    [bold]minrl sync[/]                           all sweeps and trials of `minrl train`
+    [bold]minrl sync demo[/]                      one sweep
+    [bold]minrl sync demo --policy reinforce[/]   also store trained models
 
     Use it after MLflow's store was unreachable, lost or restored from a backup.
     Nothing is stored twice.

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 SOURCES = (
     "Files or folders of logged runs, [bold]wandb:TEAM/PROJECT[/], an MLflow server, names of sweeps or imported "
-    "studies, sweep files, or archives ([bold]toy.zip[/], or [bold]toy.zip:quickstart[/] for one of its sweeps)."
+    "studies, sweep files, or archives ([bold]toy.zip[/], or [bold]toy.zip:demo[/] for one of its sweeps)."
 )
 Sweeps = Annotated[list[str], typer.Argument(metavar="SOURCE...", help=SOURCES, show_default=False)]
 

@@ -26,10 +26,10 @@ def status_command(
 ) -> None:
     """Show which trials are planned, running, done or failed.
 
-    [bold]minrl status[/]                       all sweeps with their notes, newest first
-    [bold]minrl status quickstart[/]            variants x seeds
-    [bold]minrl status quickstart --trials[/]   one line for each trial
-    [bold]minrl status quickstart --watch[/]    updates while the sweep runs
+    [bold]minrl status[/]                 all sweeps with their notes, newest first
+    [bold]minrl status demo[/]            variants x seeds
+    [bold]minrl status demo --trials[/]   one line for each trial
+    [bold]minrl status demo --watch[/]    updates while the sweep runs
 
     With --storage, the records of the trials are first copied to the runs folder.
     """
@@ -82,8 +82,8 @@ def note_command(
 ) -> None:
     """Add a note to a sweep, or show its notes.
 
-    [bold]minrl note quickstart "GRPO's lead is gone without its KL term"[/]
-    [bold]minrl note quickstart[/]
+    [bold]minrl note demo "Reinforce drifts after 20 steps"[/]
+    [bold]minrl note demo[/]
 
     `minrl status` and the dashboard show notes. They are in notes.md in the
     sweep's folder, which you can edit.

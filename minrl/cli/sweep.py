@@ -81,7 +81,7 @@ def sweep_command(
 ) -> None:
     """Train every variant of a sweep file with every seed.
 
-    [bold]minrl sweep quickstart[/]                               run a built-in sweep
+    [bold]minrl sweep demo[/]                                     run a built-in sweep
     [bold]minrl sweep my_ablation.yaml --dry-run[/]               list the trials and what they need
     [bold]minrl sweep my_ablation.yaml --dry-run --machine 8xH100[/]
     [bold]minrl sweep paper_ablation --add-seeds 10-14[/]         train five more seeds

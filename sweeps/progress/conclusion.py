@@ -173,8 +173,7 @@ def results(rows: Sequence[TrialRow], sweep: str, of: str, differing: Mapping[st
         *(["Means over the last quarter of the steps:", "\n".join(_table(late, not_done(rows)))] if means else []),
         "What differs:",
         "\n".join(_fitting([f"- {line}" for line in _differences(differing)])),
-        f"Next: `minrl figures {sweep}` draws the curves with their differences, `minrl dashboard {sweep}` "
-        "shows what the models wrote.",
+        f"Next: `minrl report {sweep}` writes the result, the curves and the models' responses to one HTML file.",
     ]
     return Results("\n\n".join(parts), means)
 

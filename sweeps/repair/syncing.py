@@ -33,7 +33,7 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
         reject_archive(name)
     known = all_names(runs_dir)
     if not known:
-        raise ConfigError(f"no sweep in {runs_dir}: run `minrl sweep quickstart`, or give another --runs-dir")
+        raise ConfigError(f"no sweep in {runs_dir}: run `minrl sweep demo`, or give another --runs-dir")
     for name in names:
         if name not in known:
             raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, known)}; there: {', '.join(known)}")

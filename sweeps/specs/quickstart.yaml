@@ -1,4 +1,4 @@
-# A first look in minutes: RAFT++, GRPO, Reinforce, Reinforce-Rej and DAPO.
+# Five methods in minutes: RAFT++, GRPO, Reinforce, Reinforce-Rej and DAPO.
 # Five seeds on one base model give intervals, but show only large differences.
 name: quickstart
 scale: tiny

@@ -13,6 +13,7 @@ from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
 from minrl.trainer.config.preset_files import presets
 
 TRIALS = {  # variants x axis values x seeds
+    "demo": 2 * 1 * 5,
     "quickstart": 5 * 1 * 5,
     "paper_ablation": 7 * 1 * 10,
     "positive_only": 5 * 1 * 10,
@@ -44,7 +45,7 @@ TRIALS = {  # variants x axis values x seeds
     "minimal_rl": 5 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
-FOR_ONE_SCALE = ("quickstart", "group_size", "lora", "word_problems", *OTHER_TRAINERS)
+FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "word_problems", *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null"}
 
 

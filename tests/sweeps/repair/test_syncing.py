@@ -108,7 +108,7 @@ def test_a_name_that_is_none_and_a_store_that_is_away_are_refused(tmp_path: Path
         sync(["smal"], tmp_path, default_uri(tmp_path), Console())
     with pytest.raises(ConfigError, match="does not answer"):
         sync([], tmp_path, "http://127.0.0.1:9", Console())
-    with pytest.raises(ConfigError, match="minrl sweep quickstart"):
+    with pytest.raises(ConfigError, match="minrl sweep demo"):
         sync([], tmp_path / "nothing", default_uri(tmp_path), Console())
     assert not (tmp_path / "mlflow.db").exists()
 
