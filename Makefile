@@ -106,10 +106,10 @@ test-gpu: $(DEVELOP) ## The tests that need a CUDA device
 test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a failing test means that a workaround can go
 	$(PYTEST) tests/upstream
 
-chaos: $(DEVELOP) ## 540 runs stopped, killed and damaged at random moments: docs/reliability.md (50 minutes)
-	OMP_NUM_THREADS=1 $(BIN)/python -m tools.chaos --page docs/reliability.md
+chaos: $(DEVELOP) ## 540 runs stopped, killed and damaged at random moments: docs/studies/reliability.md (50 minutes)
+	OMP_NUM_THREADS=1 $(BIN)/python -m tools.chaos --page docs/studies/reliability.md
 
-bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/benchmarks.md (25 minutes)
+bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/studies/benchmarks.md (25 minutes)
 	$(BIN)/python -m benchmarks.bench --runs-dir $(RUNS)
 
 docs: $(DEVELOP) ## Rewrite the references in docs/ from the code
@@ -120,7 +120,7 @@ notebooks: $(DEVELOP) ## Rewrite the references, the result tables and the noteb
 	$(BIN)/python -m tools.refresh_notebooks
 
 # Its own Python, if VENV is not there: the script needs little, and a card's machine may have nothing to install from.
-gpu-report: ## What the trainer does on a card: docs/gpu_benchmarks.md (10 minutes)
+gpu-report: ## What the trainer does on a card: docs/studies/gpu_benchmarks.md (10 minutes)
 	$(or $(wildcard $(BIN)/python),$(PYTHON)) -m benchmarks.gpu.report $(if $(WHEELS),--wheels $(WHEELS))
 
 # A target, not an extra, and without the constraints, some of which it contradicts: the CPU build has a distribution name

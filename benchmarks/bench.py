@@ -3,9 +3,10 @@
     python -m benchmarks.bench [PART ...] [--seconds S] [--runs-dir runs] [--tiny]
 
 By default all parts run. Each writes benchmarks/measured/<part>.csv. It has its own time, and is stopped if it takes
-much longer; the other parts run anyway. `--seconds` multiplies the time of all parts. The page docs/benchmarks.md and
-its figure use all existing files, including those of earlier runs. The first run also creates TRL's environment, which
-takes some minutes. The benchmarks use at most two threads: do not use the machine for anything else.
+much longer; the other parts run anyway. `--seconds` multiplies the time of all parts. The page
+docs/studies/benchmarks.md and its figure use all existing files, including those of earlier runs. The first run also
+creates TRL's environment, which takes some minutes. The benchmarks use at most two threads: do not use the machine for
+anything else.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ def main() -> None:
     given.folder.mkdir(parents=True, exist_ok=True)
     run_parts(given.parts or list(PARTS), given)
     draw(given.folder, given.docs / "figures" / "benchmarks")
-    write_page(given.folder, given.docs / "benchmarks.md")
+    write_page(given.folder, given.docs / "studies" / "benchmarks.md")
 
 
 def run_parts(names: Sequence[str], given: argparse.Namespace) -> None:

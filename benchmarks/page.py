@@ -1,4 +1,4 @@
-"""Writes the measured part of docs/benchmarks.md from the results of `make bench`. Text outside its marks is kept."""
+"""Writes the measured part of docs/studies/benchmarks.md from `make bench`. Text outside its marks is kept."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from benchmarks.results import PEAK, PROCESSOR, WALL, Row, Summary, ratios, read
 from minrl.core.text_table import Cell, TextTable
 
 BEGIN, END = "<!-- make bench writes from here -->", "<!-- to here -->"
-FIGURE = "figures/benchmarks/benchmarks.png"
+FIGURE = "../figures/benchmarks/benchmarks.png"
 PEER = {
     "trl_small": ("small", "GRPO, 0.2 M parameters, 64 x 4 responses of exactly 48 tokens, 4 updates"),
     "trl_middle": ("middle", "GRPO, 4.2 M parameters, 16 x 4 responses of exactly 48 tokens, 4 updates"),
@@ -52,6 +52,7 @@ class Found:
 
 def write_page(folder: Path, page: Path) -> None:
     if not page.is_file():
+        page.parent.mkdir(parents=True, exist_ok=True)
         page.write_text(f"# Benchmarks\n\n{BEGIN}\n{END}\n")
     replace_part(page, BEGIN, END, measured(folder, page.parent))
 

@@ -1,6 +1,6 @@
 """Reads and checks sweep files. Writes nothing.
 
-docs/sweep_file.md is generated from `KEYS`.
+The table of keys in docs/sweeps.md is generated from `KEYS`.
 """
 
 from __future__ import annotations

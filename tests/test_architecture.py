@@ -151,7 +151,12 @@ def test_no_file_is_too_long_to_read() -> None:
     assert {path: lines for path, lines in long.items() if lines > LONGEST_FILE} == {}
 
 
-PAGES = ("ARCHITECTURE.md", "CONTRIBUTING.md", "README.md", *(f"docs/{p.name}" for p in (ROOT / "docs").glob("*.md")))
+PAGES = (
+    "ARCHITECTURE.md",
+    "CONTRIBUTING.md",
+    "README.md",
+    *(str(p.relative_to(ROOT)) for p in ROOT.glob("docs/**/*.md")),
+)
 
 
 @pytest.mark.parametrize("page", PAGES)

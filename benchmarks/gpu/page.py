@@ -1,4 +1,4 @@
-"""Writes docs/gpu_benchmarks.md from the results of `make gpu-report`. Needs only Python."""
+"""Writes docs/studies/gpu_benchmarks.md from the results of `make gpu-report`. Needs only Python."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ ON_A_CPU = "**Not tested on a GPU.** These numbers are from tiny models on a CPU
 
 
 def write_page(folder: Path, page: Path, on_card: bool) -> None:
+    page.parent.mkdir(parents=True, exist_ok=True)
     page.write_text(text(folder, on_card))
 
 

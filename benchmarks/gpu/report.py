@@ -1,4 +1,4 @@
-"""`make gpu-report`: runs all parts within ten minutes, and writes docs/gpu_benchmarks.md.
+"""`make gpu-report`: runs all parts within ten minutes, and writes docs/studies/gpu_benchmarks.md.
 
     python -m benchmarks.gpu.report [--wheels FOLDER] [--minutes 8] [--folder FOLDER] [--docs FOLDER]
                                     [--device cpu --tiny]
@@ -86,7 +86,7 @@ def run_parts(given: argparse.Namespace, carried: str) -> None:
             outcome = run(name, command, limit, {"PYTHONPATH": path})
         outcomes[name] = asdict(outcome)
         (given.folder / "outcomes.json").write_text(json.dumps(outcomes, indent=1) + "\n")
-        write_page(given.folder, given.docs / "gpu_benchmarks.md", on_card=given.device == "cuda")
+        write_page(given.folder, given.docs / "studies" / "gpu_benchmarks.md", on_card=given.device == "cuda")
 
 
 def device_name() -> str | None:

@@ -39,7 +39,7 @@ def run(folder: Path, monkeypatch: pytest.MonkeyPatch, *parts: str) -> tuple[dic
     monkeypatch.setattr(sys, "argv", [*ARGUMENTS, *places, *parts])
     report.main()
     outcomes = json.loads((folder / "measured" / "outcomes.json").read_text())
-    return outcomes, (folder / "docs" / "gpu_benchmarks.md").read_text()
+    return outcomes, (folder / "docs" / "studies" / "gpu_benchmarks.md").read_text()
 
 
 @pytest.fixture

@@ -82,13 +82,16 @@ def test_every_part_has_a_place_on_its_page() -> None:
 
 
 def test_the_pages_of_the_repository_are_what_their_files_make(tmp_path: Path) -> None:
-    page = tmp_path / "benchmarks.md"
-    shutil.copy(ROOT / "docs" / "benchmarks.md", page)
+    page = tmp_path / "studies" / "benchmarks.md"
+    page.parent.mkdir()
+    shutil.copy(ROOT / "docs" / "studies" / "benchmarks.md", page)
     if (ROOT / "docs" / "figures" / "benchmarks").is_dir():
         shutil.copytree(ROOT / "docs" / "figures" / "benchmarks", tmp_path / "figures" / "benchmarks")
     write_page(MEASURED, page)
-    assert page.read_text() == (ROOT / "docs" / "benchmarks.md").read_text()
-    assert (ROOT / "docs" / "gpu_benchmarks.md").read_text() == text(MEASURED / "gpu", on_card=True)
+    assert page.read_text() == (ROOT / "docs" / "studies" / "benchmarks.md").read_text()
+    on_gpu = ROOT / "docs" / "studies" / "gpu_benchmarks.md"
+    expected = text(MEASURED / "gpu", on_card=True) if (MEASURED / "gpu" / "outcomes.json").is_file() else None
+    assert (on_gpu.read_text() if on_gpu.is_file() else None) == expected  # no page without a measurement
 
 
 def test_the_gpu_page_has_what_was_measured(tmp_path: Path) -> None:

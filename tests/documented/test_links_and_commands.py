@@ -17,7 +17,7 @@ from minrl.trainer.config.compose import compose
 from tools.documented import commands
 from tools.documented.__main__ import ROOT
 
-PAGES = [*ROOT.glob("*.md"), *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [*ROOT.glob("*.md"), *sorted((ROOT / "docs").rglob("*.md"))]
 SETTING = re.compile(r"[~+]?[a-z_.]+=")
 
 

@@ -1,6 +1,6 @@
 """Rounds of disturbed runs, and a table of how they ended.
 
-    python -m tools.chaos [KIND ...] [--rounds 540] [--seed 0] [--workers 2] [--page docs/reliability.md]
+    python -m tools.chaos [KIND ...] [--rounds 540] [--seed 0] [--workers 2] [--page docs/studies/reliability.md]
 
 In each round one run is disturbed (`tools.chaos.kinds`); then the same command is given again. It must end, with the
 metrics, the weights and the points in MLflow of an undisturbed run, to the same bits, and `minrl doctor` must find

@@ -46,7 +46,7 @@ _FIRST = "\nRuns of "  # of what the command writes; the page's own words stand 
 
 def pages(*kinds: re.Pattern[str]) -> list[Path]:
     """Those with anything of these kinds."""
-    return [page for page in sorted(DOCS.glob("*.md")) if any(kind.search(page.read_text()) for kind in kinds)]
+    return [page for page in sorted(DOCS.rglob("*.md")) if any(kind.search(page.read_text()) for kind in kinds)]
 
 
 def with_references(text: str) -> str:

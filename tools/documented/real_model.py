@@ -1,4 +1,4 @@
-"""The tables of docs/real_model.md that no `minrl compare` prints."""
+"""The tables of docs/studies/smollm2.md that no `minrl compare` prints."""
 
 from __future__ import annotations
 
