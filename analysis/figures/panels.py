@@ -59,7 +59,7 @@ _OF_SEEDS = "  (%{customdata[0]:.4g} to %{customdata[1]:.4g}, seeds: %{customdat
 MOST_COMPARED = 4  # panels side by side
 FEW_STEPS = 20  # so few values of a curve get markers, and are not smoothed
 _DENSE = 0.5  # share of the steps; a metric that is logged less often gets markers
-BANDED = 4  # maximum number of curves with bands in a panel; more bands would merge into a grey area
+BANDED = 8  # maximum number of curves with bands in a panel; more bands would merge into a grey area
 SMOOTHING = 5  # steps, for figures whose raw curves would be unreadable
 SMOOTHED = f"Every seed's curve is a centred running mean over {SMOOTHING} steps"
 LATE = "the mean over the last quarter of the steps"
@@ -197,7 +197,9 @@ def add_curves(
     for point, part in parts.items() if len(parts) <= BANDED else ():
         banded = part.dropna(subset=["low"])
         if (banded["seeds"] > 1).any():
-            figure.add_trace(_band(banded, drawn[point].faint(0.16), point), row, column)
+            figure.add_trace(
+                _band(banded, drawn[point].faint(0.16 if len(parts) <= BANDED / 2 else 0.1), point), row, column
+            )
     for point, part in parts.items():
         figure.add_trace(curve_line(part, drawn[point], point, drawn[point].dash, markers), row, column)
 
@@ -210,7 +212,7 @@ def curve_line(part: pd.DataFrame, look: Look, point: str, dash: str, markers: b
         customdata=part[["low", "high", "seeds"]],
         mode="lines+markers" if markers else "lines",
         line={"color": look.colour, "dash": dash, "width": 1.9},
-        marker={"size": 5},
+        marker={"size": 6, "symbol": look.symbol},
         cliponaxis=False,
         name=look.name,
         legendgroup=point,

@@ -1,4 +1,4 @@
-"""Draws the paper's digitised curves in separate panels, because they have other steps, another scale and no band."""
+"""Draws the paper's curves in separate panels, because they have other steps, another scale and no band."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def paper_curves(figure: int, model: str, metric: str, labels: Mapping[str, str]
 def paper_note(figure: int) -> str:
     """The note about the paper's panels in a caption."""
     return (
-        f'Panels marked "paper": figure {figure} of {ARXIV}, digitised by eye (about 2% of the axis), one run a '
-        "method, its own steps and scale"
+        f'Panels marked "paper": figure {figure} of {ARXIV}, with one run a method and its own steps and scale. A '
+        "language model read these curves off the paper's pictures (to about 2% of the axis)"
     )
 
 

@@ -1,8 +1,8 @@
-"""Chooses a colour and dash for each variant, the same in all figures, and distinguishable with colour blindness.
+"""Chooses a colour and dash for each variant, the same in all figures of a study, and suited to colour blindness.
 
 Colours are from Okabe and Ito (2008), without yellow, which is hard to see on white, and two from Tol (2021) that
-differ clearly from these. Dashes also distinguish variants in greyscale print. Variants that a built-in sweep compares
-have different colours.
+differ clearly from these. Up to ten variants have different colours. Colours that some readers confuse have different
+dashes.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ SYMBOLS = ("circle", "diamond", "square", "triangle-up", "cross", "x")  # the sy
 FONT = "Helvetica, Arial, Liberation Sans, DejaVu Sans, sans-serif"
 INK, FAINT_INK, GRID = "#222222", "#666666", "#E6E6E6"
 
-# The name in legends, colour and dash of each label, in the order of legends. Those in `_PAPER` always look like this.
-# The others do unless another variant of the sweep has already taken the colour.
+# The name in legends, colour and dash of each label, in the order of legends. A variant looks like this unless one
+# before it has taken the colour.
 _KNOWN = {
     "raft": ("RAFT", ORANGE, "solid"),
     "raft_sum": ("RAFT (plain sum)", ORANGE, "dot"),
-    "raftpp_no_clip": ("RAFT++ without clip", PURPLE, "dash"),
+    "raftpp_no_clip": ("RAFT++ without clip", INDIGO, "dash"),
     "raftpp": ("RAFT++", GREEN, "solid"),
     "raftpp_clip_higher": ("RAFT++ clip-higher", SKY, "dash"),
     "raftpp_entropy_bonus": ("RAFT++ entropy bonus", ORANGE, "dashdot"),
     "grpo": ("GRPO", VERMILLION, "solid"),
     "reinforce": ("Reinforce", BLACK, "solid"),
-    "reinforce_mean_zero": ("Reinforce + mean zero", PURPLE, "dot"),
+    "reinforce_mean_zero": ("Reinforce + mean zero", WINE, "dot"),
     "reinforce_remove_all_correct": ("Reinforce + remove all correct", ORANGE, "dash"),
-    "reinforce_remove_all_wrong": ("Reinforce + remove all wrong", GREEN, "dash"),
+    "reinforce_remove_all_wrong": ("Reinforce + remove all wrong", PURPLE, "dash"),
     "reinforce_rej": ("Reinforce-Rej (remove both)", BLUE, "solid"),
     "reinforce_rej_std": ("Reinforce-Rej + normalize std", SKY, "dashdot"),
     "reinforce_01": ("Reinforce, 0/1 reward", GREY, "solid"),
@@ -71,11 +71,6 @@ _KNOWN = {
     "released_grpo": ("GRPO (released code)", VERMILLION, "longdash"),
     "released_reinforce_rej": ("Reinforce-Rej (released code)", BLUE, "longdash"),
 }
-_PAPER = (
-    *("raft", "raftpp_no_clip", "raftpp", "raftpp_clip_higher", "grpo", "ppo", "dpo", "reinforce"),
-    *("reinforce_mean_zero", "reinforce_remove_all_correct", "reinforce_remove_all_wrong"),
-    *("reinforce_rej", "reinforce_rej_std"),
-)
 # Other labels for the same variants, which a sweep on Reinforce may use.
 _SHORT = {
     "iterative_dpo": "dpo",
@@ -86,6 +81,8 @@ _SHORT = {
     "remove_both_std": "reinforce_rej_std",
 }
 _COLOURS = (BLUE, VERMILLION, GREEN, SKY, PURPLE, ORANGE, BLACK, INDIGO, WINE, GREY)
+# Pairs that are closer than 15 in CIELAB with protanopia or deuteranopia, on a light or a dark page.
+_ALIKE = ({SKY, PURPLE}, {GREEN, PURPLE}, {GREEN, GREY}, {PURPLE, GREY}, {BLUE, INDIGO}, {BLACK, WINE})
 
 
 @dataclass(frozen=True)
@@ -124,7 +121,7 @@ def _looks(points: Sequence[str]) -> Mapping[str, Look]:
     places = list(dict.fromkeys(place_of(point) for point in points))
     ordered = sorted(points, key=lambda point: (_rank(variant_of(point)), places.index(place_of(point))))
     by_dash = 1 < len(places) <= len(DASHES) and 1 < len(variants) <= len(_COLOURS)
-    base = _variant_looks(variants, colour_alone=by_dash)
+    base = _variant_looks(variants)
     if by_dash:
         found = {
             point: replace(base[variant_of(point)], dash=DASHES[places.index(place_of(point))]) for point in ordered
@@ -138,35 +135,43 @@ def _looks(points: Sequence[str]) -> Mapping[str, Look]:
     return {point: replace(look, name=", ".join(filter(None, names[point]))) for point, look in found.items()}
 
 
-def _variant_looks(variants: Sequence[str], colour_alone: bool = False) -> dict[str, Look]:
-    """The looks of `variants`, which must be in the order of the legend.
-
-    colour_alone: dashes have another meaning, so colours must be different as long as there are enough.
-    """
+def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
+    """The looks of `variants`, which must be in the order of the legend."""
     exact_last = sorted(variants, key=lambda variant: variant == canonical(variant))
     # If a preset has several spellings, only one gets its look.
     spelled = {canonical(variant): variant for variant in exact_last}
     known = {variant: Look(*_KNOWN[name]) for name, variant in spelled.items() if name in _KNOWN}
     known = {own: look for own, look in known.items() if look.name == own or look.name not in variants}
-    of_paper = {variant for variant in known if canonical(variant) in _PAPER}
     found: dict[str, Look] = {}
-    # The sort is stable.
-    for variant in sorted(variants, key=lambda variant: (variant not in of_paper, variant not in known)):
-        look, taken = known.get(variant), found.values()
-        if look and ((variant in of_paper and not colour_alone) or look.colour not in {each.colour for each in taken}):
-            found[variant] = look
-        else:
-            found[variant] = _free(look.name if look else variant, taken)
+    for variant in filter(known.__contains__, variants):
+        look, taken = known[variant], found.values()
+        if look.colour not in {each.colour for each in taken}:
+            is_clear = look.dash not in _dashes_like(look.colour, taken)
+            found[variant] = look if is_clear else replace(look, dash=_free_dash(look.colour, taken))
+    for variant in variants:
+        if variant not in found:
+            colour, name = _free_colour(found.values()), known[variant].name if variant in known else variant
+            found[variant] = Look(name, colour, _free_dash(colour, found.values()))
     return found
 
 
-def _free(name: str, taken: Collection[Look]) -> Look:
-    """The least used colour, and for it a dash that is free or least used."""
+def _free_colour(taken: Collection[Look]) -> str:
+    """The least used colour that has a dash to distinguish it, and of those the one that is least like the others."""
     colours = Counter(look.colour for look in taken)
-    colour = min(_COLOURS, key=lambda colour: colours[colour])
-    with_it = Counter(look.dash for look in taken if look.colour == colour)
+    alike = {colour: _dashes_like(colour, taken) for colour in _COLOURS}
+    return min(_COLOURS, key=lambda it: ({*DASHES} <= {*alike[it]}, colours[it], len(alike[it])))
+
+
+def _free_dash(colour: str, taken: Collection[Look]) -> str:
+    """The dash that is least used with this colour, then with colours like it, then with any colour."""
+    same, alike = [look.dash for look in taken if look.colour == colour], _dashes_like(colour, taken)
     dashes = Counter(look.dash for look in taken)
-    return Look(name, colour, min(DASHES, key=lambda dash: (with_it[dash], dashes[dash])))
+    return min(DASHES, key=lambda dash: (same.count(dash), alike.count(dash), dashes[dash]))
+
+
+def _dashes_like(colour: str, taken: Collection[Look]) -> list[str]:
+    """The dashes of the looks that have this colour, or one that some readers confuse with it."""
+    return [look.dash for look in taken if look.colour == colour or {colour, look.colour} in _ALIKE]
 
 
 def canonical(variant: str) -> str:

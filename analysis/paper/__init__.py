@@ -1,6 +1,7 @@
 """Published numbers of arXiv 2504.11343.
 
-They are from version 2, for comparison with the user's runs: table 1, and the digitised curves of figures 3 and 4.
+They are from version 2, for comparison with the user's runs: table 1, and the curves of figures 3 and 4. A language
+model read these curves off the paper's pictures.
 """
 
 from __future__ import annotations

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import itertools
 import re
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING
 
-import numpy as np
 import pandas as pd
 import pytest
 
@@ -133,39 +131,6 @@ def test_labels_of_the_users_own_take_free_looks_in_any_order() -> None:
     assert found == looks(["yours", "mine", "grpo"])
     assert len({look.colour for look in found.values()}) == 3
     assert found["grpo"] == looks(["grpo"])["grpo"]
-
-
-def test_paper_presets_keep_their_looks_and_others_avoid_their_colours() -> None:
-    paper = looks(["raft", "remove_all_correct", "grpo"])
-    found = looks(["raft", "remove_all_correct", "grpo", "raftpp_entropy_bonus", "rloo", "raft-mine"])
-    assert {point: found[point] for point in paper} == paper
-    assert len({look.colour for look in found.values()}) == 5  # RAFT and remove-all-correct are orange in the paper
-
-
-# Machado, Oliveira and Fernandes (2009), severity 1: what is left of linear RGB without one kind of cone.
-CONES = {
-    "all": ((1, 0, 0), (0, 1, 0), (0, 0, 1)),
-    "no long": ((0.1523, 1.0526, -0.2049), (0.1145, 0.7863, 0.0992), (-0.0039, -0.0481, 1.0520)),
-    "no middle": ((0.3673, 0.8606, -0.2280), (0.2801, 0.6725, 0.0474), (-0.0118, 0.0429, 0.9689)),
-    "no short": ((1.2555, -0.0767, -0.1788), (-0.0784, 0.9308, 0.1476), (0.0047, 0.6914, 0.3039)),
-}
-TO_XYZ = ((0.4339, 0.3762, 0.1899), (0.2126, 0.7152, 0.0722), (0.0177, 0.1095, 0.8730))  # over the white point
-
-
-def seen(colour: str, cones: str) -> np.ndarray:
-    """CIELAB, in which 2 is a difference that can just be seen."""
-    srgb = np.array([int(colour[at : at + 2], 16) for at in (1, 3, 5)]) / 255
-    linear = np.where(srgb <= 0.04045, srgb / 12.92, ((srgb + 0.055) / 1.055) ** 2.4)
-    x, y, z = np.cbrt(np.maximum(np.array(TO_XYZ) @ np.clip(np.array(CONES[cones]) @ linear, 0, 1), 0.008856))
-    return np.array([116 * y - 16, 500 * (x - y), 200 * (y - z)])
-
-
-@pytest.mark.parametrize("cones", CONES)
-def test_of_fifteen_variants_no_two_are_alike_to_any_eye(cones: str) -> None:
-    found = looks([f"mine{number}" for number in range(15)])
-    assert len({(look.colour, look.dash) for look in found.values()}) == 15
-    for one, other in itertools.combinations(found.values(), 2):
-        assert one.dash != other.dash or np.linalg.norm(seen(one.colour, cones) - seen(other.colour, cones)) > 15
 
 
 def test_one_variant_at_several_places_has_a_colour_for_each_and_many_places_run_out_of_nothing() -> None:

@@ -93,9 +93,10 @@ def test_figure_4_shows_the_variants_of_the_paper_alone_whatever_their_labels(ab
     assert colours["Reinforce-Rej (remove both)"] == "#0072B2"
 
 
-def test_the_caption_says_that_the_papers_panels_were_digitised(ablation: Runs) -> None:
+def test_the_caption_names_the_source_of_the_papers_curves(ablation: Runs) -> None:
     drawing = FIGURES["paper_figure_4"](ablation, XAxis.step)
     assert drawing is not None
     text = " ".join(str(note.text).replace("<br>", " ") for note in drawing.figure.layout.annotations)
-    assert "figure 4 of arXiv 2504.11343 v2, digitised by eye" in text
+    assert "figure 4 of arXiv 2504.11343 v2" in text
+    assert "language model read these curves" in text
     assert "Sweep ablation (scale tiny). Mean over seeds 0-1" in text
