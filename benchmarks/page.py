@@ -13,12 +13,19 @@ from minrl.core.text_table import Cell, TextTable
 
 BEGIN, END = "<!-- make bench writes from here -->", "<!-- to here -->"
 FIGURE = "../figures/benchmarks/benchmarks.png"
-PEER = {
-    "trl_small": ("small", "GRPO, 0.2 M parameters, 64 x 4 responses of exactly 48 tokens, 4 updates"),
-    "trl_middle": ("middle", "GRPO, 4.2 M parameters, 16 x 4 responses of exactly 48 tokens, 4 updates"),
-    "trl_real": ("real", "scale tiny on its trained base: early ends, rejected samples"),
+PEER = {  # a part: its case in the results, and its work
+    "trl_small": ("small", "0.2 M parameters, 64 x 4 responses of exactly 48 tokens, 4 updates"),
+    "trl_middle": ("middle", "4.2 M parameters, 16 x 4 responses of exactly 48 tokens, 4 updates"),
+    "trl_real": ("real", "0.2 M parameters, trained as at scale tiny, so that responses end early"),
     "trl_smollm2": ("smollm2", "SmolLM2-135M, word problems, 4 x 4 responses of up to 24 tokens, 2 updates"),
-    "trl_study": ("study", "sweep word_problems at its start: SmolLM2-135M, 16 x 4 responses, 2 updates, bfloat16"),
+    "trl_study": ("study", "SmolLM2-135M as in the sweep word_problems, 16 x 4 responses, 2 updates, bfloat16"),
+}
+NAMES = {  # of the cases, on the page and in its figure
+    "small": "toy 0.2 M",
+    "middle": "toy 4.2 M",
+    "real": "trained toy",
+    "smollm2": "SmolLM2 4 x 4",
+    "study": "SmolLM2 16 x 4",
 }
 PHASES = ("sampling", "scoring", "updating", "verifying")
 
@@ -101,7 +108,9 @@ def _places(outcomes: Mapping[str, Mapping[str, str]]) -> str:
     if len(places) == 1:
         return f"Measured on {next(iter(places))}"
     parts = {place: [part for part, each in outcomes.items() if each["measured_on"] == place] for place in places}
-    return "Measured on\n\n" + "\n".join(f"- {', '.join(names)}: {place}" for place, names in parts.items())
+    named = {part: NAMES[case] for part, (case, _) in PEER.items()}
+    lines = [f"- {', '.join(named.get(name, name) for name in names)}: {place}" for place, names in parts.items()]
+    return "Measured on\n\n" + "\n".join(lines)
 
 
 def spread(numbers: Sequence[float], digits: int = 2) -> str:
@@ -120,19 +129,21 @@ def table(head: Sequence[str], lines: Sequence[Sequence[Cell]]) -> str:
 
 def _peer(found: Found) -> list[str]:
     ratio_lines, phase_lines, notes = [], [], []
-    for part, (case, says) in PEER.items():
+    for part, (case, _) in PEER.items():
         told, sides = found.told(part), [side for each, side in found.pairs("against_trl") if each == case]
         if told:
-            notes.append(f"{says}: {told[0].lower()}{told[1:]}")
+            notes.append(f"{NAMES[case]}: {told[0].lower()}{told[1:]}")
         for side in [side for side in sides if side != "TRL"]:
-            ratio_lines.append([says, side, *_against(found, case, side)])
+            ratio_lines.append([NAMES[case], side, *_against(found, case, side)])
         for side in sides:
             seconds = [found.of("against_trl", case, side, phase) for phase in PHASES]
-            phase_lines.append([case, side, *(f"{median(each.values()):.3f}" if each else "-" for each in seconds)])
+            phase_lines.append(
+                [NAMES[case], side, *(f"{median(each.values()):.3f}" if each else "-" for each in seconds)]
+            )
         if same := found.of("against_trl", case, "grpo", "loss against TRL's"):
             norm = found.of("against_trl", case, "grpo", "first gradient's norm against TRL's")
             notes.append(
-                f"{says}: on identical responses in float32, losses match TRL's to "
+                f"{NAMES[case]}: on identical responses in float32, losses match TRL's to "
                 f"{max(same.values()):.0e} over three updates, and the first gradient norm to {max(norm.values()):.0e}."
             )
     if not ratio_lines:
@@ -140,8 +151,10 @@ def _peer(found: Found) -> list[str]:
     ratio_head = ["Work", "minrl's method", "TRL, s", "minrl, s", "TRL / minrl", "the same in wall time"]
     ratio_head += ["TRL, tokens", "minrl, tokens", "TRL, peak MiB", "minrl, peak MiB"]
     told = "Processor time of a step (`benchmarks/against_trl.py`). TRL always trains GRPO."
+    told += " A value without brackets is from a single round."
+    works = table(["Work", "Model and step"], [[NAMES[case], work] for case, work in PEER.values()])
     phases = table(["Work", "Program", *PHASES], phase_lines)
-    return [told, table(ratio_head, ratio_lines), "Processor seconds by phase:", phases, *notes]
+    return [told, works, table(ratio_head, ratio_lines), "Processor seconds by phase:", phases, *notes]
 
 
 def _against(found: Found, case: str, side: str) -> list[str]:

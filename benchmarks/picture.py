@@ -11,7 +11,7 @@ from statistics import median
 import pandas as pd
 import plotly.graph_objects as go
 
-from benchmarks.page import PEER, PHASES, Found, found_in
+from benchmarks.page import NAMES, PEER, PHASES, Found, found_in
 from benchmarks.results import PROCESSOR, ratios, summary
 from minrl.analysis.figures.canvas import Drawing, sheet
 from minrl.analysis.figures.files import browser, write_drawings
@@ -19,8 +19,8 @@ from minrl.analysis.figures.style import BLUE, GREEN, GREY, INK, VERMILLION
 
 COLOURS = {"sampling": BLUE, "scoring": GREEN, "updating": VERMILLION, "verifying": GREY}
 CAPTION = (
-    "Left: processor seconds of TRL's step over ours, median of rounds in turns, bars from the lowest to the highest. "
-    "Right: where a GRPO step's seconds go, as a share of TRL's whole step."
+    "Left: processor time of TRL's step divided by minrl's: the median, with the lowest and highest round. "
+    "Right: the phases of a GRPO step, as a share of TRL's whole step."
 )
 
 
@@ -38,7 +38,7 @@ def draw(folder: Path, figures: Path) -> None:
 
 def figure(found: Found) -> go.Figure:
     titles = ["A step compared with TRL's", "Where the time goes"]
-    drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.17, left=200)
+    drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.23, left=250)
     _ratios(drawn, found)
     _phases(drawn, found)
     drawn.update_layout(barmode="stack", hovermode="closest", legend_traceorder="normal")
@@ -53,7 +53,7 @@ def _ratios(drawn: go.Figure, found: Found) -> None:
         if side == "TRL" or not each:
             continue
         held = summary(each)
-        names.append(f"{case}, {side}")
+        names.append(f"{NAMES[case]}, {side}")
         middles.append(held.middle)
         lows.append(held.middle - held.low)
         highs.append(held.high - held.middle)
@@ -63,7 +63,7 @@ def _ratios(drawn: go.Figure, found: Found) -> None:
         go.Scatter(x=middles, y=names, error_x=spread, mode="markers", marker=marks, showlegend=False), row=1, col=1
     )
     drawn.add_vline(x=1, line_color=GREY, line_dash="dot", row=1, col=1)
-    drawn.update_xaxes(title_text="TRL / ours", rangemode="tozero", row=1, col=1)
+    drawn.update_xaxes(title_text="TRL / minrl", rangemode="tozero", row=1, col=1)
     drawn.update_yaxes(autorange="reversed", nticks=len(names) + 1, row=1, col=1)
 
 
@@ -79,7 +79,7 @@ def _phases(drawn: go.Figure, found: Found) -> None:
         drawn.add_trace(
             go.Bar(
                 x=shares,
-                y=[f"{case}, {'TRL' if side == 'TRL' else 'ours'}" for case, side in bars],
+                y=[f"{NAMES[case]}, {'TRL' if side == 'TRL' else 'minrl'}" for case, side in bars],
                 orientation="h",
                 marker_color=COLOURS[phase],
                 name=phase,
