@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from html import escape
+from operator import attrgetter
 
 from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import all_of, heading
@@ -32,7 +33,10 @@ def literature_html(judged: Mapping[str, Judged]) -> str:
     return f"<!doctype html><html lang=en><head>{head}</head><body>{''.join(body)}</body></html>\n"
 
 
-def literature_markdown(judged: Mapping[str, Judged]) -> str:
+def literature_markdown(
+    judged: Mapping[str, Judged], difference: Callable[[Statement], str] = attrgetter("said")
+) -> str:
+    """difference: the text of a claim in the last column."""
     column = _heading(judged).capitalize()
     lines = [f"# {TITLE}", "", _told(judged), "", f"## {DISAGREE}"]
     for question, statements in disagreements(judged).items():
@@ -46,7 +50,7 @@ def literature_markdown(judged: Mapping[str, Judged]) -> str:
             [
                 f"{s.claim.statement} ({s.claim.where})",
                 (Styled(s.label, "bold"), _progress(s), _mark(s)),
-                with_commands(s.said),
+                with_commands(difference(s)),
             ]
             for s in each.statements.values()
         ]

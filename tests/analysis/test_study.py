@@ -19,8 +19,6 @@ from minrl import PairedDifference, Study, open_study
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.record.samples import SampleRow, write_samples
-from tests.analysis.conftest import Store, made_up
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -189,32 +187,14 @@ def test_a_claim_or_sweep_that_is_not_there_is_one_line(study: Study) -> None:
 
 
 @pytest.mark.long
-def test_the_examples_of_the_page_give_what_it_shows(
-    initialised_database: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """In the folder of a user who has run the quickstart."""
+def test_the_examples_of_the_page_give_what_it_shows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for name in ("MINRL_RUNS_DIR", "MLFLOW_TRACKING_URI"):
         monkeypatch.delenv(name, raising=False)
-    _run_quickstart(tmp_path / "runs", initialised_database)
     options = doctest.NORMALIZE_WHITESPACE | doctest.ELLIPSIS
     result = doctest.testfile(str(ROOT / "docs" / "python.md"), module_relative=False, optionflags=options)
     assert result.attempted > 10
     assert result.failed == 0
-
-
-def _run_quickstart(runs_dir: Path, database: Path) -> None:
-    """One of its runs, with a group of two responses at step 10."""
-    runs_dir.mkdir()
-    store = Store(runs_dir, database)
-    run_id = store.trial("quickstart", "grpo", 0, made_up(0.1))
-    told = [("23+13=36,36+10=46#46", "correct", 1.0), ("23+13=35,35+10=45#45", "wrong", -1.0)]
-    rows = [
-        SampleRow(10, "23+13+10", i, "23+13+10=", text, "46", verdict, reward, 0.866 * reward, True, (), (), (), "stop")
-        for i, (text, verdict, reward) in enumerate(told)
-    ]
-    write_samples(runs_dir / "step_10.parquet", rows)
-    store.client.log_artifact(run_id, str(runs_dir / "step_10.parquet"), "samples")
 
 
 def test_every_column_and_field_is_named_in_the_docstring(shipped: Study, study: Study) -> None:

@@ -4,7 +4,7 @@
 
 - ``<!-- generated: NAME -->`` begins what `REFERENCES` writes under that name.
 - A table stands under the `minrl compare` command that prints it.
-- A page that `minrl literature` writes names that command.
+- A page that is a short form of what `minrl literature` writes names that command.
 """
 
 from __future__ import annotations
@@ -14,13 +14,22 @@ import io
 import re
 import shlex
 import sys
-import tempfile
 from collections.abc import Callable
 from itertools import dropwhile, takewhile
 from pathlib import Path
 
 import minrl
-from tools.documented import algorithms, commands, endpoints, environments, metrics, real_model, settings, sweep_files
+from tools.documented import (
+    algorithms,
+    commands,
+    endpoints,
+    environments,
+    literature,
+    metrics,
+    real_model,
+    settings,
+    sweep_files,
+)
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -31,6 +40,7 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "data sets of reasoning-gym": environments.reference,
     "metrics": metrics.reference,
     "parity with TRL": real_model.parity,
+    "scales": settings.scales,
     "seeds needed": real_model.needed,
     "spread between seeds": real_model.spread,
     "settings": settings.reference,
@@ -40,7 +50,7 @@ REFERENCES: dict[str, Callable[[], str]] = {
 }
 _REFERENCE = re.compile(r"(<!-- generated: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 _TABLE = re.compile(r"(```bash\n(minrl compare .* --markdown)\n```\n\n)(?:\|.*\n)*\n?")
-_PAGE = re.compile(r"`(minrl literature [^`]+)` writes this page")
+_PAGE = re.compile(r"`minrl literature ([^`]+)` writes this page")
 _FIRST = "\nRuns of "  # of what the command writes; the page's own words stand above
 
 
@@ -58,7 +68,9 @@ def with_results(text: str) -> str:
     """The text of a page with what its commands print, from the project's root."""
     text = _TABLE.sub(lambda found: f"{found[1]}{_table(found[2])}\n", text)
     written = _PAGE.search(text)
-    return text if written is None else f"{text.partition(_FIRST)[0]}{_FIRST}{_page(written[1]).partition(_FIRST)[2]}"
+    if written is None:
+        return text
+    return f"{text.partition(_FIRST)[0]}{_FIRST}{literature.page(written[1].split()).partition(_FIRST)[2]}"
 
 
 def reference_pages() -> list[Path]:
@@ -73,12 +85,6 @@ def _table(command: str) -> str:
     """The first table that it prints."""
     lines = dropwhile(lambda line: not line.startswith("|"), _printed(command).splitlines())
     return "".join(f"{line}\n" for line in takewhile(lambda line: line.startswith("|"), lines))
-
-
-def _page(command: str) -> str:
-    with tempfile.TemporaryDirectory() as folder:
-        _printed(f"{command} --out {folder}")
-        return (Path(folder) / "literature.md").read_text()
 
 
 def _printed(command: str) -> str:

@@ -8,12 +8,14 @@ from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from typing import Any, get_args, get_type_hints
 
+from minrl.core.values import read_yaml
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import OPERATIONAL
 from minrl.trainer.config.preset_files import GROUPS, PRESETS_DIR, presets
 from tools.documented.texts import ROOT, first_comment, linked, table, texts
 
 HEAD = ("Setting", "Default", "Meaning")
+OF_SCALES = ("optim.lr", "rollout.prompts_per_step", "rollout.n", "rollout.max_response_length", "trainer.steps")
 
 
 def reference() -> str:
@@ -36,6 +38,17 @@ def presets_reference() -> str:
             ]
             parts.append(table(("Preset", "Content"), rows))
     return "\n\n".join(parts)
+
+
+def scales() -> str:
+    """The values that people ask for, as each scale's file sets them."""
+    rows = []
+    for name in presets("scale"):
+        values = read_yaml(PRESETS_DIR / "scale" / f"{name}.yaml")
+        [sampler] = [each["override /rollout"] for each in values["defaults"] if "override /rollout" in each]
+        cells = [f"{values[section][key]:g}" for section, _, key in (each.partition(".") for each in OF_SCALES)]
+        rows.append((f"`{name}`", *cells, sampler))
+    return table(("Scale", *(f"`{each}`" for each in OF_SCALES), "Sampler"), rows)
 
 
 def names() -> list[str]:

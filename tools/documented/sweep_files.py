@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from minrl.sweeps.spec import KEYS, REQUIRED, find_spec, shipped_specs, what_for
+from minrl.sweeps.spec import KEYS, REQUIRED, find_spec, load_spec, shipped_specs, what_for
 from tools.documented.texts import linked, table
 
 
@@ -15,5 +15,9 @@ def keys() -> str:
 
 
 def built_in() -> str:
-    rows = [(f"`minrl sweep {name}`", linked(what_for(find_spec(name)))) for name in shipped_specs()]
-    return table(("Command", "Question"), rows)
+    rows = []
+    for name in shipped_specs():
+        spec = load_spec(find_spec(name))
+        bases = "one a seed" if "model.base_seed=null" in spec.overrides else "one"
+        rows.append((f"`minrl sweep {name}`", linked(what_for(find_spec(name))), str(len(spec.seeds)), bases))
+    return table(("Command", "Question", "Seeds", "Base models"), rows)

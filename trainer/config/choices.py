@@ -138,7 +138,7 @@ class Schedule(StrEnum):
     """How the learning rate changes after the warm-up."""
 
     constant = "constant"
-    """not at all"""
+    """stays the same"""
     linear = "linear"
     """falls in a straight line"""
     cosine = "cosine"

@@ -213,7 +213,10 @@ class RolloutConfig:
 
 @dataclass
 class EngineConfig:
-    """How the policy is trained on this machine. These settings do not change results beyond rounding."""
+    """How the policy is trained on this machine. These settings change speed and memory.
+
+    `engine.dtype` can also change accuracy: fine-tune and train in the same precision.
+    """
 
     backend: EngineBackend = EngineBackend.torch
     """The training engine; `engine=deepspeed` sets it together with its other settings."""
