@@ -15,13 +15,12 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.accounts import Account, left_out, notes
+from minrl.analysis.compare.grid import SEED as SEED
+from minrl.analysis.compare.grid import Grid
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.replicates import BASE_SEED as BASE
 from minrl.analysis.statistics.looks import Looks
 from minrl.analysis.statistics.means import LEAST, About, Array, Estimate, as_float, estimate, subject
 from minrl.analysis.statistics.unpaired import like_repeats, subject_of_both, welch
-
-SEED = "seed"
 
 
 class Method(StrEnum):
@@ -123,9 +122,14 @@ class Cells:
     def weights(self) -> list[dict[str, float]]:
         """For each unit, the weight of every run in its difference. The weights of each side sum to 1 or -1."""
         share = dict.fromkeys(self.of, 1 / len(self.of)) | dict.fromkeys(self.against, -1 / len(self.against))
+        grid = Grid(self.table)
         return [
-            {str(run): share[variant] / len(part) for variant in share for run in part[variant]}
-            for _, part in self.table.groupby(level=[BASE, SEED], observed=True)
+            {
+                str(run): share[variant] / len(rows)
+                for variant in share
+                for run in grid.ids[rows, grid.variants[variant]]
+            }
+            for rows in grid.units.rows.values()
         ]
 
 
@@ -192,11 +196,11 @@ class Differences:
             return tuple(dict.fromkeys(each.variant for each in self.accounts if each.used))
         return (*self.cells.of, *self.cells.against)
 
-    @property
+    @cached_property
     def by_base(self) -> dict[str, float]:
         """The mean difference on each base model."""
-        means = pd.Series(self.values, index=pd.Index(self.bases)).groupby(level=0).mean()
-        return {str(base): float(mean) for base, mean in means.items()}
+        bases, places = np.unique(self.bases, return_inverse=True)
+        return dict(zip(bases.tolist(), pd.Series(self.values).groupby(places).mean().tolist(), strict=True))
 
 
 @dataclass(frozen=True)

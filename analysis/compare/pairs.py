@@ -17,9 +17,10 @@ import pandas as pd
 
 from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out
 from minrl.analysis.compare.estimator import SEED, Cells, Differences
+from minrl.analysis.compare.grid import Grid
 from minrl.analysis.compare.request import Comparison
 from minrl.analysis.compare.samples import apart
-from minrl.analysis.compare.subtraction import Sides, Subtraction, by_unit
+from minrl.analysis.compare.subtraction import Sides, Subtraction
 from minrl.analysis.measures.budget import is_measurable
 from minrl.analysis.measures.collapses import Collapses
 from minrl.analysis.measures.conditions import Condition, planned_point
@@ -28,7 +29,7 @@ from minrl.analysis.measures.ends import Ends
 from minrl.analysis.measures.histories import AfterStop, Histories
 from minrl.analysis.measures.pair_endpoints import PairEndpoint
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported, without_seed
+from minrl.analysis.runs import MARK, Runs, is_imported, without_seed
 from minrl.analysis.runs.comparability import check_comparable
 from minrl.analysis.runs.frames import means
 from minrl.analysis.runs.names import Names, kinds_of
@@ -70,12 +71,14 @@ class _Paired:
     cells: all run ids, with one row per base model, seed and value of the axes, and one column per variant.
     ended: the same for the runs that have ended. Variants without such a run have no column.
     rows: run_id, variant, point, base model and seed of each run. gaps: the places without a run.
+    ended_rows: the runs of `ended` as rows of the run table.
     """
 
-    cells: pd.DataFrame
-    ended: pd.DataFrame
+    cells: Grid
+    ended: Grid
     rows: Sequence[tuple[str, str, str, str | None, int]]
     gaps: Sequence[Account]
+    ended_rows: pd.DataFrame
 
 
 class Pairing:
@@ -101,15 +104,18 @@ class Pairing:
         self._ends = Ends(self.histories)
         self.collapses = Collapses(self.histories, self.subtraction.values, self.endpoint)
         self._unpaired, self._without_seed = unpaired, without_seed(pool)
-        table = pool.runs.set_index("run_id").astype({"variant": object, "state": object})
-        if BASE not in table:
-            table = table.assign(**{BASE: 0})
+        table = pool.cached(_by_run_id, lambda: _by_run_id(pool.runs))
         self._pool, self._checks, self._settings = pool, checks, table
         self._checked: set[tuple[str, ...]] = set()
         names = ["variant", "point", "state", "sweep", *self._key(), *catalogue.reference, *catalogue.settings]
         self._all = table[[name for name in dict.fromkeys(names) if name in table]]
         self.table = _ended(self._all)
         self._rows = self._all.groupby("variant", sort=False).indices  # by variant
+        self._known = {*self._rows, *(trial["variant"] for trial in pool.missing)}
+        self._states: dict[str, list[str]] = {}  # of the runs that have ended, by variant
+        for variant, state in zip(self.table["variant"], self.table["state"], strict=True):
+            self._states.setdefault(variant, []).append(state)
+        self._allowed: set[tuple[object, ...]] = set()
         self._cells: dict[tuple[object, ...], _Paired] = {}
         self._settled: dict[str, str] = {}
 
@@ -122,7 +128,7 @@ class Pairing:
         labels = [label for side in sides for label in side]
         paired = self._paired(labels, comparison.at, tuple(may_differ))
         if absent := _absent(labels, paired.ended):
-            begun = sorted(set(absent) & set(self._rows) - set(self.table["variant"]))
+            begun = sorted(set(absent) & set(self._rows) - set(self._states))
             missing = no_run_of(absent, place(comparison.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
             accounts = self._accounts(comparison, paired, set())
             return Differences(np.empty(0), (), (), accounts, absent=tuple(absent), missing=missing)
@@ -132,48 +138,48 @@ class Pairing:
         collapsed = [each.run_id for each in found.accounts if each.collapse and each.used]
         if not collapsed:
             return found
-        cells, ended = (each.mask(each.isin(collapsed)) for each in (paired.cells, paired.ended))
+        cells, ended = (each.without(collapsed) for each in (paired.cells, paired.ended))
         without = self._subtracted(comparison, replace(paired, cells=cells, ended=ended), sides)
         return replace(found, without=without if without.n else None)
 
     def _subtracted(self, comparison: Comparison, paired: _Paired, sides: Sides) -> Differences:
-        whole, subtraction = paired.ended.dropna(), self.subtraction
-        values = pd.Series(subtraction.subtract(comparison, whole, sides), index=whole.index, dtype=float)
-        used, values = whole[values.notna()], values.dropna()
-        units, ids = by_unit(values), pd.Index(used.to_numpy().ravel())
+        whole, subtraction = paired.ended.complete, self.subtraction
+        values = np.asarray(subtraction.subtract(comparison, whole, sides), dtype=np.float64)
+        used, values = whole.only(~np.isnan(values)), values[~np.isnan(values)]
+        units, ids = used.units.means(values), {*used.ids.flat}
         # The untrained model is the same for any seed, so it always forms pairs.
-        is_paired = is_untrained(ids).any() or not (self._unpaired or self._without_seed & {*ids})
+        is_paired = any(run.endswith(MARK) for run in ids) or not (self._unpaired or self._without_seed & ids)
         if len(units[0]) < LEAST or not is_paired:
-            found = apart(subtraction, comparison, paired.ended, paired.cells, sides)
+            found = apart(subtraction, comparison, paired.ended.table, paired.cells.table, sides)
             if found is not None:
                 samples, runs = found.samples, {run for each in found.run_ids.values() for run in each}
                 accounts = self._accounts(comparison, paired, runs)
-                is_whole = runs == {*ids} and is_paired and comparison.budget is XAxis.step
+                is_whole = runs == ids and is_paired and comparison.budget is XAxis.step
                 return Differences(
                     *(units if is_whole else (samples.differences, samples.of.bases, samples.of.seeds)),
                     tuple(each for each in accounts if each.condition is not Condition.not_run),
                     found.checks,
                     sparse=found.sparse,
                     remarks=subtraction.lengths(comparison, found.run_ids),
-                    cells=Cells(used, *sides) if is_whole else None,
+                    cells=Cells(used.table, *sides) if is_whole else None,
                     samples=samples,
                 )
-        accounts = self._accounts(comparison, paired, {*ids})
-        if values.empty:
+        accounts = self._accounts(comparison, paired, ids)
+        if not len(values):
             missing = f"no seed has all of its runs with this measured: {'; '.join(left_out(accounts))}"
             return Differences(np.empty(0), (), (), accounts, missing=missing)
         bent, sparse = subtraction.interpolation(comparison, used, sides, values)
-        checks = (*subtraction.failures(comparison, paired.cells, sides, values.reindex(paired.cells.index)), *bent)
-        remarks = subtraction.lengths(comparison, {name: list(used[name]) for side in sides for name in side})
-        return Differences(*units, accounts, checks, sparse=sparse, remarks=remarks, cells=Cells(used, *sides))
+        checks = (*subtraction.failures(comparison, paired.cells, sides, pd.Series(values, used.table.index)), *bent)
+        remarks = subtraction.lengths(comparison, {name: [*used.of([name]).flat] for side in sides for name in side})
+        return Differences(*units, accounts, checks, sparse=sparse, remarks=remarks, cells=Cells(used.table, *sides))
 
     def settled(self, comparison: Comparison, may_differ: Collection[str]) -> Comparison:
         """Replaces end_score by the evaluation that the compared runs have (`Ends`). Raises like `differences`."""
         of, against = self._labels(comparison)
         ended = self._paired([*of, *against], comparison.at, tuple(may_differ)).ended
-        is_paired = ended.dropna().groupby(level=[BASE, SEED], observed=True).ngroups >= LEAST and not self._unpaired
-        runs = pd.Index((ended.dropna() if is_paired else ended).to_numpy().ravel()).dropna()
-        return replace(comparison, endpoint=self._ends.endpoint(comparison.endpoint, set(runs)))
+        is_paired = len(ended.complete.units.rows) >= LEAST and not self._unpaired
+        runs = (ended.complete if is_paired else ended).ids
+        return replace(comparison, endpoint=self._ends.endpoint(comparison.endpoint, {*runs[pd.notna(runs)]}))
 
     def endpoint(self, name: str, variant: str | None = None) -> str:
         """The same for all finished runs, for tables that compare them in one column, or for those of one variant."""
@@ -193,7 +199,7 @@ class Pairing:
         if absent := _absent(labels, cells):
             near = nearest(absent[0], sorted(set(self.table["variant"])))
             raise ConfigError(f"there is no trial of {', '.join(absent)}{place(comparison.at)}{near}")
-        return cells.dropna()
+        return cells.complete.table
 
     def values(self, variant: str, endpoint: Endpoint) -> pd.Series[float]:
         """The endpoint of each finished run of a variant, by run_id; NaN if it was not measured."""
@@ -201,12 +207,12 @@ class Pairing:
 
     def ended(self, roles: Collection[str], state: str) -> dict[str, tuple[int, int]]:
         """For each role, the number of runs with this final state, and of all runs that have ended."""
-        ends = {role: self.table["state"][self.table["variant"] == self.catalogue.roles[role]] for role in roles}
-        return {role: (int((states == state).sum()), len(states)) for role, states in ends.items()}
+        ends = {role: self._states.get(self.catalogue.roles[role], []) for role in roles}
+        return {role: (states.count(state), len(states)) for role, states in ends.items()}
 
     def kinds(self, roles: Collection[str]) -> tuple[Names, ...]:
         """The models and tasks of these roles' runs."""
-        return tuple(kinds_of(self._pool, [self.catalogue.roles[role] for role in roles]))
+        return tuple(kinds_of(self._pool, {self.catalogue.roles[role] for role in roles} & self._known))
 
     def _labels(self, comparison: Comparison) -> Sides:
         """The variants on both sides."""
@@ -217,26 +223,34 @@ class Pairing:
         return [BASE, SEED, *(axis for axis in self.axes if axis not in (BASE, SEED))]
 
     def _paired(self, labels: Sequence[str], at: Mapping[str, Any], may_differ: tuple[str, ...]) -> _Paired:
-        asked = (may_differ, *sorted(labels), *at.items())  # most tests of a claim use the same runs
+        known = self._known.intersection(labels)
+        asked = (*sorted(known), *at.items())  # most tests of a claim use the same runs
         if asked not in self._cells:
-            chosen, held = self._chosen(labels, at)
-            ended = _ended(chosen)
-            if self._checks and set(ended["variant"]) == set(labels):
-                self._check(ended, may_differ)
-            cells = whole = self._pivot(ended)
-            if len(ended) < len(chosen):
-                both = pd.concat([ended, chosen.drop(index=ended.index)])
-                cells = self._pivot(both[~both.duplicated(["variant", *self._key()])])
-            several = chosen[BASE].nunique() > 1
-            bases = [str(base) if several else None for base in chosen[BASE]]
-            rows = list(zip(chosen.index, chosen["variant"], chosen["point"], bases, chosen[SEED], strict=True))
-            self._cells[asked] = _Paired(cells, whole, rows, self._gaps(labels, held, cells, several))
-        return self._cells[asked]
+            self._cells[asked] = self._pair(known, at)
+        paired = self._cells[asked]
+        if self._checks and not _absent(labels, paired.ended) and (may_differ, asked) not in self._allowed:
+            self._check(paired.ended_rows, may_differ)
+            self._allowed.add((may_differ, asked))
+        return paired
 
-    def _pivot(self, chosen: pd.DataFrame) -> pd.DataFrame:
-        return chosen.assign(run=chosen.index.astype(object)).pivot(index=self._key(), columns="variant", values="run")
+    def _pair(self, labels: Collection[str], at: Mapping[str, Any]) -> _Paired:
+        chosen, held = self._chosen(labels, at)
+        ended = _ended(chosen)
+        cells = whole = self._pivot(ended)
+        if len(ended) < len(chosen):
+            both = pd.concat([ended, chosen.drop(index=ended.index)])
+            cells = self._pivot(both[~both.duplicated(["variant", *self._key()])])
+        several = chosen[BASE].nunique() > 1
+        bases = [str(base) if several else None for base in chosen[BASE]]
+        variants, points, seeds = (chosen[name].tolist() for name in ("variant", "point", SEED))
+        rows = list(zip(chosen.index.tolist(), variants, points, bases, seeds, strict=True))
+        return _Paired(cells, whole, rows, self._gaps(labels, held, cells, several), ended)
 
-    def _chosen(self, labels: Sequence[str], at: Mapping[str, Any]) -> tuple[pd.DataFrame, dict[str, Any]]:
+    def _pivot(self, chosen: pd.DataFrame) -> Grid:
+        table = chosen.assign(run=chosen.index.astype(object))
+        return Grid(table.pivot(index=self._key(), columns="variant", values="run"))
+
+    def _chosen(self, labels: Collection[str], at: Mapping[str, Any]) -> tuple[pd.DataFrame, dict[str, Any]]:
         """The runs of these variants at the values in `at`, and all values by which they were chosen.
 
         For other settings it takes only the runs at the reference value, if every variant has finished runs there.
@@ -252,9 +266,7 @@ class Pairing:
                     chosen, held[key] = at_reference, value
         return chosen, held
 
-    def _gaps(
-        self, labels: Sequence[str], held: Mapping[str, Any], cells: pd.DataFrame, several: bool
-    ) -> list[Account]:
+    def _gaps(self, labels: Collection[str], held: Mapping[str, Any], cells: Grid, several: bool) -> list[Account]:
         """The planned trials of these variants that have no run, and the other places in `cells` without one."""
         found = [
             _planned(self._pool, trial)
@@ -262,8 +274,8 @@ class Pairing:
             if trial["variant"] in labels and would_be_at(trial, held, self._settings)
         ]
         planned = {(each.point, each.seed) for each in found}
-        for variant in map(str, cells):
-            for base, seed, *values in cells.index[cells[variant].isna()]:
+        for variant, column in cells.variants.items():
+            for base, seed, *values in cells.table.index[pd.isna(cells.ids[:, column])]:
                 point = planned_point(self._pool, variant, dict(zip(self._key()[2:], values, strict=True)))
                 if (point, seed) not in planned:
                     found.append(Account(None, variant, point, str(base) if several else None, seed, Condition.not_run))
@@ -273,7 +285,7 @@ class Pairing:
         known = self.subtraction.conditions(comparison)
         complete = {run for run, *_ in paired.rows if known[run]["condition"] == Condition.complete}
         sides = len({*comparison.roles})
-        paired_up = {run for row in paired.ended.to_numpy() if len({*row} & complete) == sides for run in row}
+        paired_up = {run for row in paired.ended.ids if len({*row} & complete) == sides for run in row}
         found = []
         for run, variant, point, base, seed in paired.rows:
             row = known[run]
@@ -287,7 +299,7 @@ class Pairing:
 
     @cached_property
     def _varying(self) -> pd.DataFrame:
-        return _varying(_ended(self._settings))
+        return self._pool.cached(_varying, lambda: _varying(_ended(self._settings)))
 
     def _check(self, chosen: pd.DataFrame, may_differ: tuple[str, ...]) -> None:
         """Raises `ConfigError` if settings differ within a variant, or between two variants and not in `may_differ`."""
@@ -311,6 +323,12 @@ def _planned(runs: Runs, trial: Mapping[str, Any]) -> Account:
     return Account(None, trial["variant"], point, None, trial["seed"], Condition.missing)
 
 
+def _by_run_id(runs: pd.DataFrame) -> pd.DataFrame:
+    table = runs.set_index("run_id")
+    table = table.assign(variant=table["variant"].astype(object), state=table["state"].astype(object))
+    return table if BASE in table else table.assign(**{BASE: 0})
+
+
 def _ended(table: pd.DataFrame) -> pd.DataFrame:
     return table[table["state"].isin(keys.ENDED)]
 
@@ -321,8 +339,8 @@ def has_value(comparison: Comparison) -> bool:
     return comparison.budget is XAxis.step or isinstance(measured, PairEndpoint) or is_measurable(measured)
 
 
-def _absent(labels: Sequence[str], cells: pd.DataFrame) -> list[str]:
-    return [label for label in dict.fromkeys(labels) if label not in cells]
+def _absent(labels: Sequence[str], cells: Grid) -> list[str]:
+    return [label for label in dict.fromkeys(labels) if label not in cells.variants]
 
 
 def no_run_of(labels: Collection[str], where: str) -> str:

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from typing import Any
 
 import numpy as np
+import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.compare.estimator import SEED, Check, Doubt
+from minrl.analysis.compare.estimator import Check, Doubt
+from minrl.analysis.compare.grid import ByUnit, Grid
+from minrl.analysis.compare.grid import Units as UnitsOfRows
 from minrl.analysis.compare.request import Comparison
 from minrl.analysis.measures.budget import AT_THE_END, Budget, Units
 from minrl.analysis.measures.conditions import conditions
@@ -18,8 +22,7 @@ from minrl.analysis.measures.headlines import more_is_better
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.pair_endpoints import PairEndpoint
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs.replicates import BASE_SEED as BASE
-from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.runs import MARK
 from minrl.analysis.statistics.means import Array
 from minrl.core.errors import ConfigError
 from minrl.core.values import plural
@@ -28,13 +31,14 @@ Sides = tuple[Sequence[str], Sequence[str]]  # the variants `of` and `against`
 
 
 class Subtraction:
-    """Measures each endpoint only once for all comparisons. `cells` are run ids, with one column per variant."""
+    """Measures each endpoint only once for all comparisons."""
 
     def __init__(self, histories: Histories) -> None:
         self.histories = histories
         self._budgets: dict[XAxis, Budget] = {}
         self._values: dict[Endpoint, pd.Series[float]] = {}
-        self._conditions: dict[tuple[Endpoint, bool], dict[Any, dict[Any, Any]]] = {}
+        self._by_run: dict[Endpoint, dict[Any, float]] = {}
+        self._horizons: dict[str, dict[Any, int]] = {}
 
     def budget(self, x: XAxis) -> Budget:
         """Measures these runs at equal `x`, which is not the step. Raises `ConfigError` if no run has logged it."""
@@ -61,28 +65,27 @@ class Subtraction:
     def conditions(self, comparison: Comparison) -> dict[Any, dict[Any, Any]]:
         """The row of `analysis.measures.conditions.conditions` for each run_id, with more fields of `Account`."""
         at_steps = isinstance(comparison.measured, Endpoint) and comparison.budget is XAxis.step
-        asked = of_one_run(comparison), not at_steps
-        if asked not in self._conditions:
-            table = conditions(self.histories, *asked)
-            thin = table.index.isin(self.histories.thin(asked[0]) if at_steps else ())
-            planned = ~(self.histories.is_custom | self.histories.is_imported)
-            table = table.assign(thin=thin, length=self.histories.length, is_planned=planned)
-            self._conditions[asked] = table.to_dict("index")
-        return self._conditions[asked]
+        endpoint, histories = of_one_run(comparison), self.histories
 
-    def subtract(self, comparison: Comparison, cells: pd.DataFrame, sides: Sides) -> Array:
+        def rows() -> dict[Any, dict[Any, Any]]:
+            table = conditions(histories, endpoint, not at_steps)
+            thin = table.index.isin(histories.thin(endpoint) if at_steps else ())
+            planned = ~(histories.is_custom | histories.is_imported)
+            return table.assign(thin=thin, length=histories.length, is_planned=planned).to_dict("index")
+
+        return histories.runs.cached((conditions, histories.after_stop, endpoint, at_steps), rows)
+
+    def subtract(self, comparison: Comparison, cells: Grid, sides: Sides) -> Array:
         """The difference for each row of `cells`, which has no empty cell; NaN if it was not measured."""
         measured, (of, against) = comparison.measured, sides
         if isinstance(measured, PairEndpoint):
-            return measured.measure(self.histories, cells[of[0]].tolist(), cells[against[0]].tolist())
+            return measured.measure(self.histories, cells.of(of)[:, 0].tolist(), cells.of(against)[:, 0].tolist())
         if comparison.budget is not XAxis.step:
             return self.budget(comparison.budget).difference(measured, *_ids(cells, sides))
-        first, second = (self._levels(of_one_run(comparison), cells[[*side]]) for side in sides)
+        first, second = (self._levels(of_one_run(comparison), cells.of(side)) for side in sides)
         return np.asarray(first.mean(axis=1) - second.mean(axis=1))
 
-    def failures(
-        self, comparison: Comparison, cells: pd.DataFrame, sides: Sides, found: pd.Series[float]
-    ) -> Iterator[Check]:
+    def failures(self, comparison: Comparison, cells: Grid, sides: Sides, found: pd.Series[float]) -> Iterator[Check]:
         """The differences `found` again, with failed runs counted against each side in turn.
 
         A failed run of that side counts as 0, or as the lowest value of any run if that is negative. If less can be
@@ -90,11 +93,11 @@ class Subtraction:
         against a variant must not go because the variant has also failed.
         """
         known, endpoint = self.conditions(comparison), of_one_run(comparison)
-        failed_ids = [run for run in cells.to_numpy().ravel() if run in known and known[run]["failed"]]
+        failed_ids = {run for run in cells.ids.flat if run in known and known[run]["failed"]}
         if not failed_ids:
             return
-        tables = [cells[[*side]] for side in sides]
-        failed = [each.isin(failed_ids).to_numpy() for each in tables]
+        tables, found = [cells.of(side) for side in sides], found.reindex(cells.table.index)
+        failed = [pd.DataFrame(each).isin(failed_ids).to_numpy() for each in tables]
         levels = [self._levels(endpoint, each) for each in tables]
         measured = np.concatenate([each[np.isfinite(each)] for each in levels])
         lowest, highest = measured.min(initial=0.0), measured.max(initial=0.0)
@@ -107,17 +110,19 @@ class Subtraction:
                 lead = np.full(len(lead), np.nanmin(np.append(sign * found, 0.0)))
             if changed.any():
                 worst = sign * np.where(changed, np.fmin(lead, sign * found), sign * found)
-                yield _check(Doubt.failed_runs, pd.Series(worst, found.index), above=sign > 0, below=sign < 0)
+                yield _check(Doubt.failed_runs, cells.units.means(worst), above=sign > 0, below=sign < 0)
 
     def interpolation(
-        self, comparison: Comparison, cells: pd.DataFrame, sides: Sides, found: pd.Series[float]
+        self, comparison: Comparison, cells: Grid, sides: Sides, found: Array
     ) -> tuple[list[Check], str | None]:
         """The differences `found` without what straight lines cause, or advice if evaluations are too far apart."""
-        if found.empty:
+        if not len(found):
             return [], None
-        names = {run: str(name) for name in cells for run in cells[name]}
+        names = {run: name for name, place in cells.variants.items() for run in cells.ids[:, place]}
         artefact, sparse = self.bending(comparison, *_ids(cells, sides), names)
-        return [_check(Doubt.interpolation, found - artefact, above=True, below=True)] if artefact else [], sparse
+        if not artefact:
+            return [], sparse
+        return [_check(Doubt.interpolation, cells.units.means(found - artefact), above=True, below=True)], sparse
 
     def bending(
         self, comparison: Comparison, of: Units, against: Units, variants: Mapping[str, str]
@@ -143,9 +148,11 @@ class Subtraction:
         histories, key = self.histories, of_one_run(comparison).key
         if comparison.budget is not XAxis.step:
             return ()
-        trained = {name: pd.Index(runs)[~is_untrained(pd.Index(runs))] for name, runs in by_variant.items()}
-        lengths = {name: set(histories.length[runs]) for name, runs in trained.items() if len(runs)}
-        horizons = {step for runs in trained.values() for step in histories.horizon_of(key)[runs]}
+        if key not in self._horizons:
+            self._horizons[key] = histories.horizon_of(key).to_dict()
+        trained = {name: [run for run in runs if not run.endswith(MARK)] for name, runs in by_variant.items()}
+        lengths = {name: {self._lengths[run] for run in runs} for name, runs in trained.items() if runs}
+        horizons = {self._horizons[key][run] for runs in trained.values() for run in runs}
         longest = max((step for each in lengths.values() for step in each), default=0)
         if len(horizons) == 1 and max(horizons) < longest and not histories.has_finals(key):
             return (f"compared up to step {max(horizons)}: the last step at which all complete runs can be compared",)
@@ -154,20 +161,24 @@ class Subtraction:
         told = ", ".join(f"{variant} {' or '.join(map(str, sorted(each)))}" for variant, each in lengths.items())
         return (f"compared after different numbers of steps: {told}",)
 
-    def _levels(self, endpoint: Endpoint, cells: pd.DataFrame) -> Array:
-        by_run = self.values(endpoint).reindex(cells.to_numpy().ravel())
-        return np.asarray(by_run, dtype=np.float64).reshape(cells.shape)
+    @cached_property
+    def _lengths(self) -> dict[Any, int]:
+        return self.histories.length.to_dict()
+
+    def _levels(self, endpoint: Endpoint, run_ids: npt.NDArray[Any]) -> Array:
+        if endpoint not in self._by_run:
+            self._by_run[endpoint] = self.values(endpoint).to_dict()
+        by_run = self._by_run[endpoint]
+        return np.array([by_run.get(run, np.nan) for run in run_ids.flat], dtype=np.float64).reshape(run_ids.shape)
 
 
-def by_unit(values: pd.Series[float]) -> tuple[Array, tuple[str, ...], tuple[int, ...]]:
+def by_unit(values: pd.Series[float]) -> ByUnit:
     """One difference for each base model and seed, the mean over the axes, with these base models and seeds."""
-    units = values.dropna().groupby(level=[BASE, SEED], observed=True).mean()
-    bases, seeds = (units.index.get_level_values(level) for level in (BASE, SEED))
-    return np.asarray(units, dtype=np.float64), tuple(map(str, bases)), tuple(map(int, seeds))
+    return UnitsOfRows(values.index).means(np.asarray(values, dtype=np.float64))
 
 
-def _check(doubt: Doubt, values: pd.Series[float], above: bool, below: bool) -> Check:
-    differences, bases, _ = by_unit(values)
+def _check(doubt: Doubt, units: ByUnit, above: bool, below: bool) -> Check:
+    differences, bases, _ = units
     return Check(doubt, differences, bases, above, below)
 
 
@@ -177,8 +188,8 @@ def of_one_run(comparison: Comparison) -> Endpoint:
     return replace(measured.of_one_run if isinstance(measured, PairEndpoint) else measured, words="")
 
 
-def _ids(cells: pd.DataFrame, sides: Sides) -> tuple[list[list[str]], list[list[str]]]:
-    of, against = (cells[[*side]].to_numpy().tolist() for side in sides)
+def _ids(cells: Grid, sides: Sides) -> tuple[list[list[str]], list[list[str]]]:
+    of, against = (cells.of(side).tolist() for side in sides)
     return of, against
 
 

@@ -10,10 +10,8 @@ from typing import Any
 
 import numpy as np
 import numpy.typing as npt
-from google.protobuf.message import DecodeError
 
 from minrl.analysis.imports import Column, Log, LoggedRun
-from minrl.analysis.imports.messages import event
 from minrl.analysis.imports.records import event_records
 from minrl.analysis.imports.settings import flat
 from minrl.analysis.stores.points import Ints
@@ -29,6 +27,10 @@ _DTYPES = {1: np.float32, 2: np.float64}
 
 def read_events(files: Sequence[Path], name: str, root: Path) -> LoggedRun:
     """The run in one folder. If two files contain the same step, as after a resume, the later file counts."""
+    from google.protobuf.message import DecodeError  # only here, because other formats do not need protobuf
+
+    from minrl.analysis.imports.messages import event
+
     log, settings, started = Log(), dict[str, str](), 0.0
     for file in sorted(files, key=lambda file: file.name):
         content = file.read_bytes()

@@ -10,10 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from google.protobuf.message import DecodeError
 
 from minrl.analysis.imports import Log, LoggedRun, Series, ordered
-from minrl.analysis.imports.messages import wandb_record
 from minrl.analysis.imports.records import wandb_records
 from minrl.analysis.imports.settings import flat
 from minrl.core.errors import ConfigError
@@ -34,6 +32,10 @@ def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
 
     step: the metric that counts steps. Raises `ConfigError` if the run lacks it, and for a corrupted file.
     """
+    from google.protobuf.message import DecodeError  # only here, because other formats do not need protobuf
+
+    from minrl.analysis.imports.messages import wandb_record
+
     rows: list[Row] = []
     config: dict[str, Any] = {}
     name, run_id, group, started = file.stem, file.stem, "", 0

@@ -51,6 +51,7 @@ class Budget:
         if self._spent.empty:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._curves: dict[str, dict[str, Curve]] = {}
+        self._stopped = {*histories.stopped.index[histories.stopped.to_numpy(dtype=bool)]}
 
     def difference(self, endpoint: Endpoint, of: Units, against: Units) -> Array:
         """The endpoint's mean over the runs `of` minus that over `against` [units]; NaN if a run has not logged it."""
@@ -73,16 +74,16 @@ class Budget:
         This curve is a cubic spline through the values of the run that has spent most. Each run gets its values where
         it was evaluated. window: by default the endpoint's.
         """
-        from scipy.interpolate import CubicSpline  # only here, because importing it takes half a second
-
         found = np.zeros(len(of))
         for unit, (first, second) in enumerate(zip(of, against, strict=True)):
             runs = [*first, *second]
             span, curves = self._span(endpoint, runs, window), [self._curve(endpoint, run) for run in runs]
-            if span is None or any(run.endswith(MARK) or self._histories.stopped[run] for run in runs):
+            if span is None or any(run.endswith(MARK) or run in self._stopped for run in runs):
                 continue  # a constant value needs no interpolation
             cost, values = max(curves, key=lambda curve: curve[0][-1])
             if len(cost) > 2 and (np.diff(cost) > 0).all() and ((cost > span[0]) & (cost < span[1])).sum() < _DENSE:
+                from scipy.interpolate import CubicSpline  # only here, because importing it takes half a second
+
                 smooth = CubicSpline(cost, values)
                 found[unit] = _gap([(at, smooth(np.maximum(at, cost[0]))) for at, _ in curves], len(first), *span)
         return float(found.mean())
@@ -128,7 +129,7 @@ class Budget:
         """The largest amount at which the run has a value."""
         if run.endswith(MARK):
             return float("inf")
-        if self._histories.stopped[run]:
+        if run in self._stopped:
             return float("inf") if endpoint.is_share else float("nan")
         return float(cost[-1])
 

@@ -32,15 +32,10 @@ def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collec
 
     variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
     """
-    steps = source.metrics[source.metrics["key"] == keys.REWARD_ACCURACY]  # an evaluation may be days later
-    times = steps.groupby("run_id", observed=True)["timestamp"].agg(["min", "max"]).sort_values("min")
-    busy, until = 0.0, times["min"].min()
-    for begin, end in times.itertuples(index=False):
-        busy += max(0.0, (end - max(begin, until)).total_seconds())
-        until = max(until, end)
-    spans = (times["max"] - times["min"]).dt.total_seconds()
+    spans, busy = source.cached(_training_times, lambda: _training_times(source))
     alone = float(spans.sum())
-    runs = source.runs if variants is None else source.runs[source.runs["variant"].isin(variants)]
+    runs = source.runs[["run_id", "variant", "point", "seed"]]
+    runs = runs if variants is None else runs[runs["variant"].isin(variants)]
     runs = chosen if len(chosen := runs[runs["run_id"].isin(among)]) else runs
     seeds = runs["seed"].nunique()
     if not alone:  # imported runs have no timestamps, but may have logged their time
@@ -48,9 +43,20 @@ def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collec
         return Cost(float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0)
     by_point = spans.reindex(runs["run_id"]).groupby(runs["point"].to_numpy()).sum()
     training = float((by_point / runs.groupby("point")["seed"].nunique()).sum()) * busy / alone
-    problems = heldout_problems(source)
-    response = response_seconds(source) * problems * len(runs) / seeds * busy / alone
+    problems, seconds = source.cached(response_seconds, lambda: (heldout_problems(source), response_seconds(source)))
+    response = seconds * problems * len(runs) / seeds * busy / alone
     return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
+
+
+def _training_times(source: Runs) -> tuple[pd.Series[float], float]:
+    """The seconds of training by run_id, and the seconds in which any trial was training."""
+    steps = source.metrics[source.metrics["key"] == keys.REWARD_ACCURACY]  # an evaluation may be days later
+    times = steps.groupby("run_id", observed=True)["timestamp"].agg(["min", "max"]).sort_values("min")
+    busy, until = 0.0, times["min"].min()
+    for begin, end in times.itertuples(index=False):
+        busy += max(0.0, (end - max(begin, until)).total_seconds())
+        until = max(until, end)
+    return (times["max"] - times["min"]).dt.total_seconds(), busy
 
 
 def later_evaluation(source: Runs) -> tuple[int, int | None] | None:

@@ -10,9 +10,10 @@ confidence interval, unlike a standard deviation or a bootstrap of five seeds. I
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
+import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.measures.spent import by_step, spending
@@ -24,6 +25,17 @@ from minrl.core.errors import ConfigError
 BAND = "band: lowest to highest seed"
 BAND_OVER_BASES = "band: lowest to highest run of all bases"
 COLUMNS = ["point", "key", "x", "mean", "low", "high", "seeds"]
+
+
+class _Table(NamedTuple):
+    """values: [x, runs], NaN where a run has none. Plain arrays for speed, because a page needs hundreds of curves."""
+
+    x: npt.NDArray[Any]
+    run_ids: npt.NDArray[Any]
+    values: Array
+
+    def frame(self) -> pd.DataFrame:
+        return pd.DataFrame(self.values, self.x, pd.Index(self.run_ids, dtype="object", name="run_id"))
 
 
 def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
@@ -48,46 +60,57 @@ def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.D
 
 def run_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
     """The single runs of `curves`, with the same x: columns point, run_id, key (str), x, value (float)."""
-    tables = []
+    parts = []
     for point, table in _seed_tables(runs, key, x, window):
-        wide = table.rename_axis(index="x", columns="run_id")
-        tables.append(wide.melt(ignore_index=False).dropna().reset_index().assign(point=point, key=key))
-    if not tables:
+        run, at = np.nonzero(~np.isnan(table.values.T))
+        parts.append((np.full(len(run), point, object), table.run_ids[run], table.x[at], table.values[at, run]))
+    if not parts:
         return pd.DataFrame(columns=["point", "run_id", "key", "x", "value"])
-    table = pd.concat(tables, ignore_index=True)
-    return table[["point", "run_id", "key", "x", "value"]].astype({"x": "float64"})
+    points, run_ids, at, values = map(np.concatenate, zip(*parts, strict=True))
+    return pd.DataFrame({"point": points, "run_id": run_ids, "key": key, "x": at.astype(float), "value": values})
 
 
 def run_tables(
     runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis = XAxis.step, window: int = 1
 ) -> Iterator[pd.DataFrame]:
     """The metric `key` for each group of runs: one row per x, one column per run, NaN where a run has no value."""
+    return (table.frame() for table in _tables(runs, key, groups, x, window))
+
+
+def seed_tables(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> Iterator[tuple[str, pd.DataFrame]]:
+    """Each point that has logged the metric `key`, with its table as in `run_tables`."""
+    return ((point, table.frame()) for point, table in _seed_tables(runs, key, x, window))
+
+
+def _seed_tables(runs: Runs, key: str, x: XAxis, window: int) -> Iterator[tuple[str, _Table]]:
+    points = runs.cached(_runs_by_point, lambda: _runs_by_point(runs))
+    tables = zip(points, _tables(runs, key, points.values(), x, window), strict=True)
+    return ((point, table) for point, table in tables if len(table.run_ids))
+
+
+def _runs_by_point(runs: Runs) -> dict[str, list[str]]:
+    return {str(point): ids.tolist() for point, ids in runs.runs["run_id"].groupby(runs.runs["point"], sort=False)}
+
+
+def _tables(runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, window: int) -> Iterator[_Table]:
+    """The work that does not depend on the group is done once for all runs."""
     wide = by_step(runs, key)
     spent = _spent(runs, x, wide)
-    for run_ids in groups:
-        yield _seed_table(_of(wide, run_ids), spent, window)
-
-
-def _seed_tables(runs: Runs, key: str, x: XAxis, window: int) -> Iterator[tuple[str, pd.DataFrame]]:
-    """Each point with its `_seed_table`. The slow conversion to one column per run is done only once."""
-    wide = by_step(runs, key)
-    spent = _spent(runs, x, wide)
-    for point, run_ids in runs.runs["run_id"].groupby(runs.runs["point"], sort=False):
-        theirs = _of(wide, run_ids)
-        if len(theirs.columns):
-            yield str(point), _seed_table(theirs, spent, window)
-
-
-def _of(wide: pd.DataFrame, run_ids: Collection[str]) -> pd.DataFrame:
-    theirs = wide.columns.get_indexer(pd.Index(list(run_ids), dtype="object"))
-    theirs = np.sort(theirs[theirs >= 0])
-    values = wide.to_numpy()[:, theirs]
-    logged = ~np.isnan(values).all(axis=1)
-    return pd.DataFrame(values[logged], wide.index[logged], wide.columns[theirs])
+    steps, run_ids, values = wide.index.to_numpy(), wide.columns.to_numpy(), _running_means(wide.to_numpy(), window)
+    places = {run_id: place for place, run_id in enumerate(run_ids)}
+    costs = None if spent is None else by_cost(pd.DataFrame(values, wide.index, wide.columns), spent)
+    for group in groups:
+        theirs = sorted(places[run_id] for run_id in group if run_id in places)
+        if costs is None:
+            own = values[:, theirs]
+            logged = ~np.isnan(own).all(axis=1)
+            yield _Table(steps[logged], run_ids[theirs], own[logged])
+        else:
+            yield _on_grid({run_id: costs[run_id] for run_id in run_ids[theirs]})
 
 
 def _spent(runs: Runs, x: XAxis, wide: pd.DataFrame) -> pd.DataFrame | None:
-    """What each run had spent by each step, in units of `x`; None for steps.
+    """What each run of `wide` had spent by each step, in units of `x`; None for steps.
 
     Raises `ConfigError` if no run has logged it, but there are runs to show.
     """
@@ -96,28 +119,19 @@ def _spent(runs: Runs, x: XAxis, wide: pd.DataFrame) -> pd.DataFrame | None:
     found = spending(runs, x)
     if found.empty and len(wide.columns):
         raise ConfigError(f"run {wide.columns[0]} of sweep {runs.sweep!r} has no {x.key}: draw it against --x step")
-    return found
+    return found.reindex(columns=wide.columns)
 
 
-def _seed_table(wide: pd.DataFrame, spent: pd.DataFrame | None, window: int) -> pd.DataFrame:
-    """Converts a table with one row per step to one row per value of x. The columns are seeds."""
-    if window > 1:
-        wide = _running_means(wide, window)
-    if spent is None:
-        return wide
-    return _on_grid(by_cost(wide, spent.reindex(columns=wide.columns)))
-
-
-def _running_means(wide: pd.DataFrame, window: int) -> pd.DataFrame:
-    """The running mean of each column over its logged values. If none is missing, all columns are done at once."""
-
-    def means(values: Any) -> Any:
-        return values.rolling(window, center=True, min_periods=1).mean()
-
-    found: pd.DataFrame = (
-        wide.apply(lambda column: means(column.dropna())) if wide.isna().any(axis=None) else means(wide)
-    )
-    return found
+def _running_means(values: Array, window: int) -> Array:
+    """The running mean of each column [steps, runs] over its logged values."""
+    if window <= 1:
+        return values
+    logged = ~np.isnan(values.T)
+    first = np.arange(len(values)) < logged.sum(axis=1, keepdims=True)
+    packed, found = np.full(logged.shape, np.nan), np.full(logged.shape, np.nan)
+    packed[first] = values.T[logged]  # each run's values without gaps, so that one call smooths all runs
+    found[logged] = pd.DataFrame(packed.T).rolling(window, center=True, min_periods=1).mean().to_numpy().T[first]
+    return found.T
 
 
 def by_cost(wide: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, Array]]:
@@ -125,18 +139,18 @@ def by_cost(wide: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, A
 
     The cost is 0 at step 0, and linear between logged steps.
     """
-    found = {}
+    found, at, paid_at = {}, wide.index.to_numpy(float), spent.index.to_numpy(float)
     for run_id, logged, costs in zip(wide.columns, wide.to_numpy(float).T, spent.to_numpy(float).T, strict=True):
-        paid = ~np.isnan(costs) & (spent.index.to_numpy() > 0)
-        steps = np.append(0.0, spent.index[paid])
+        paid = ~np.isnan(costs) & (paid_at > 0)
+        steps = np.concatenate([[0.0], paid_at[paid]])
         # A resumed run counts the time of repeated steps again, so seconds, unlike tokens, can decrease slightly.
-        cost = np.maximum.accumulate(np.append(0.0, costs[paid]))
-        there = ~np.isnan(logged) & (wide.index.to_numpy() <= steps[-1])
-        found[str(run_id)] = np.interp(wide.index[there].to_numpy(float), steps, cost), logged[there]
+        cost = np.maximum.accumulate(np.concatenate([[0.0], costs[paid]]))
+        there = ~np.isnan(logged) & (at <= steps[-1])
+        found[str(run_id)] = np.interp(at[there], steps, cost), logged[there]
     return found
 
 
-def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> pd.DataFrame:
+def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> _Table:
     """Interpolates all runs on one grid, with as many values as the longest curve. NaN outside a run's own range.
 
     The grid ends where the first of the longest runs ends. After that, the mean would be over fewer and fewer seeds,
@@ -144,24 +158,23 @@ def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> pd.DataFrame:
     """
     by_run = {run_id: curve for run_id, curve in by_run.items() if len(curve[0])}
     if not by_run:
-        return pd.DataFrame()
+        return _Table(np.empty(0), np.empty(0, object), np.empty((0, 0)))
     longest = max(len(x) for x, _ in by_run.values())
     start = max(x[0] for x, _ in by_run.values())
     end = min(x[-1] for x, _ in by_run.values() if len(x) == longest)
     grid = np.linspace(start, end, longest)
-    columns = {run_id: np.interp(grid, *curve, left=np.nan, right=np.nan) for run_id, curve in by_run.items()}
-    return pd.DataFrame(columns, index=grid)
+    columns = [np.interp(grid, *curve, left=np.nan, right=np.nan) for curve in by_run.values()]
+    return _Table(grid, np.array([*by_run], dtype=object), np.array(columns).T)
 
 
-def _summary(table: pd.DataFrame) -> dict[str, Array]:
-    """Uses plain arrays for speed, because a page needs hundreds of curves."""
-    values = table.to_numpy(float)
+def _summary(table: _Table) -> dict[str, Array]:
+    values = table.values
     there = ~np.isnan(values)
     seeds = there.sum(axis=1)
     logged = seeds > 0
     values, there, seeds = values[logged], there[logged], seeds[logged]
     return {
-        "x": table.index.to_numpy(dtype=float)[logged],
+        "x": table.x.astype(float)[logged],
         "mean": np.where(there, values, 0.0).sum(axis=1) / seeds,
         "low": np.where(there, values, np.inf).min(axis=1),
         "high": np.where(there, values, -np.inf).max(axis=1),

@@ -9,6 +9,7 @@ A variant with too few pairs is compared with the mean of the baseline's runs in
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -36,8 +37,14 @@ def pairs_of_runs(runs: Runs, reference: str, unpaired: bool = False) -> pd.Data
     If a point is compared without pairs, each of its runs has a row, with a tuple of all runs of `reference`.
     Runs without any logged value are left out.
     """
+    found = runs.cached((pairs_of_runs, reference, unpaired), lambda: _pairs(runs, reference, unpaired))
+    return found.copy(deep=False)
+
+
+def _pairs(runs: Runs, reference: str, unpaired: bool) -> pd.DataFrame:
     logged = runs.runs["run_id"].isin(runs.metrics["run_id"].unique())
-    table = runs.runs[logged].assign(base=runs.runs.get(BASE_SEED, 0))
+    table = runs.runs.loc[logged, [*dict.fromkeys(["run_id", "variant", "point", "seed", *runs.axes])]]
+    table = table.assign(base=runs.runs.get(BASE_SEED, 0))
     unit = list(dict.fromkeys(["base", "seed", *runs.axes]))
     mine = table["variant"] == reference
     theirs = table.loc[mine, [*unit, "run_id"]].rename(columns={"run_id": "against"})
@@ -91,16 +98,18 @@ def single_differences(
             against = mean[:, None]
         found = (of - against).T  # [pairs, x]
         pair, at = np.nonzero(np.isfinite(found))
-        told = part[["point", "base", "seed"]].iloc[pair]
-        told = told.assign(key=key, x=values.index.to_numpy(dtype=float)[at], value=found[pair, at])[SINGLE]
-        tables.append(told.assign(se=se[at], df=df[at], about=about) if point in apart else told)
+        columns = {name: part[name].array[pair] for name in ("point", "base", "seed")}
+        told = {**columns, "key": key, "x": values.index.to_numpy(dtype=float)[at], "value": found[pair, at]}
+        errors = {"se": se[at], "df": df[at], "about": about} if point in apart else {}
+        tables.append(pd.DataFrame({name: told[name] for name in SINGLE} | errors))
     return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame(columns=SINGLE)
 
 
 def _patterns(values: Array) -> Iterator[tuple[npt.NDArray[np.bool_], npt.NDArray[np.bool_]]]:
     """Masks of the rows [x] that have values in the same columns, and of these columns [runs]."""
     there = np.isfinite(values)
-    return (((there == pattern).all(axis=1), pattern) for pattern in np.unique(there, axis=0) if pattern.any())
+    patterns = {row.tobytes(): row for row in there}.values()
+    return (((there == pattern).all(axis=1), pattern) for pattern in patterns if pattern.any())
 
 
 def _by_row(values: Array, bases: Sequence[str], about: About) -> Array:
@@ -121,19 +130,21 @@ def mean_differences(single: pd.DataFrame, looks: tuple[int, ...] = ()) -> pd.Da
     (`Runs.looks`).
     """
     tables = [
-        _means(part, Looks(looks)).assign(point=str(point), key=str(key))
+        pd.DataFrame({"point": str(point), "key": str(key), **_means(part, Looks(looks))})
         for (point, key), part in single.groupby(["point", "key"], sort=False)
     ]
-    return pd.concat(tables, ignore_index=True)[COLUMNS] if tables else pd.DataFrame(columns=COLUMNS)
+    return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame(columns=COLUMNS)
 
 
-def _means(part: pd.DataFrame, looks: Looks) -> pd.DataFrame:
+def _means(part: pd.DataFrame, looks: Looks) -> dict[str, Any]:
     """The means of one point and metric, sorted by x. Values of x with the same pairs are calculated together."""
-    unit = part.groupby(["base", "seed"], dropna=False, sort=False).ngroup()
-    bases = part["base"].groupby(unit).first().to_numpy()
-    wide = part.assign(unit=unit).pivot(index="x", columns="unit", values="value").sort_index()
-    values = wide.to_numpy(dtype=float)
-    found = np.empty((3, len(wide)))
+    units: dict[tuple[str, int], int] = {}
+    names = zip(map(str, part["base"].tolist()), part["seed"].tolist(), strict=True)
+    columns = [units.setdefault(unit, len(units)) for unit in names]
+    bases = np.array([base for base, _ in units], dtype=object)
+    x, rows_of = np.unique(part["x"].to_numpy(), return_inverse=True)
+    values, found = np.full((len(x), len(units)), np.nan), np.empty((3, len(x)))
+    values[rows_of, columns] = part["value"].to_numpy(dtype=float)
     if "about" in part and part["about"].notna().all():
         theirs = part.groupby("x")[["se", "df"]].first().to_numpy(dtype=float).T
         mean, *own = _by_row(values, list(map(str, bases)), About(part["about"].iloc[0]))
@@ -144,6 +155,4 @@ def _means(part: pd.DataFrame, looks: Looks) -> pd.DataFrame:
         for rows, pattern in _patterns(values):
             found[:, rows] = paired_intervals(values[np.ix_(rows, pattern)], [*bases[pattern]], looks=looks)
     mean, low, high = found
-    return pd.DataFrame(
-        {"x": wide.index, "mean": mean, "low": low, "high": high, "seeds": wide.count(axis=1).to_numpy()}
-    )
+    return {"x": x, "mean": mean, "low": low, "high": high, "seeds": (~np.isnan(values)).sum(axis=1)}

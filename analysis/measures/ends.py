@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from functools import cached_property
-
-import pandas as pd
+from typing import Any
 
 from minrl.analysis.measures.endpoints import AVERAGED, FINAL
 from minrl.analysis.measures.histories import Histories
@@ -42,20 +41,24 @@ class Ends:
         return "averaged_score" if name == STEADY and _is_common(self._powers, run_ids) else "final_score"
 
     @cached_property
-    def _problems(self) -> pd.Series[float]:
+    def _problems(self) -> dict[Any, float]:
         return self._of(FINAL, keys.final(keys.VAL_ALL, keys.PROBLEMS))
 
     @cached_property
-    def _powers(self) -> pd.Series[float]:
+    def _powers(self) -> dict[Any, float]:
         return self._of(AVERAGED, keys.AVERAGE_POWER)
 
-    def _of(self, accuracy: str, setting: str) -> pd.Series[float]:
-        """The metric `setting` of an evaluation, by run_id; 0 if not recorded, NaN without the metric `accuracy`."""
-        measured, value = (self._histories.curve(key).max(axis=1).astype(float) for key in (accuracy, setting))
-        return value.fillna(0.0).where(measured.notna())
+    def _of(self, accuracy: str, setting: str) -> dict[Any, float]:
+        """The metric `setting` of an evaluation, by run_id; 0 if not recorded. Only runs with `accuracy`."""
+
+        def recorded() -> dict[Any, float]:
+            measured, value = (self._histories.curve(key).max(axis=1).astype(float) for key in (accuracy, setting))
+            return value.fillna(0.0)[measured.notna()].to_dict()
+
+        return self._histories.runs.cached((Ends, accuracy, setting), recorded)
 
 
-def _is_common(values: pd.Series[float], run_ids: Collection[str]) -> bool:
+def _is_common(values: Mapping[Any, float], run_ids: Collection[str]) -> bool:
     """Whether all of these runs have the same value."""
-    chosen = values.reindex(list(run_ids))
-    return bool(chosen.notna().all() and chosen.nunique() == 1)
+    chosen = {values.get(run) for run in run_ids}
+    return len(chosen) == 1 and None not in chosen

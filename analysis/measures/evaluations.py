@@ -129,14 +129,15 @@ def _late(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, s
 
 def _drawn(rows: pd.DataFrame, logged: int) -> Drawn | None:
     """None if the evaluations differ, or have only one response per problem, which does not show the noise."""
-    evaluations = [part for _, part in rows.groupby("step")]
-    problems = {tuple(part["problem_id"]) for part in evaluations}
-    sizes = set(rows["responses"])
+    steps = rows["step"].to_numpy()
+    evaluations = [np.flatnonzero(steps == step) for step in np.unique(steps)]
+    ids = rows["problem_id"].to_numpy(dtype=object)
+    problems, sizes = {tuple(ids[part]) for part in evaluations}, set(rows["responses"].tolist())
     if len(problems) != 1 or len(sizes) != 1 or (k := int(sizes.pop())) < 2:
         return None
-    counts = np.array([part["correct"] for part in evaluations], dtype=np.float64)
-    outcomes = None
+    places = np.array(evaluations)
+    counts, outcomes = rows["correct"].to_numpy(dtype=np.float64)[places], None
     if "outcomes" in rows and rows["outcomes"].notna().all():
-        text = "".join("".join(part["outcomes"]) for part in evaluations)
-        outcomes = np.array([*text], dtype=np.float64).reshape(*counts.shape, k)
+        text = "".join(rows["outcomes"].to_numpy(dtype=object)[places.ravel()])
+        outcomes = (np.frombuffer(text.encode(), np.uint8) == ord("1")).astype(np.float64).reshape(*counts.shape, k)
     return Drawn(problems.pop(), counts, outcomes, k, logged)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -15,6 +15,16 @@ from minrl.core import keys
 
 AfterStop = Literal["carry", "zero"]
 NEARLY = 0.9  # an imported run with this share of the steps that it should have is complete
+_COLUMNS = ["run_id", "trial_id", "point", "state", "finish_reason", "trainer.steps", "program.command"]
+
+
+class _Read(NamedTuple):
+    """What is known about each metric that has been read."""
+
+    curves: dict[tuple[str, bool], tuple[pd.DataFrame, pd.Series[float]]]
+    horizons: dict[str, pd.Series[int]]
+    compared_until: dict[str, pd.Series[int]]
+    finals: dict[str, bool]
 
 
 class Histories:
@@ -29,16 +39,16 @@ class Histories:
     """
 
     def __init__(self, runs: Runs, after_stop: AfterStop = "carry") -> None:
-        table = runs.runs.set_index("run_id")
         self.after_stop = after_stop
         self.runs = runs
-        self._read: dict[tuple[str, bool], tuple[pd.DataFrame, pd.Series[float]]] = {}
+        # The curves depend only on the runs, so all their histories share them.
+        self._read, self._horizons, self._compared_until, self._finals = runs.cached(
+            _Read, lambda: _Read({}, {}, {}, {})
+        )
+        table = runs.cached(Histories, lambda: runs.runs.filter(_COLUMNS).set_index("run_id"))
         self.last = runs.last_steps.reindex(table.index)
         self.is_custom, self.is_imported = _trainers(table)
         self.length = self.horizon = self._lengths(table)
-        self._horizons: dict[str, pd.Series[int]] = {}
-        self._compared_until: dict[str, pd.Series[int]] = {}
-        self._finals: dict[str, bool] = {}
         self._is_uneven = False
         if self.is_imported.any():
             self._align(table)
@@ -103,6 +113,10 @@ class Histories:
 
     def measure(self, endpoint: Endpoint) -> pd.Series[float]:
         """The endpoint of each run, by run_id; NaN if missing."""
+        asked = "measure", self.after_stop, endpoint.key, endpoint.measure, endpoint.is_share
+        return self.runs.cached(asked, lambda: self._measure(endpoint)).copy(deep=False)
+
+    def _measure(self, endpoint: Endpoint) -> pd.Series[float]:
         found = [
             pd.Series(endpoint.measure(self._curves(endpoint, part, horizon)), index=part.index)
             for horizon, part in self._tables(endpoint)
@@ -123,7 +137,7 @@ class Histories:
 
         whole: also the steps after the horizon.
         """
-        return self._logged(key, whole)[0]
+        return self._logged(key, whole)[0].copy(deep=False)
 
     def not_finite(self, key: str) -> pd.Series[float]:
         """The last step at which each run has logged NaN or infinity for this metric; NaN if it never has."""
@@ -132,14 +146,21 @@ class Histories:
     def _logged(self, key: str, whole: bool = False) -> tuple[pd.DataFrame, pd.Series[float]]:
         cut = not whole and self._is_uneven
         if (key, cut) not in self._read:
-            part = self.runs.metrics.loc[self.runs.metrics["key"] == self._full_key(key), ["run_id", "step", "value"]]
-            part = self._until_horizon(key, part.astype({"run_id": str})) if cut else part
-            finite = np.isfinite(part["value"])
-            wide = part[finite].pivot(index="run_id", columns="step", values="value")
-            wide = wide.set_axis(wide.index.astype(str)).reindex(self.last.index)
-            broken = part[~finite].astype({"run_id": str}).groupby("run_id")["step"].max()
-            broken = broken.reindex(self.last.index).astype(float)
-            self._read[key, cut] = wide, broken
+            run, step, value = self.runs.values_of(self._full_key(key))
+            if cut:
+                part = pd.DataFrame({"run_id": self.runs.logged_runs[run], "run": run, "step": step, "value": value})
+                part = self._until_horizon(key, part)
+                run, step, value = (part[name].to_numpy() for name in ("run", "step", "value"))
+            finite, known = np.isfinite(value), self.runs.logged_runs
+            steps, column = np.unique(step[finite], return_inverse=True)
+            # The last row is for the runs that have logged nothing, whose place is -1.
+            wide, broken = np.full((len(known) + 1, len(steps)), np.nan), np.full(len(known) + 1, np.nan)
+            wide[run[finite], column] = value[finite]
+            np.fmax.at(broken, run[~finite], step[~finite])
+            index = self.last.index
+            places = known.get_indexer(index)
+            table = pd.DataFrame(wide[places], index, pd.Index(steps, name="step"))
+            self._read[key, cut] = table, pd.Series(broken[places], index, name="step")
         return self._read[key, cut]
 
     def _until_horizon(self, key: str, part: pd.DataFrame) -> pd.DataFrame:
@@ -156,8 +177,11 @@ class Histories:
 
     def _tables(self, endpoint: Endpoint) -> list[tuple[int, pd.DataFrame]]:
         wide = self.curve(endpoint.key)
-        groups = wide.groupby(self.horizon_of(endpoint.key).to_numpy()) if wide.shape[1] else ()
-        return [(int(str(horizon)), part.dropna(axis=1, how="all")) for horizon, part in groups]
+        if not wide.shape[1]:
+            return []
+        horizons, logged = self.horizon_of(endpoint.key).to_numpy(), ~np.isnan(wide.to_numpy())
+        groups = {int(horizon): horizons == horizon for horizon in np.unique(horizons)}
+        return [(horizon, wide.iloc[rows, logged[rows].any(axis=0)]) for horizon, rows in groups.items()]
 
     def _curves(self, endpoint: Endpoint, part: pd.DataFrame, horizon: int) -> Curves:
         last = np.asarray(self.last[part.index], dtype=np.float64)

@@ -123,6 +123,10 @@ def is_all(runs: Runs, name: str, names: Collection[str]) -> bool:
     others = [each for each in names if each != name and _is_level(each) == _is_level(name)]
     if name == keys.VAL_ALL or set(others) - {keys.VAL_ALL}:
         return False
+    return runs.cached((is_all, name), lambda: _equals_all(runs, name))
+
+
+def _equals_all(runs: Runs, name: str) -> bool:
     found = []
     for each in (name, keys.VAL_ALL):
         mine = [key for key in runs.logged if (m := _AVERAGE.fullmatch(key)) and m["set"] == each]

@@ -38,8 +38,7 @@ def accuracy_at_common_kl(histories: Histories, first: list[str], second: list[s
     KL first reaches this level, interpolated linearly.
     """
     kl, accuracy = (_smooth(histories.curve(key)) for key in (keys.ROLLOUT_KL_K1, keys.REWARD_ACCURACY))
-    pairs = zip(first, second, strict=True)
-    return np.array([_gap_at_common_level(_path(kl, accuracy, a), _path(kl, accuracy, b)) for a, b in pairs])
+    return _gaps(kl, accuracy, first, second)
 
 
 def score_at_common_tokens(histories: Histories, first: list[str], second: list[str]) -> Array:
@@ -48,14 +47,21 @@ def score_at_common_tokens(histories: Histories, first: list[str], second: list[
     First minus second, interpolated linearly between evaluations. The evaluation of the untrained model is not used.
     """
     tokens, score = (histories.curve(key, whole=True) for key in (keys.PERF_GENERATED_TOKENS, HELD_OUT))
-    pairs = zip(first, second, strict=True)
-    return np.array([_gap_at_common_level(_path(tokens, score, a), _path(tokens, score, b)) for a, b in pairs])
+    return _gaps(tokens, score, first, second)
 
 
-def _path(cost: pd.DataFrame, accuracy: pd.DataFrame, run_id: str) -> tuple[Array, Array]:
+def _gaps(cost: pd.DataFrame, accuracy: pd.DataFrame, first: list[str], second: list[str]) -> Array:
+    """`_gap_at_common_level` of each pair. Both tables have the same rows."""
+    steps = cost.columns.intersection(accuracy.columns)
+    both = np.stack([each.reindex(columns=steps).to_numpy(dtype=float) for each in (cost, accuracy)], axis=1)
+    pairs = zip(*(both[cost.index.get_indexer(pd.Index(ids))] for ids in (first, second)), strict=True)
+    return np.array([_gap_at_common_level(_path(*a), _path(*b)) for a, b in pairs])
+
+
+def _path(cost: Array, accuracy: Array) -> tuple[Array, Array]:
     """The highest cost so far and the accuracy, at all steps where both were logged."""
-    both = pd.DataFrame({"cost": cost.loc[run_id], "accuracy": accuracy.loc[run_id]}).dropna()
-    return np.maximum.accumulate(both["cost"].to_numpy()), both["accuracy"].to_numpy()
+    logged = ~np.isnan(cost) & ~np.isnan(accuracy)
+    return np.maximum.accumulate(cost[logged]), accuracy[logged]
 
 
 def _gap_at_common_level(a: tuple[Array, Array], b: tuple[Array, Array]) -> float:

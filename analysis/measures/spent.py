@@ -22,24 +22,18 @@ def spending(runs: Runs, x: XAxis) -> pd.DataFrame:
 
     x: any but the step.
     """
-    if x is XAxis.samples:
-        return _samples(runs)
-    assert x.key is not None
-    return by_step(runs, x.key)
+    found = runs.cached((spending, x), lambda: _samples(runs) if x is XAxis.samples else by_step(runs, str(x.key)))
+    return found.copy(deep=False)
 
 
 def by_step(runs: Runs, key: str) -> pd.DataFrame:
     """One row per step, one column per run. Plain arrays take half the time of a pivot."""
-    chosen = np.flatnonzero(runs.metrics["key"] == key)
-    run_id, step, value = (runs.metrics[name].iloc[chosen] for name in ("run_id", "step", "value"))
-    run_ids = run_id.astype("category").cat
+    run, step, value = runs.values_of(key)
     row, steps = pd.factorize(step, sort=True)
-    column, there = pd.factorize(run_ids.codes, sort=True)
+    column, there = pd.factorize(run, sort=True)
     values = np.full((len(steps), len(there)), np.nan)
     values[row, column] = value
-    return pd.DataFrame(
-        values, pd.Index(steps, name="step"), pd.Index([*run_ids.categories[there]], dtype="object", name="run_id")
-    )
+    return pd.DataFrame(values, pd.Index(steps, name="step"), runs.logged_runs[there])
 
 
 def _samples(runs: Runs) -> pd.DataFrame:

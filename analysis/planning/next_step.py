@@ -15,7 +15,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pandas as pd
-from scipy.optimize import brentq
 
 from minrl.analysis.claims.catalogue import Catalogue
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
@@ -105,6 +104,8 @@ def detectable(verdict: ClaimVerdict, source: Runs, cost: Cost, responses: int, 
 
 def _detectable(units: int, level: float) -> float:
     """The same in standard deviations of a unit."""
+    from scipy.optimize import brentq  # only here, because importing it takes half a second
+
     return float(brentq(lambda size: power_t(size, 1.0, units, level) - POWER, 0.0, 1000.0))
 
 

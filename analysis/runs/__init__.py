@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Hashable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import numpy as np
+import numpy.typing as npt
 import pandas as pd
 
 from minrl.core import keys
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 # A run table has a column for each setting, more than 100. pandas takes that for the result of many inserts.
 warnings.filterwarnings("ignore", "DataFrame is highly fragmented", pd.errors.PerformanceWarning, r"minrl\.")
+
+T = TypeVar("T")
 
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
@@ -68,6 +71,8 @@ class Runs:
     problems: for files that were read directly, makes the table of `analysis.runs.problems`.
     pooled_from: the sweeps of pooled runs, without their metrics. They show where each run's records are.
     folders: the trial folders that were read, by run_id. The records of other runs are at `source`.
+
+    Do not change the data frames in place, because results are cached. `dataclasses.replace` gives an empty cache.
     """
 
     sweep: str
@@ -99,13 +104,42 @@ class Runs:
 
     def check(self, variants: Collection[str]) -> None:
         """Raises `ConfigError` for a variant that the sweep does not have."""
-        known = sorted(set(self.runs["variant"]))
+        known = self.cached("variants", lambda: sorted(set(self.runs["variant"])))
         for variant in variants:
             if variant not in known:
                 near = nearest(variant, known, most=3)
                 pooled = " + " in self.sweep
                 who, they = ("the sweeps have", "they have") if pooled else (f"sweep {self.sweep!r} has", "it has")
                 raise ConfigError(f"{who} no variant {variant!r}{near}; {they} {', '.join(known)}")
+
+    def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
+        """The result of `compute`, which is called once for each `key`. Callers share the result.
+
+        It must not refer to these runs: a cycle would keep the old readings of a running sweep in memory.
+        """
+        if key not in self._cache:
+            self._cache[key] = compute()
+        found: T = self._cache[key]
+        return found
+
+    @cached_property
+    def _cache(self) -> dict[Hashable, Any]:
+        return {}
+
+    def values_of(self, key: str) -> tuple[npt.NDArray[np.intp], npt.NDArray[np.int64], npt.NDArray[np.float64]]:
+        """The values of one metric as three arrays: the index of the run in `logged_runs`, the step, and the value."""
+        rows = np.flatnonzero(self.metrics["key"].array == key)
+        step, value = (self.metrics[name].to_numpy()[rows] for name in ("step", "value"))
+        return self._run_ids.codes[rows].astype(np.intp), step, value
+
+    @cached_property
+    def logged_runs(self) -> pd.Index[Any]:
+        """The run ids that `values_of` refers to."""
+        return pd.Index(self._run_ids.categories.tolist(), dtype="object", name="run_id")
+
+    @cached_property
+    def _run_ids(self) -> pd.Categorical:
+        return pd.Categorical(self.metrics["run_id"])
 
     @cached_property
     def logged(self) -> tuple[str, ...]:

@@ -147,10 +147,10 @@ def _studied(source: Runs) -> Sequence[str]:
 
 def has_mixed_code(runs: Runs) -> bool:
     """Whether different versions of the trainer made the runs. One version can give two models different labels."""
-    table = runs.runs.dropna(subset="code_hash")
-    hashes = set(table["code_hash"])
+    hashes = set(runs.runs["code_hash"].dropna())
     if len(hashes) < 2 or not hashes <= set(current_labels()):
         return len(hashes) > 1
+    table = runs.runs.dropna(subset="code_hash")
     deciding = table.filter(regex=r"^(?:model\.path$|task\.params\.)").astype(str)
     return len(deciding.assign(code=table["code_hash"]).drop_duplicates()) > max(1, len(deciding.drop_duplicates()))
 

@@ -43,6 +43,10 @@ def completeness(runs: Runs) -> pd.DataFrame:
     step (the last logged one; 0 if there is none), steps (planned; NA without a plan), last_point (time). Without a
     plan there is one row per run, and missing trials are unknown.
     """
+    return runs.cached(completeness, lambda: _trials(runs)).copy(deep=False)
+
+
+def _trials(runs: Runs) -> pd.DataFrame:
     plan = runs.plan or {}
     rows = _run_rows(runs)
     found = {row["trial_id"]: row for row in rows}
@@ -64,6 +68,8 @@ def incomplete(runs: Runs) -> str | None:
     trials, it includes the reasons.
     """
     table = completeness(runs)
+    if (table["standing"] == RunState.done).all():
+        return None
     parts = []
     for standing in RunState:
         chosen = table[table["standing"] == standing]
@@ -71,8 +77,6 @@ def incomplete(runs: Runs) -> str | None:
             reasons = sorted(set(chosen["reason"].dropna())) if standing is RunState.stopped else []
             why = f": {few(reasons, 2, ', ')}" if reasons else ""
             parts.append(f"{len(chosen)} {standing} ({_points_and_seeds(chosen)}{why})")
-    if not parts:
-        return None
     return f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
 
 

@@ -59,7 +59,13 @@ def describe(runs: Runs) -> str:
 
 def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[Names]:
     """`kinds` of these variants, by default all, with the sizes of their final evaluations."""
-    table = runs.runs if variants is None else runs.runs[runs.runs["variant"].isin(variants)]
+    asked = kinds_of, None if variants is None else frozenset(variants)
+    return [*runs.cached(asked, lambda: _kinds_of(runs, variants))]
+
+
+def _kinds_of(runs: Runs, variants: Collection[str] | None) -> list[Names]:
+    table = runs.runs.filter(["run_id", "variant", "state", *NAMES])
+    table = table if variants is None else table[table["variant"].isin(variants)]
     final = runs.final_problems.reindex(table["run_id"]).dropna().unique()
     return [replace(names, final=_number(count)) for names in kinds(table) for count in [*final] or [None]]
 
@@ -73,11 +79,11 @@ def kinds(table: pd.DataFrame) -> list[Names]:
     """The distinct descriptions of a table's runs, with held-out problems only if all ended runs have their number."""
     if any(name not in table for name in NAMES):
         return []
-    counted = not table.loc[table["state"].isin(keys.ENDED), "heldout"].isna().any()
-    rows = table[list(NAMES)].drop_duplicates().to_dict("records")
-    return [
-        Names(_text(row["model"]), _text(row["task"]), _number(row["heldout"]) if counted else None) for row in rows
-    ]
+    models, tasks = ([*map(_text, table[name].tolist())] for name in ("model", "task"))
+    sizes = [*map(_number, table["heldout"].tolist())]
+    counted = not table["heldout"].isna().to_numpy()[table["state"].isin(keys.ENDED).to_numpy(dtype=bool)].any()
+    rows = dict.fromkeys(zip(models, tasks, sizes, strict=True))
+    return [Names(model, task, size if counted else None) for model, task, size in rows]
 
 
 def name_columns(table: pd.DataFrame) -> dict[str, str]:

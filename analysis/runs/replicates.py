@@ -37,6 +37,8 @@ def numbered_apart(sources: Sequence[Runs]) -> list[Runs]:
     models keeps its seed. The next one gets a number that is 100 higher, or more if there are as many seeds, and a
     warning is logged.
     """
+    if len(sources) == 1 and sources[0].cached(numbered_apart, lambda: _has_one_base_per_seed(sources[0].runs)):
+        return list(sources)
     seeds = [base for runs in sources for base in bases(runs)]
     further = 10 ** max(2, len(str(max(seeds, default=0))))
     found: dict[int, dict[str, int]] = {}
@@ -54,6 +56,14 @@ def numbered_apart(sources: Sequence[Runs]) -> list[Runs]:
         seed_range(number for numbers in twice.values() for number in numbers.values()),
     )
     return [replace(runs, runs=_numbered(runs.runs, of, twice)) for runs, of in zip(sources, trained, strict=True)]
+
+
+def _has_one_base_per_seed(table: pd.DataFrame) -> bool:
+    recorded = _recorded(table)
+    if recorded["weights"].isna().all() and recorded["processor"].nunique() < 2:  # such as all pretrained models
+        return True
+    seeds = [seed for seed, _ in _known_bases(table, _trained_bases([table])[0])]
+    return len(seeds) == len({*seeds})
 
 
 @cache

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from itertools import combinations
 
 import pandas as pd
@@ -36,6 +37,10 @@ def by_variant(runs: Runs) -> pd.DataFrame:
 
     A cell lists all values in a variant's runs, such as those of an axis or of several base models.
     """
+    return runs.cached(by_variant, lambda: _by_variant(runs)).copy(deep=False)
+
+
+def _by_variant(runs: Runs) -> pd.DataFrame:
     text = settings_as_written(runs.runs[[name for name in runs.runs if name not in NOT_CONFIGURATION]])
     places = runs.runs.groupby("variant", sort=False).indices
     columns = [text[name].to_numpy() for name in text]
@@ -65,7 +70,7 @@ def switches(runs: Runs) -> list[Switch]:
     than `ALL_PAIRED` variants differ in the same setting, each is paired only with the one that has the usual value.
     """
     settings = in_question(studied_settings(runs), runs)
-    default = settings_as_written(pd.DataFrame([defaults()])).iloc[0]
+    default = _written_defaults()
     places = {str(variant): place for place, variant in enumerate(settings)}
     found = []
     for key, members in _alike(settings):
@@ -77,6 +82,11 @@ def switches(runs: Runs) -> list[Switch]:
         )
         found += [Switch(key, of, against, value, usual) for (against, usual), (of, value) in pairs if value != usual]
     return sorted(found, key=lambda each: sorted((places[each.of], places[each.against])))
+
+
+@cache
+def _written_defaults() -> pd.Series[str]:
+    return settings_as_written(pd.DataFrame([defaults()])).iloc[0]
 
 
 def _alike(settings: pd.DataFrame) -> Iterator[tuple[str, list[tuple[str, str]]]]:

@@ -63,20 +63,32 @@ def _spreads(n: int) -> Array:
     return np.asarray(np.sqrt(2 * gammaincinv((n - 1) / 2, (np.arange(QUANTILES) + 0.5) / QUANTILES) / (n - 1)))
 
 
-def units_needed(power_of: Callable[[int], float], power: float = POWER) -> int | None:
+def units_needed(power_of: Callable[[int], float], power: float = POWER, near: int = 2) -> int | None:
     """The smallest number of units, at least 2, with which `power_of` reaches `power`; None if above `MOST_UNITS`.
 
-    `power_of` must not decrease with n.
+    `power_of` must not decrease with n. The search starts at `near`, which changes only its speed.
     """
-    if not power_of(MOST_UNITS) >= power:
-        return None
-    low, high = 1, 2
-    while power_of(high) < power:
-        low, high = high, min(2 * high, MOST_UNITS)
+    power_of, stride = cache(power_of), 1
+    low, high = near - 1, near
+    while not power_of(high) >= power:
+        if high == MOST_UNITS:
+            return None
+        low, high, stride = high, min(high + stride, MOST_UNITS), 2 * stride
+    while low > 1 and power_of(low) >= power:
+        low, high, stride = max(1, low - stride), low, 2 * stride
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (low, middle) if power_of(middle) >= power else (middle, high)
     return high
+
+
+def _roughly_needed(difference: float, spreads: Array, alpha: float, power: float) -> int:
+    """A start for `units_needed`: the units that show equivalence if each study finds exactly its true spread."""
+
+    def power_of(n: int) -> float:
+        return float(np.maximum(2 * ndtr(difference * np.sqrt(n) / spreads - stdtrit(n - 1, 1 - alpha)) - 1, 0).mean())
+
+    return units_needed(power_of, power) or MOST_UNITS
 
 
 def units_to_tell(difference: float, sd: float, alpha: float = ALPHA / 2, power: float = POWER) -> int | None:
@@ -87,8 +99,9 @@ def units_to_tell(difference: float, sd: float, alpha: float = ALPHA / 2, power:
     """
     if sd == 0:  # the sign-flip p, 2^-n, replaces t: see analysis.statistics.means
         return max(2, int(np.ceil(-np.log2(alpha))))
+    near = _roughly_needed(difference, np.array([sd]), alpha, power)
     return units_needed(
-        lambda n: min(power_t(difference, sd, n, alpha), power_tost(0, sd, difference, n, alpha)), power
+        lambda n: min(power_t(difference, sd, n, alpha), power_tost(0, sd, difference, n, alpha)), power, near
     )
 
 
@@ -116,7 +129,8 @@ def units_expected(
     def power_of(n: int, spread: float) -> float:
         return min(power_t(difference, spread, n, alpha), power_tost(0, spread, difference, n, alpha))
 
-    return units_needed(lambda n: float(np.mean([power_of(n, each) for each in spreads])), power)
+    near = _roughly_needed(difference, spreads, alpha, power)
+    return units_needed(lambda n: float(np.mean([power_of(n, each) for each in spreads])), power, near)
 
 
 def upper_sd(sd: float, df: float, confidence: float = 0.8) -> float:

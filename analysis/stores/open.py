@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from minrl.analysis.stores import Store
-from minrl.analysis.stores.sqlite import open_sqlite
 from minrl.core.addresses import public, remedy, sqlite_file, without_secrets
 from minrl.core.errors import ConfigError
 from minrl.core.installation import require_full
@@ -22,9 +21,11 @@ def open_store(uri: str) -> Store:
     file = sqlite_file(uri)
     if file is not None and not file.is_file():
         raise ConfigError(f"no MLflow store at {file}: run a sweep first, or give --runs-dir or --tracking-uri")
-    direct = open_sqlite(file) if file is not None else None
-    if direct is not None:
-        return direct
+    if file is not None:
+        from minrl.analysis.stores.sqlite import open_sqlite
+
+        if (direct := open_sqlite(file)) is not None:
+            return direct
     if uri.startswith(("http://", "https://")):
         from minrl.analysis.stores.server import ServerStore
 

@@ -105,13 +105,13 @@ def progress_bar(what: str) -> Iterator[Progress]:
     Yields a function that reports how far it is. Elsewhere, such as in a pipe, nothing is shown. Print nothing within
     the block.
     """
-    from rich.progress import BarColumn, TextColumn, TimeElapsedColumn  # here, for the same reason
-    from rich.progress import Progress as Bar
-
     console = open_console(stderr=True)
     if not console.is_terminal:
         yield lambda done, total: None
         return
+    from rich.progress import BarColumn, TextColumn, TimeElapsedColumn  # here, for the same reason
+    from rich.progress import Progress as Bar
+
     columns = TextColumn("{task.description}", markup=False), BarColumn(), TextColumn("{task.fields[far]}")
     # Standard output may be a file, which must not lose its text to the terminal.
     with Bar(*columns, TimeElapsedColumn(), console=console, transient=True, redirect_stdout=False) as bar:

@@ -10,7 +10,7 @@ import io
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from minrl.core.escapes import for_markdown, for_spreadsheet
 from minrl.core.terminal import escape_controls
@@ -93,10 +93,7 @@ class TextTable:
         file = io.StringIO()
         writer = csv.writer(file, lineterminator="\n")
         for line in self._lines():
-            cells = (
-                "".join(it.text for it in _parts(cell)) if isinstance(cell, Styled | tuple) else cell for cell in line
-            )
-            writer.writerow(map(for_spreadsheet, cells))
+            writer.writerow([_for_csv(cell) if isinstance(cell, (str, Styled, tuple)) else cell for cell in line])
         return file.getvalue()
 
     def _lines(self) -> list[Sequence[Cell]]:
@@ -111,11 +108,18 @@ class TextTable:
 
 def to_csv(frame: pd.DataFrame) -> str:
     """`TextTable.csv` of a data frame, without its index. Missing values are empty."""
-    columns = (
-        ["" if is_missing else value for value, is_missing in zip(column.array, column.isna(), strict=True)]
-        for _, column in frame.items()
-    )
+    columns = (_cells(column) for _, column in frame.items())
     return TextTable([*frame.columns], [*zip(*columns, strict=True)]).csv()
+
+
+def _cells(column: pd.Series[Any]) -> list[Cell]:
+    # Python's numbers are faster to write, but would show more digits of a float32.
+    values = column.array if str(column.dtype).lower() in ("float16", "float32") else column.tolist()
+    return ["" if is_missing else value for value, is_missing in zip(values, column.isna().tolist(), strict=True)]
+
+
+def _for_csv(cell: str | Styled | tuple[str | Styled, ...]) -> object:
+    return for_spreadsheet(cell if isinstance(cell, str) else "".join(part.text for part in _parts(cell)))
 
 
 def _parts(cell: Cell) -> list[Styled]:
