@@ -162,7 +162,20 @@ def columns(runs: Runs) -> list[str]:
     chosen = dict.fromkeys([*first, *others])
     if len(possible) <= MOST or not chosen:
         chosen |= dict.fromkeys(sorted(possible, key=means.__getitem__)[:MOST])
-    return list(chosen)
+    return [name for name in chosen if name in first or not _is_copy(runs, name, first)]
+
+
+def _is_copy(runs: Runs, name: str, first: Sequence[str]) -> bool:
+    """Whether a metric repeats one of `first`. The import of an evaluation copies its main one to ``accuracy``."""
+    if not any(str(setting).startswith("accuracy.") for setting in runs.runs.columns):
+        return False
+
+    def points(endpoint: str) -> set[tuple[object, ...]]:
+        rows = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_logged(endpoint, [key])])]
+        return {*zip(rows["run_id"], rows["step"], rows["value"], strict=True)}
+
+    own = points(name)
+    return bool(own) and any(own <= points(each) for each in first)
 
 
 def _meanings(runs: Runs, names: Sequence[str]) -> dict[str, Meaning]:
