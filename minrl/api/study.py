@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from html import escape, unescape
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import pandas as pd
 import plotly.graph_objects as go
@@ -52,6 +52,9 @@ from minrl.core.files import local_path, output_path
 from minrl.core.values import few, plural
 from minrl.trainer.config import defaults
 
+if TYPE_CHECKING:
+    from minrl.analysis.publication.publication import Publication
+
 log = logging.getLogger(__name__)
 
 
@@ -75,11 +78,15 @@ class Study:
         *,
         named: Sources | None = None,
         note: Callable[[str], object] = _log,
+        seeds: str | None = None,
     ) -> None:
-        """sources: one for each sweep. named: where they come from. note: receives lines that a reader should see."""
+        """sources: one for each sweep. named: where they come from. note: receives lines that a reader should see.
+
+        seeds: those that the user has selected, if the sources had more.
+        """
         self._sources, self.reading, self.warnings = tuple(sources), tuple(reading), tuple(warnings)
         self._named = named or Sources((), runs_folder(None), baselines=self._sources)
-        self._note = note
+        self._note, self._seeds = note, seeds
         self._verdicts: tuple[tuple[Any, ...], list[ClaimVerdict]] | None = None  # the last ones, with their arguments
 
     @cached_property
@@ -248,6 +255,38 @@ class Study:
         comparisons, warnings = self.comparisons([of, against], at, accept_differences, budget, unpaired)
         return Gate(comparisons, against, judge(comparisons, of, against, asked, expect_runs), warnings)
 
+    def publication(
+        self,
+        against: str | None = None,
+        *,
+        of: str | None = None,
+        metrics: str | Sequence[str] = (),
+        at: Mapping[str, Any] | None = None,
+        accept_differences: bool = False,
+        budget: str = "step",
+        unpaired: bool = False,
+        require: str | Sequence[str] = (),
+        expect_runs: int | None = None,
+    ) -> Publication:
+        """A comparison for a paper or a pull request, with `table()`, `methods()`, `summary()` and `save(...)`.
+
+        They are the texts of `minrl compare` with `--table`, `--methods` and `--summary`.
+
+        of: only this variant. metrics: the columns, the main one first; by default the benchmarks, or the endpoints.
+        require, expect_runs: as in `require`. The result then has a `gate`, and only a summary.
+        The other arguments and the errors are as in `compare_all` and `compare`.
+        """
+        from minrl.analysis.publication.publication import Publication
+        from minrl.analysis.publication.results import Results
+
+        if require or expect_runs is not None:
+            gate = self.require(require, of, against, at, accept_differences, budget, unpaired, expect_runs)
+            return Publication(gate)
+        against = find_variant(self._sources, against) if against else reference(slices.at(self._pooled, at or {}))
+        variants = [find_variant(self._sources, of), against] if of else everyone(self._sources, against)
+        found, _ = self.comparisons(variants, at, accept_differences, budget, unpaired)
+        return Publication(Results(found, against, _several(metrics), self.warnings, self._seeds, accept_differences))
+
     def save_baseline(
         self,
         path: PathLike,
@@ -368,11 +407,11 @@ class Study:
 
     def with_seeds(self, seeds: str | Iterable[int]) -> Study:
         """The runs of these seeds, such as ``"10-19"`` or ``range(10, 20)``. Raises `ConfigError` if there are none."""
-        found, lost = only_seeds(self._sources, as_text(seeds))
+        found, lost = only_seeds(self._sources, chosen := as_text(seeds))
         if lost:
             self._note(f"these seeds have no run of {', '.join(lost)}")
         named = Sources((), self._named.runs_dir, self._named.tracking_uri, baselines=tuple(found))
-        return Study(found, self.reading, self.warnings, named=named, note=self._note)
+        return Study(found, self.reading, self.warnings, named=named, note=self._note, seeds=chosen)
 
     def figures(
         self,

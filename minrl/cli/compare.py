@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -31,87 +31,102 @@ from minrl.core.escapes import for_file_name
 from minrl.core.files import local_path, output_path
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.compare.comparisons import Comparisons
+    from minrl.analysis.compare.gate import Gate
+    from minrl.analysis.opening import ReadOptions, Sources
+    from minrl.analysis.publication.results import Results
+    from minrl.analysis.runs import Runs
+
+
+def _file(flag: str, text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
+    parser = partial(local_path, name=flag)
+    return typer.Option(flag, parser=parser, metavar=metavar, help=text, show_default=False, rich_help_panel=panel)
+
+
+Of = Annotated[
+    str | None,
+    typer.Option(metavar="VARIANT", help="Variant to compare with --against; default: all.", show_default=False),
+]
+Against = Annotated[
+    str | None,
+    typer.Option(
+        metavar="VARIANT",
+        help="Baseline variant, a file from --save-baseline, or [bold]base[/] for the model before training.",
+        show_default=False,
+    ),
+]
+Metric = Annotated[
+    list[str] | None,
+    typer.Option(help="Compare this metric, by any name that it was logged under; repeatable.", show_default=False),
+]
+Require = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="'METRIC >= NUMBER'",
+        help="Test a requirement on --of minus --against. Exit code 0: shown; 3: the opposite is shown, or a "
+        "run of --of has failed or is missing; 4: undecided. One or two runs can give 3, but never 0.",
+        show_default=False,
+    ),
+]
+ExpectRuns = Annotated[
+    int | None,
+    typer.Option(
+        metavar="N",
+        min=1,
+        help="How many runs --of must have for --require. A run that crashed without a log leaves no other trace.",
+        show_default=False,
+    ),
+]
+Out = Annotated[
+    Path | None,
+    typer.Option(
+        parser=output_path,
+        metavar="PATH",
+        help="Folder for the figure; default: in compare/ of the runs folder.",
+        show_default=False,
+    ),
+]
+Markdown = Annotated[bool, typer.Option("--markdown", help="Print tables in Markdown.")]
+Accept = Annotated[
+    bool, typer.Option("--accept-differences", help="Allow runs that differ in more than their variants.")
+]
+Csv = Annotated[Path | None, _file("--csv", "Also write the table of all variants as CSV; needs --against.")]
+_STORE = "Store the runs of --of in a small file, for a later --against. It has the main result and --metric."
+SaveBaseline = Annotated[Path | None, _file("--save-baseline", _STORE, "FILE.json")]
+
+_published = partial(_file, panel="For a paper or a pull request")
+Table = Annotated[Path | None, _published("--table", "Write the table with its caption: .tex (booktabs) or .md.")]
+Methods = Annotated[
+    Path | None, _published("--methods", "Write a paragraph for the methods section: .tex, .md or .txt.")
+]
+_SUMMARISE = "Write a short summary in Markdown, also of a gate. It is appended to $GITHUB_STEP_SUMMARY."
+Summary = Annotated[Path | None, _published("--summary", _SUMMARISE)]
 
 
 @with_reading_options
 def compare_command(
     sweeps: Sweeps,
-    of: Annotated[
-        str | None,
-        typer.Option(metavar="VARIANT", help="Variant to compare with --against; default: all.", show_default=False),
-    ] = None,
-    against: Annotated[
-        str | None,
-        typer.Option(
-            metavar="VARIANT",
-            help="Baseline variant, a file from --save-baseline, or [bold]base[/] for the model before training.",
-            show_default=False,
-        ),
-    ] = None,
-    metric: Annotated[
-        list[str] | None,
-        typer.Option(help="Compare this metric, by any name that it was logged under; repeatable.", show_default=False),
-    ] = None,
-    require: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="'METRIC >= NUMBER'",
-            help="Test a requirement on --of minus --against. Exit code 0: shown; 3: the opposite is shown, or a "
-            "run of --of has failed or is missing; 4: undecided. One or two runs can give 3, but never 0.",
-            show_default=False,
-        ),
-    ] = None,
-    expect_runs: Annotated[
-        int | None,
-        typer.Option(
-            metavar="N",
-            min=1,
-            help="How many runs --of must have for --require. A run that crashed without a log leaves no other trace.",
-            show_default=False,
-        ),
-    ] = None,
+    of: Of = None,
+    against: Against = None,
+    metric: Metric = None,
+    require: Require = None,
+    expect_runs: ExpectRuns = None,
     at: At = None,
     budget: Budget = XAxis.step,
     only_seeds: OnlySeeds = None,
-    out: Annotated[
-        Path | None,
-        typer.Option(
-            parser=output_path,
-            metavar="PATH",
-            help="Folder for the figure; default: in compare/ of the runs folder.",
-            show_default=False,
-        ),
-    ] = None,
+    out: Out = None,
     png: Png = False,  # off by default, because starting a browser takes longer than everything else
-    markdown: Annotated[bool, typer.Option("--markdown", help="Print tables in Markdown.")] = False,
-    csv: Annotated[
-        Path | None,
-        typer.Option(
-            "--csv",
-            parser=partial(local_path, name="--csv"),
-            metavar="FILE",
-            help="Also write the table of all variants as CSV; needs --against.",
-            show_default=False,
-        ),
-    ] = None,
-    accept_differences: Annotated[
-        bool,
-        typer.Option("--accept-differences", help="Allow runs that differ in more than their variants."),
-    ] = False,
+    markdown: Markdown = False,
+    csv: Csv = None,
+    accept_differences: Accept = False,
     runs_dir: RunsDir = Path("runs"),
     tracking_uri: TrackingUri = None,
     unpaired: Unpaired = False,
     as_json: AsJson = False,
-    save_baseline: Annotated[
-        Path | None,
-        typer.Option(
-            parser=partial(local_path, name="--save-baseline"),
-            metavar="FILE.json",
-            help="Store the runs of --of in a small file, for a later --against. It has the main result and --metric.",
-            show_default=False,
-        ),
-    ] = None,
+    save_baseline: SaveBaseline = None,
+    table: Table = None,
+    methods: Methods = None,
+    summary: Summary = None,
     *,
     reading: ReadOptions,
 ) -> None:
@@ -123,43 +138,30 @@ def compare_command(
     [bold]minrl compare toy.zip --at rollout.n=4[/]
     [bold]minrl compare results/[/]                                 a folder with logs of another trainer
     [bold]minrl compare scores.csv --against grpo[/]                a table of scores: a row for each variant and seed
+    [bold]minrl compare my_ablation --table table.tex --methods methods.tex[/]   for a paper
     [bold]minrl compare new/ --against main.json --require "accuracy >= -0.02"[/]   a gate for CI
 
     Runs are paired by seed and base model if possible. Several sources are pooled.
     """
     from minrl.analysis.compare.beside import everyone
     from minrl.analysis.compare.contrast import is_described
-    from minrl.analysis.compare.record import of_table
-    from minrl.analysis.compare.require import parse
-    from minrl.analysis.figures import METRIC_KEYS
-    from minrl.analysis.figures.differences import reference
     from minrl.analysis.opening import is_baseline_file, lasting_warnings
-    from minrl.analysis.runs import ALL_KEYS
     from minrl.analysis.runs.slices import read_values
-    from minrl.analysis.selection import find_variant
     from minrl.api.study import Study
 
     if against is not None and is_baseline_file(against):
         sweeps, against = [*sweeps, against], Path(against).stem
     _check_flags(of, against, bool(require), png or out is not None, csv, markdown, as_json, save_baseline)
-    if expect_runs is not None and not require:
-        raise ConfigError("--expect-runs is for a requirement: add --require, or leave it out")
-    for each in require or ():
-        parse(each)  # before the runs are read
+    _check_requirements(require or (), expect_runs)
+    files = {kind: it for kind, it in (("table", table), ("methods", methods), ("summary", summary)) if it is not None}
+    _check_files(files, sweeps, bool(require), save_baseline)
     values = read_values(at or [])
     reading = replace(reading, metrics=tuple(metric or ()))
     sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, to_stderr=markdown or as_json)
-    found = with_seeds(read_runs(sources, ALL_KEYS if metric or require else METRIC_KEYS), only_seeds)
-    of, against = (name and find_variant(found, name) for name in (of, against))
-    if against and against.lower().endswith(".json") and not any(against in {*it.runs["variant"]} for it in found):
-        cause = "is not a baseline file" if Path(against).exists() else "not found"
-        raise ConfigError(f"--against {against} {cause}: write one with `minrl compare SOURCE --save-baseline FILE`")
-    for runs in found:
-        warn_if_incomplete(runs, to_stderr=as_json)
-        warn_of_system_texts(runs)
-
-    warnings = [*sources.warnings, *lasting_warnings(found)]
-    study = Study(found, sources.lines, warnings, note=partial(typer.echo, err=as_json))
+    found, of, against = _read(sources, bool(metric or require), only_seeds, of, against, as_json)
+    study = Study(
+        found, sources.lines, [*sources.warnings, *lasting_warnings(found)], note=partial(typer.echo, err=as_json)
+    )
     if save_baseline is not None:
         saved = study.save_baseline(save_baseline, of, metric or (), values, accept_differences, budget)
         typer.echo("\n".join(saved))
@@ -167,18 +169,82 @@ def compare_command(
     if require and against is not None:
         gate = study.require(require, of, against, values, accept_differences, budget, unpaired, expect_runs)
         typer.echo(_as_json(gate.record) if as_json else gate)
+        if files:
+            _publish(gate, files, as_json)
         raise typer.Exit(gate.exit_code)
     variants = None if against is None else [of, against] if of else everyone(found, against)
     comparisons, warnings = study.comparisons(variants, values, accept_differences, budget, unpaired)
-    if as_json:
-        typer.echo(_as_json(of_table(comparisons, against or reference(comparisons.runs), metric, warnings)))
-    elif against is None:
+    if against is None and not (as_json or files):  # files and JSON have a baseline, and the terminal must agree
         print_switches(comparisons, markdown, metric)
+        return
+    against = against or _reference(comparisons)
+    if as_json:
+        from minrl.analysis.compare.record import of_table
+
+        typer.echo(_as_json(of_table(comparisons, against, metric, warnings)))
     elif of is None or metric or not is_described(comparisons):
         print_all(comparisons, against, markdown, metric, csv)
     else:
         folder = out or runs_dir / "compare" / sources.label / for_file_name(f"{of}-{against}")
         print_two(comparisons, of, against, folder, png, markdown)
+    if files:
+        from minrl.analysis.publication.results import Results
+
+        results = Results(comparisons, against, metric or (), study.warnings, only_seeds, accept_differences)
+        _publish(results, files, markdown or as_json)
+
+
+def _read(
+    sources: Sources, all_metrics: bool, seeds: str | None, of: str | None, against: str | None, as_json: bool
+) -> tuple[list[Runs], str | None, str | None]:
+    """The runs, and their names of both variants. Prints the warnings about them."""
+    from minrl.analysis.figures import METRIC_KEYS
+    from minrl.analysis.runs import ALL_KEYS
+    from minrl.analysis.selection import find_variant
+
+    found = with_seeds(read_runs(sources, ALL_KEYS if all_metrics else METRIC_KEYS), seeds)
+    of, against = (name and find_variant(found, name) for name in (of, against))
+    if against and against.lower().endswith(".json") and not any(against in {*it.runs["variant"]} for it in found):
+        cause = "is not a baseline file" if Path(against).exists() else "not found"
+        raise ConfigError(f"--against {against} {cause}: write one with `minrl compare SOURCE --save-baseline FILE`")
+    for runs in found:
+        warn_if_incomplete(runs, to_stderr=as_json)
+        warn_of_system_texts(runs)
+    return found, of, against
+
+
+def _reference(comparisons: Comparisons) -> str:
+    from minrl.analysis.figures.differences import reference
+
+    return reference(comparisons.runs)
+
+
+def _publish(result: Results | Gate, files: Mapping[str, Path], to_stderr: bool) -> None:
+    from minrl.analysis.publication.publication import Publication
+
+    for path in Publication(result).save(**files):
+        typer.echo(str(path), err=to_stderr)
+
+
+def _check_requirements(require: Sequence[str], expect_runs: int | None) -> None:
+    """Raises `ConfigError` before the runs are read."""
+    from minrl.analysis.compare.require import parse
+
+    if expect_runs is not None and not require:
+        raise ConfigError("--expect-runs is for a requirement: add --require, or leave it out")
+    for each in require:
+        parse(each)
+
+
+def _check_files(files: Mapping[str, Path], sources: Sequence[str], requires: bool, baseline: Path | None) -> None:
+    """Raises `ConfigError` for files of a publication that cannot be written with these flags."""
+    from minrl.analysis.publication.files import check_files
+
+    if files and baseline is not None:
+        raise ConfigError(f"--save-baseline only stores runs: use --{next(iter(files))} in a second command")
+    if requires and (others := [kind for kind in files if kind != "summary"]):
+        raise ConfigError(f"a gate has only a --summary: for --{others[0]}, leave out --require")
+    check_files(files, sources, "--")
 
 
 def _check_flags(

@@ -1,0 +1,132 @@
+"""Writes the table for a paper as LaTeX with booktabs, and as Markdown."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.publication.markup import for_github, for_latex, with_definitions
+from minrl.analysis.publication.table import DASH, Cell, Row, Table
+from minrl.core.text_table import BREAK, Styled, TextTable
+
+MOST_COLUMNS = 8  # of numbers; further ones continue below
+_NARROW = 2  # columns of numbers that fit into one column of a two-column page
+_HEADING, _NAME = 14, 18  # characters in a line
+
+
+def as_markdown(table: Table) -> str:
+    """The table, and its caption below it."""
+    head = [_text(each) for each in ("Variant", table.counted, *table.headings)]
+    rows = [
+        [Styled(for_github(row.name) + _raised(row.marks), "markdown"), row.count, *map(_markdown_cell, row.cells)]
+        for row in table.rows
+    ]
+    footnotes = [f"{_raised(letter)} {for_github(text)}" for letter, text in table.footnotes.items()]
+    return f"{TextTable(head, rows, 'lr').markdown()}\n\n{' '.join([for_github(table.caption), *footnotes])}\n"
+
+
+def _text(text: str) -> Styled:
+    return Styled(for_github(text), "markdown")
+
+
+def _raised(marks: str) -> str:
+    return r"\*" if marks == "*" else f"<sup>{marks}</sup>" if marks else ""
+
+
+def _markdown_cell(cell: Cell) -> tuple[str | Styled, ...]:
+    level = cell.level + (f" ({cell.spread})" if cell.spread else "")
+    difference = cell.difference + (f"&nbsp;{PLUS_MINUS}&nbsp;{cell.half}" if cell.half else "") + _raised(cell.marks)
+    lines = [Styled(line, "markdown") for line in (level, difference) if line]
+    return tuple(part for line in lines for part in (BREAK, line))[1:] or (DASH,)
+
+
+def as_latex(table: Table, label: str) -> str:
+    """A float with the label ``tab:LABEL``. It shrinks only if it is wider than the text."""
+    kind = "table" if len(table.headings) <= _NARROW else "table*"
+    footnotes = [f"{_superscript(letter)}{for_latex(text)}" for letter, text in table.footnotes.items()]
+    lines = [
+        r"% Needs \usepackage{booktabs,graphicx}",
+        rf"\begin{{{kind}}}[tp]",
+        r"\centering",
+        rf"\caption{{{' '.join([for_latex(table.caption), *footnotes])}}}",
+        rf"\label{{tab:{re.sub('[^A-Za-z0-9_-]+', '-', label)}}}",
+        r"\smallskip\footnotesize\setlength{\tabcolsep}{5pt}",
+        "\n\\par\\medskip\n".join("\n".join(_tabular(part)) for part in _parts(table)),
+        rf"\end{{{kind}}}",
+    ]
+    return with_definitions("\n".join(lines) + "\n")
+
+
+def _parts(table: Table) -> Iterator[Table]:
+    """As few tables as possible, with about equally many columns."""
+    columns = len(table.headings)
+    size = -(-columns // -(-columns // MOST_COLUMNS))
+    for at in range(0, columns, size):
+        rows = [replace(row, cells=row.cells[at : at + size]) for row in table.rows]
+        yield replace(table, headings=table.headings[at : at + size], rows=rows)
+
+
+def _tabular(table: Table) -> Iterator[str]:
+    """Differences are below their levels, or next to them if there is only one endpoint."""
+    has_levels = any(cell.level for row in table.rows for cell in row.cells)
+    is_stacked = has_levels and len(table.headings) > 1
+    headings = [*table.headings, *["Difference"] * (has_levels and not is_stacked)]
+    yield r"\resizebox{\ifdim\width>\linewidth\linewidth\else\width\fi}{!}{%"
+    yield rf"\begin{{tabular}}{{@{{}}lc{'r' * len(headings)}}}"
+    yield r"\toprule"
+    yield _line(["Variant", table.counted, *map(_heading, headings)])
+    yield r"\midrule"
+    for at, row in enumerate(table.rows):
+        if is_stacked:
+            yield from [r"\addlinespace[2pt]"] * bool(at)
+            yield from _stacked(row)
+        else:
+            levels = [_level(cell) for cell in row.cells if has_levels]
+            differences = [_difference(cell) or "--" * (not has_levels) for cell in row.cells]
+            yield _line([for_latex(row.name) + _superscript(row.marks), for_latex(row.count), *levels, *differences])
+    yield r"\bottomrule"
+    yield r"\end{tabular}}"
+
+
+def _stacked(row: Row) -> Iterator[str]:
+    """A long name continues in the line of the differences."""
+    first, *rest = _wrapped(row.name, max(_NAME, len(row.name) // 2 + 3))
+    names = [for_latex(first), rf"\quad {for_latex(' '.join(rest))}" if rest else ""]
+    names[bool(rest)] += _superscript(row.marks)
+    yield _line([names[0], for_latex(row.count), *map(_level, row.cells)])
+    if rest or any(cell.difference for cell in row.cells):
+        yield _line([names[1], "", *map(_difference, row.cells)])
+
+
+def _wrapped(text: str, width: int) -> list[str]:
+    return textwrap.wrap(text, width, break_long_words=False, break_on_hyphens=False) or [""]
+
+
+def _heading(text: str) -> str:
+    lines = [*map(for_latex, _wrapped(text, _HEADING))]
+    stacked = r" \\ ".join(lines)
+    return rf"\begin{{tabular}}[b]{{@{{}}r@{{}}}}{stacked}\end{{tabular}}" if len(lines) > 1 else stacked
+
+
+def _line(cells: Sequence[str]) -> str:
+    return " & ".join(cells) + r" \\"
+
+
+def _superscript(marks: str) -> str:
+    return rf"\textsuperscript{{{marks}}}" if marks else ""
+
+
+def _number(text: str) -> str:
+    return re.sub(r"^[-+]", r"$\g<0>$", text)
+
+
+def _level(cell: Cell) -> str:
+    return (_number(cell.level) or "--") + (rf"\,({cell.spread})" if cell.spread else "")
+
+
+def _difference(cell: Cell) -> str:
+    marks = rf"\rlap{{{_superscript(cell.marks)}}}" if cell.marks else ""
+    return _number(cell.difference) + (rf"\,$\pm$\,{cell.half}" if cell.half else "") + marks

@@ -1,0 +1,93 @@
+"""Escapes text for LaTeX, and for Markdown that GitHub shows, so that names appear as they were written."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from itertools import groupby
+
+from minrl.core.escapes import for_markdown
+from minrl.core.terminal import escape_controls
+
+# GitHub finds mentions, issue numbers, emoji and addresses after it has parsed the text. A comment splits them.
+_LINKED = re.compile(
+    r"(?<![A-Za-z0-9])@(?=\w)|@(?=[\w-]+\.[A-Za-z])|#(?=\d)|GH-(?=\d)|:(?=//|[\w+-]+:)|\bwww(?=\.)", re.IGNORECASE
+)
+_BLOCK = re.compile(r"^(\d+(?=[.)](?: |$))|(?=#|[-+]+(?: |$)))")  # starts a list, a heading or a rule
+
+_ASCII = {
+    **{each: f"\\{each}" for each in "_%&#${}"},
+    **{each: f"{{{each}}}" for each in "[]*"},  # after \\ they would be its arguments
+    **{"\\": r"\textbackslash{}", "^": r"\textasciicircum{}", "~": r"\textasciitilde{}", "`": r"\textasciigrave{}"},
+    **{"<": r"\textless{}", ">": r"\textgreater{}", "|": r"\textbar{}", '"': r"\texttt{\char34}"},
+}
+_LETTERS = {"ß": "ss", "æ": "ae", "Æ": "AE", "œ": "oe", "Œ": "OE", "ø": "o", "Ø": "O", "ł": "l", "Ł": "L"}
+_ACCENTS = dict(
+    zip("\u0300\u0301\u0302\u0303\u0304\u0306\u0307\u0308\u030a\u030b\u030c\u0327", "`'^~=u.\"rHvc", strict=True)
+)
+_GREEK = (
+    "alpha beta gamma delta epsilon zeta eta theta iota kappa lambda mu nu xi pi rho sigma tau upsilon phi chi psi "
+    "omega Gamma Delta Theta Lambda Xi Pi Sigma Upsilon Phi Psi Omega"
+)
+_MATH = {
+    **{
+        unicodedata.lookup(f"GREEK {'SMALL' if name.islower() else 'CAPITAL'} LETTER {name.replace('mbd', 'md')}"): name
+        for name in _GREEK.split()
+    },
+    **{
+        "±": "pm",
+        "\N{MULTIPLICATION SIGN}": "times",
+        "→": "rightarrow",
+        "≤": "leq",
+        "≥": "geq",
+        "\N{MICRO SIGN}": "mu",
+    },
+}
+_KNOWN = {
+    **_ASCII,
+    **{each: f"\\{name}{{}}" for each, name in _LETTERS.items()},
+    **{each: f"$\\{name}$" for each, name in _MATH.items()},
+    **{"\N{MINUS SIGN}": "$-$", "\N{EN DASH}": "--{}", "\N{EM DASH}": "---{}"},
+}
+_LIGATURE = "-',"  # two of them become another character
+
+UNICODE = r"\minrlunicode"
+_DEFINITION = (
+    "% pdflatex prints code points for letters that it lacks. XeLaTeX and LuaLaTeX print the letters of your font.\n"
+    rf"\providecommand{{{UNICODE}}}[2]{{\ifdefined\Umathchar#1\else#2\fi}}%"
+)
+
+
+def for_github(text: str) -> str:
+    """`for_markdown`, and the text starts no list, formula or link, and notifies nobody."""
+    escaped = _LINKED.sub(r"\g<0><!-- -->", for_markdown(text)).replace("$", r"<span>\$</span>")
+    return _BLOCK.sub(r"\1\\", escaped, count=1)
+
+
+def for_latex(text: str) -> str:
+    """Text for a cell, a caption or a paragraph. It needs no package, but pass the whole file to `with_definitions`."""
+    plain = unicodedata.normalize("NFC", escape_controls(" ".join(text.split())))
+    written = [
+        (each, f"{each}{{}}" if each == after and each in _LIGATURE else _character(each))
+        for each, after in zip(plain, f"{plain[1:]} ", strict=False)
+    ]
+    parts = []
+    for is_known, group in groupby(written, key=lambda pair: bool(pair[1])):
+        characters, commands = zip(*group, strict=True)
+        points = " ".join(f"U+{ord(each):04X}" for each in characters)
+        parts.append("".join(commands) if is_known else f"{UNICODE}{{{''.join(characters)}}}{{[{points}]}}")
+    return "".join(parts)
+
+
+def _character(character: str) -> str:
+    """The LaTeX for one character; "" if pdflatex has none without further packages."""
+    if character in _KNOWN or character.isascii():
+        return _KNOWN.get(character, character)
+    letter, *accents = unicodedata.normalize("NFD", character)
+    is_latin = letter.isascii() and letter.isalpha() and len(accents) == 1 and accents[0] in _ACCENTS
+    return f"\\{_ACCENTS[accents[0]]}{{{letter}}}" if is_latin else ""
+
+
+def with_definitions(latex: str) -> str:
+    """The content of a file, after the definition of the command that `for_latex` has used in it."""
+    return f"{_DEFINITION}\n{latex}" if UNICODE in latex else latex

@@ -1,0 +1,329 @@
+"""Describes how a result was obtained, in one paragraph. It states what the runs record, and names what they do not."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+import pandas as pd
+
+from minrl.analysis.compare import accounts
+from minrl.analysis.compare.accounts import listed
+from minrl.analysis.compare.beside import Column
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, size
+from minrl.analysis.compare.estimator import Method
+from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.conditions import FAILED
+from minrl.analysis.measures.histories import full_key
+from minrl.analysis.measures.spent import by_step
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.opening import lasting_warnings
+from minrl.analysis.publication.results import Results, sentence
+from minrl.analysis.publication.table import correction
+from minrl.analysis.runs import IMPORTED, Runs, without_seed
+from minrl.analysis.runs.comparability import has_mixed_code
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
+from minrl.analysis.statistics.means import LEAST, MANY_BASES
+from minrl.core import keys
+from minrl.core.values import plural
+
+_METHODS = {
+    Method.paired: "we paired runs by seed, and used a two-sided paired t test",
+    Method.welch: "we used a two-sided Welch's t test, without pairing the runs",
+    Method.repeats: (
+        f"we made no test, which needs {LEAST} runs on each side, and report the range in which 95% of repeated runs "
+        "would differ, estimated from the side with more runs"
+    ),
+    Method.problems: (
+        "we report a 95% t interval over problems, which applies to the two compared models and not to other seeds"
+    ),
+    Method.numbers: "we report differences without a test, because the runs do not show how much a repeat would differ",
+}
+_OF_EVALUATIONS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  # settings that evaluation tools record
+
+
+def methods_of(results: Results) -> str:
+    """The paragraph as plain text. Raises `ConfigError` if no variant can be compared with the baseline."""
+    parts = (_design, _seeds, _budget, _endpoints, _tests, _tuning, _failures, _cautions, _not_recorded)
+    return " ".join(text for part in parts for text in part(results))
+
+
+def _trained(results: Results) -> pd.DataFrame:
+    """The rows of the run table without the untrained model, by run_id."""
+    table = results.comparisons.runs.runs.set_index("run_id")
+    return table[table["variant"] != (results.untrained or "")]
+
+
+def _own(results: Results) -> pd.DataFrame:
+    """Those that minrl's trainer has trained. The settings of other runs are only defaults."""
+    table, histories = _trained(results), results.comparisons.histories
+    return table[~(histories.is_custom | histories.is_imported)[table.index].to_numpy(dtype=bool)]
+
+
+def _named(results: Results, variants: Iterable[object]) -> str:
+    chosen = {*variants}
+    return listed(name for variant, name in results.names.items() if variant in chosen)
+
+
+def _subject(results: Results, table: pd.DataFrame) -> str:
+    """``Each run``, or ``Each run of A and B`` if the table has only some of the variants."""
+    is_all = {*table["variant"]} == {*_trained(results)["variant"]}
+    return "Each run" if is_all else f"Each run of {_named(results, table['variant'])}"
+
+
+def _values(table: pd.DataFrame, key: str) -> str:
+    """The distinct values of a setting: ``4``, or ``4 or 8``; "" unless every run has recorded one."""
+    if key not in table or table.empty or table[key].isna().any():
+        return ""
+    return listed(dict.fromkeys(map(as_written, table[key].sort_values())), "or")
+
+
+def _design(results: Results) -> Iterator[str]:
+    comparisons, names, own = results.comparisons, results.names, _own(results)
+    others = [variant for variant in names if variant != results.against]
+    yield f"We compared {_named(results, others)} with the baseline {names[results.against]}."
+    if results.untrained is not None:
+        yield f"The variant {names[results.untrained]} is the untrained model."
+    if further := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - {*names}:
+        yield f"This comparison leaves out {plural(len(further), 'other variant')} of the study."
+    used = [f"the {name} {text}" for name in ("model", "task") if (text := _described(own, name))]
+    if used:
+        yield f"{_subject(results, own)} used {', and '.join(used)}."
+    table, histories = _trained(results), comparisons.histories
+    origins = {"used a custom trainer": histories.is_custom, "was imported from files": histories.is_imported}
+    for origin, chosen in origins.items():
+        if len(part := table[chosen[table.index].to_numpy(dtype=bool)]):
+            yield f"{_subject(results, part)} {origin}."
+    yield from results.selection
+
+
+def _described(table: pd.DataFrame, name: str) -> str:
+    return listed(sorted({*table[name].dropna()}), "or") if name in table else ""
+
+
+def _seeds(results: Results) -> Iterator[str]:
+    runs, table = results.comparisons.runs, _trained(results)
+    made_up, groups = without_seed(runs), dict[str, list[str]]()
+    for variant, own in table.groupby("variant", sort=False):
+        seeds = {*map(int, own["seed"])}
+        named = "" if made_up & {*own.index} else f" (seed{'s' * (len(seeds) > 1)} {seed_range(seeds)})"
+        groups.setdefault(plural(len(own), "run") + named, []).append(str(variant))
+    if len(groups) == 1 and len(next(iter(groups.values()))) == len({*results.names} - {results.untrained}):
+        yield f"Each {'trained ' * (results.untrained is not None)}variant has {next(iter(groups))}."
+    else:
+        counts = [f"{count} of {'each of ' * (len(of) > 1)}{_named(results, of)}" for count, of in groups.items()]
+        yield f"The study has {'; '.join(counts)}."
+    if _values(_own(results), BASE_SEED):
+        several = len(bases(runs))
+        if several == 1:
+            return
+        start = "Each seed has its own base model" if own_bases(runs) else f"The runs start from {several} base models"
+        scope = (
+            "base models that are trained the same way" if own_bases(runs) or several >= MANY_BASES else "these models"
+        )
+        yield f"{start}. Paired runs share their base model, and intervals apply to {scope}."
+
+
+def _budget(results: Results) -> Iterator[str]:
+    comparisons, own = results.comparisons, _own(results)
+    if steps := _values(own, "trainer.steps"):
+        prompts, responses = (_values(own, key) for key in ("rollout.prompts_per_step", "rollout.n"))
+        batch = (
+            f", with {prompts} prompts per step and {responses} responses per prompt" if prompts and responses else ""
+        )
+        yield f"{_subject(results, own)} had a budget of {steps} training steps{batch}."
+        if "algorithm.rejected" in own and len(dynamic := own[own["algorithm.rejected"] == "resample"]):
+            yield f"Dynamic sampling adds further prompts for {_named(results, dynamic['variant'])}."
+        yield from _tokens(comparisons.runs, own)
+    others = _trained(results).drop(index=own.index)
+    if len(others) and not comparisons.runs.has_one_step:
+        last = comparisons.histories.last[others.index].dropna()
+        yield from [f"{_subject(results, others)} has values up to step {_span(last)}."] if len(last) else []
+    if comparisons.budget is not XAxis.step:
+        yield (
+            f"We compared runs{comparisons.budget.at_equal}: at the largest amount that the compared runs have all "
+            "reached, with linear interpolation between logged values."
+        )
+
+
+def _tokens(runs: Runs, own: pd.DataFrame) -> Iterator[str]:
+    spent = by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(own.index)
+    if spent.notna().all():
+        yield f"A run generated {_span(spent, ',')} tokens in training."
+
+
+def _span(values: pd.Series[float], separator: str = "") -> str:
+    return " to ".join(dict.fromkeys(f"{value:{separator}.0f}" for value in (values.min(), values.max())))
+
+
+def _endpoints(results: Results) -> Iterator[str]:
+    comparisons, main, columns = results.comparisons, results.main, results.columns
+    has_mean = any(column.endpoint == MEAN for column in columns)
+    others = [it for it in columns if not it.is_headline and not (has_mean and it.endpoint in results.benchmark_names)]
+    if main:
+        verb = "endpoint is" if len(main) == 1 else "endpoints are"
+        yield f"The main {verb} {listed(_endpoint(results, column) for column in main)}."
+    if others:
+        yield f"We {'also ' * bool(main)}report {listed(_endpoint(results, column) for column in others)}."
+    if has_mean:
+        named = listed(_benchmark(results, name) for name in comparisons.benchmarks)
+        yield f"The benchmarks are {named}. Each has the same weight in the mean."
+    yield from _evaluation(results, (main or columns)[0])
+    of = "steps" if comparisons.budget is XAxis.step else "budget"
+    for word, quarter in (("early", "first"), ("late", "last")):
+        if any(each.endpoint.startswith(f"{word} ") for each in results.differences):
+            yield f"{word.capitalize()} values are means over the {quarter} quarter of the {of}."
+
+
+def _endpoint(results: Results, column: Column) -> str:
+    """The description, with the name that another tool has logged it under."""
+    comparisons, measured = results.comparisons, results.comparisons.measured(column.endpoint)
+    key = full_key(measured.key, comparisons.runs.logged)
+    logged = [theirs for theirs, ours in comparisons.names.items() if ours == key != theirs]
+    return f"the {measured.words}" + (f" (logged as {listed(logged, 'or')})" if logged else "")
+
+
+def _benchmark(results: Results, name: str) -> str:
+    table = results.comparisons.runs.runs
+    found = [form.format(text) for key, form in _OF_EVALUATIONS.items() if (text := _values(table, f"{key}.{name}"))]
+    return name + (f" ({', '.join(found)})" if found else "")
+
+
+def _evaluation(results: Results, column: Column) -> Iterator[str]:
+    """The size of the evaluation, which only minrl's trainer records."""
+    runs, own = results.comparisons.runs, _own(results)
+    key = full_key(results.comparisons.measured(column.endpoint).key, runs.logged)
+    found = re.fullmatch(rf"\w+/{keys.VAL_ALL}/\w+_at_(\d+)", key)
+    if found is None or len(own) < len(_trained(results)):
+        return
+    is_final = key.startswith(keys.AFTER_TRAINING)
+    table = own.assign(heldout=runs.final_problems.reindex(own.index)).dropna(subset="heldout") if is_final else own
+    problems = f"each of {count} held-out problems" if (count := _values(table, "heldout")) else "each held-out problem"
+    when = "The evaluation after training" if is_final else "Each evaluation during training"
+    yield f"{when} sampled {plural(int(found[1]), 'response')} to {problems}."
+
+
+def _tests(results: Results) -> Iterator[str]:
+    compared = [each for each in results.differences if each.n and each.untested is None]
+    groups: dict[Method, list[PairedDifference]] = {}
+    for each in compared:
+        groups.setdefault(each.method, []).append(each)
+    for method, members in groups.items():
+        yield sentence(f"{_where(results, members, compared) if len(groups) > 1 else ''}{_METHODS[method]}")
+    if any(each.is_tested for each in compared):
+        yield f"We call a difference significant at the 5% level{correction(results)}."
+        looks = results.comparisons.looks.sizes
+        yield "Confidence intervals have a level of 95%, and are not corrected for multiple comparisons."
+        if len(looks) > 1:
+            yield f"Tests and intervals are corrected for analyses planned after {listed(looks)} seeds (Pocock)."
+
+
+def _where(results: Results, members: list[PairedDifference], compared: list[PairedDifference]) -> str:
+    """``for A and B, ``, with the endpoints of a variant that has another method in others."""
+    by_endpoints: dict[str, list[str]] = {}
+    for variant in dict.fromkeys(each.of for each in members):
+        own = [each.endpoint for each in members if each.of == variant]
+        is_all = len(own) == sum(each.of == variant for each in compared)
+        by_endpoints.setdefault("" if is_all else f" in {listed(own)}", []).append(variant)
+    return f"for {' and for '.join(_named(results, of) + where for where, of in by_endpoints.items())}, "
+
+
+def _tuned(results: Results) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
+    """The record of `minrl tune` in each source that has one, with the compared runs of this source."""
+    table = _trained(results)
+    found = [
+        ((runs.plan or {}).get("tuned"), table[table.index.isin(runs.runs["run_id"])])
+        for runs in results.comparisons.sources
+    ]
+    return [(record, own) for record, own in found if record and len(own)]
+
+
+def _tuning(results: Results) -> Iterator[str]:
+    for record, own in _tuned(results):
+        over, seeds = record["over"], record.get("seeds")
+        is_all = {*own["variant"]} == {*_trained(results)["variant"]}
+        grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in over.items())
+        on = f", on separate runs with seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}" if seeds else ""
+        yield f"For {'each variant' if is_all else _named(results, own['variant'])}, we tuned {grid}{on}."
+        for key in (key for key in over if key in own):
+            by_value: dict[str, list[str]] = {}
+            for variant, part in own.groupby("variant", sort=False):
+                by_value.setdefault(listed(dict.fromkeys(map(as_written, part[key])), "or"), []).append(str(variant))
+            chosen = [f"{value} for {_named(results, of)}" for value, of in by_value.items()]
+            text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
+            yield f"The chosen {key} is {text}."
+
+
+def _failures(results: Results) -> Iterator[str]:
+    """Names every run that is left out, is not complete or has collapsed."""
+    found, names = results.differences, results.names
+    by_endpoint: dict[str, list[str]] = {}
+    for each in found:
+        named = [
+            replace(run, variant=names[run.variant], point=names[run.variant] + run.point.removeprefix(run.variant))
+            for run in each.accounts
+        ]
+        lines = (*accounts.notes(named), *accounts.remarks(each.notes))
+        by_endpoint.setdefault(each.endpoint.removesuffix(each.budget.at_equal), []).extend(lines)
+    runs = [run for each in found for run in each.accounts]
+    if all(run.used for run in runs):
+        yield "The analysis leaves out none of these runs."
+    yield from map(sentence, accounts.merged(by_endpoint))
+    if any(run.condition in FAILED for each in found if each.is_tested for run in each.accounts):
+        yield "A difference is significant only if it remains so when failed runs count against it."
+    yield from _collapses(results)
+
+
+def _collapses(results: Results) -> Iterator[str]:
+    column = (results.main or results.columns)[0]
+    runs = [run for each in results.differences for run in each.accounts]
+    without = [
+        f"{size(rest)} instead of {size(each.difference)} for {results.names[rest.of]}"
+        for each in column.ranked
+        if (rest := each.difference.without_collapsed) is not None
+    ]
+    collapses = results.comparisons.collapses
+    if any(run.collapse and run.used for run in runs):
+        yield "Collapsed runs stay in the analysis."
+    elif any(run.collapse for run in runs):
+        return
+    elif collapses.falls or (collapses.is_checked and not _trained(results)["point"].is_unique):
+        ends = ["its own peak"] * bool(collapses.falls) + ["the other runs of its variant"]
+        ends = ends[:1] if _trained(results)["point"].is_unique else ends
+        yield f"No complete run collapsed, that is, ended far below {' or '.join(ends)}."
+    if without:
+        half = f" ({PLUS_MINUS} half of the 95% interval)" * any(it.difference.is_tested for it in column.ranked)
+        yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {listed(without)}{half}."
+
+
+def _cautions(results: Results) -> Iterator[str]:
+    if results.accepts_differences:
+        yield "We allowed runs to differ in further settings."
+    if has_mixed_code(results.comparisons.runs):
+        yield "Different versions of the training code made the runs."
+    for line in lasting_warnings(results.comparisons.sources):
+        yield sentence(f"The import of the runs gave a warning: {line}")
+
+
+def _not_recorded(results: Results) -> Iterator[str]:
+    """What authors must add from their own records."""
+    runs, table, own = results.comparisons.runs, _trained(results), _own(results)
+    others = table.drop(index=own.index)
+    plan = (runs.plan or {}).get(IMPORTED) or {}
+    is_renumbered = plan.get("has_seeds", True) and table["variant"].is_unique  # single runs with different seeds
+    missing = ["the seeds"] * bool(without_seed(runs) and not is_renumbered)
+    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(own, name)]
+    if len(others) or not _values(own, "trainer.steps"):
+        missing.append("the training budget" if runs.has_one_step else "the number of samples in a step")
+    missing += ["the size of the evaluation"] * (
+        len(others) > 0 and not any(it.over_problems for it in results.differences)
+    )
+    if missing:
+        whose = f" for {_named(results, others['variant'])}" if len(others) and len(own) else ""
+        yield f"Not recorded by minrl{whose}: {listed(missing)}."
+    tuned = {variant for _, part in _tuned(results) for variant in part["variant"]}
+    if untuned := {*table["variant"]} - tuned:
+        yield f"No tuning of hyperparameters is recorded{f' for {_named(results, untuned)}' if tuned else ''}."

@@ -1,0 +1,125 @@
+"""Selects the columns, rows and names that the table, the methods and the summary of a comparison share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import pandas as pd
+
+from minrl.analysis.compare.beside import Column, beside
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PairedDifference
+from minrl.analysis.compare.ranking import rankings
+from minrl.analysis.compare.subtraction import Subtraction
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.benchmarks import MEAN, base_variant
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.untrained import UNTRAINED, has_untrained
+from minrl.core import keys
+
+
+@dataclass(frozen=True)
+class Results:
+    """Every variant minus the baseline `against`.
+
+    metrics: those that the user has named. warnings: about the sources. seeds: those that the user has selected.
+    accepts_differences: whether runs may differ in more than their variants.
+    """
+
+    comparisons: Comparisons
+    against: str
+    metrics: Sequence[str] = ()
+    warnings: Sequence[str] = ()
+    seeds: str | None = None
+    accepts_differences: bool = False
+
+    @cached_property
+    def printed(self) -> list[Column]:
+        """The columns of `minrl compare`. Raises `ConfigError` if no variant can be compared."""
+        return beside(self.comparisons, self.against, self.metrics)
+
+    @cached_property
+    def columns(self) -> list[Column]:
+        """The benchmarks, their mean and the main result if there are benchmarks; otherwise those of `printed`."""
+        comparisons = self.comparisons
+        names = [*comparisons.benchmarks.values(), MEAN]
+        printed = {column.endpoint: column for column in self.printed}
+        if self.metrics or not comparisons.benchmarks:
+            return self.printed
+        if {*names} <= {*printed}:
+            return [printed[name] for name in names]
+        if comparisons.budget is not XAxis.step:
+            return self.printed
+        found = [
+            Column(name, comparisons.level(self.against, name), ranked, family=len(names))
+            for name, ranked in rankings(comparisons, self.against, names).items()
+        ]
+        return found + [column for column in self.printed if column.is_headline]
+
+    @property
+    def main(self) -> list[Column]:
+        """The columns of the main result; empty if no metric is known to be one."""
+        return [column for column in self.columns if column.is_headline]
+
+    @property
+    def differences(self) -> list[PairedDifference]:
+        return [each.difference for column in self.columns for each in column.ranked]
+
+    @cached_property
+    def untrained(self) -> str | None:
+        """The variant that is the model before training."""
+        runs = self.comparisons.runs
+        return base_variant(runs) or (
+            UNTRAINED if UNTRAINED in self.comparisons.variants and has_untrained(runs) else None
+        )
+
+    @cached_property
+    def names(self) -> dict[str, str]:
+        """The name that figures give each variant. The untrained model is first, then the baseline, then the best."""
+        ranked = [each.difference.of for each in self.printed[0].ranked]
+        variants = [*dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None)]
+        found = looks(variants)
+        names = {variant: found[variant].name for variant in variants}
+        return names if len({*names.values()}) == len(names) else dict(zip(variants, variants, strict=True))
+
+    @cached_property
+    def benchmark_names(self) -> dict[str, str]:
+        """By endpoint."""
+        return {key: name for name, key in self.comparisons.benchmarks.items()}
+
+    @cached_property
+    def _subtraction(self) -> Subtraction:
+        return Subtraction(self.comparisons.histories)
+
+    def values(self, variant: str, column: Column) -> pd.Series[float]:
+        """The values of a variant's finished runs at equal steps: one for each base model and seed."""
+        table = self.comparisons.runs.runs.set_index("run_id")
+        own = table[(table["variant"] == variant) & table["state"].isin(keys.ENDED)]
+        measured = replace(self.comparisons.measured(column.endpoint), words="")
+        values = self._subtraction.values(measured).reindex(own.index).dropna()
+        if variant == base_variant(self.comparisons.runs):  # its runs are copies of one evaluation
+            return values.drop_duplicates()
+        units = own.loc[values.index]
+        return values.groupby([units[name] for name in (BASE_SEED, "seed") if name in units], dropna=False).mean()
+
+    @property
+    def selection(self) -> list[str]:
+        """Sentences on the runs that the user has selected, and on the settings that differences are averaged over."""
+        runs = self.comparisons.runs
+        chosen = [f"{key} = {as_written(value)}" for key, value in runs.held.items()]
+        chosen += [f"seeds {self.seeds}"] if self.seeds else []
+        axes = [f"{axis} = {', '.join(map(as_written, values))}" for axis, values in averaged_axes(runs).items()]
+        return [
+            *([f"Only runs with {' and '.join(chosen)} are used."] if chosen else []),
+            *([f"Results are means over {'; '.join(axes)}."] if axes else []),
+        ]
+
+
+def sentence(text: str) -> str:
+    """A note of minrl with a capital letter and a full stop."""
+    return f"{text[:1].upper()}{text[1:].removesuffix('.')}."

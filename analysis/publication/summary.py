@@ -1,0 +1,123 @@
+"""Summarises a comparison or a gate in Markdown, for a pull request. Names and units are those of the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from minrl.analysis.compare.advice import closing_lines
+from minrl.analysis.compare.beside import beside_rows, findings, run_notes
+from minrl.analysis.compare.dependence import changes
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, spread, written
+from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.gate import Gate
+from minrl.analysis.compare.methods import collapse_lines, method_lines, not_excluded
+from minrl.analysis.compare.record import Record
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.markup import for_github
+from minrl.analysis.publication.results import Results
+from minrl.analysis.publication.table import correction
+from minrl.analysis.runs.tuning import tuned
+from minrl.core.text_table import Styled, TextTable
+
+MOST_NOTES = 5  # further ones are folded
+_GATE = {0: "passed", 3: "failed", 4: "undecided"}
+_VERDICTS = {
+    "shown": "shown",
+    "opposite": "the opposite is shown",
+    "alarm": "alarm",
+    "incomplete": "runs are not complete",
+    "undecided": "undecided",
+}
+
+
+def summary_of(results: Results) -> str:
+    """The finding, the table, what readers must know about the runs, and the next step."""
+    comparisons, columns = results.comparisons, results.columns
+    names = {variant: variant for variant in comparisons.variants}
+    columns = [*results.main, *(column for column in columns if not column.is_headline)]
+    head, rows = beside_rows(columns, names)
+    main = [each for column in results.main or columns[:1] for each in column.ranked]
+    notes = [*results.warnings, *run_notes(columns), changes(comparisons, results.against), *results.selection]
+    legend = "Differences from the baseline"
+    if comparisons.budget is XAxis.step:
+        legend = "First row: the baseline's level. Below: differences from it"
+    if any(each.is_tested for each in results.differences):
+        legend += f", {PLUS_MINUS} half of the 95% interval. *: significant at 5%{correction(results)}"
+    return _document(
+        f"{comparisons.runs.sweep}: compared with {results.against}",
+        " ".join(findings(results.printed, names)),
+        _table(head, rows, f"l{'r' * len(columns)}l"),
+        notes,
+        closing_lines(comparisons, main),
+        [f"{legend}.", *method_lines(results.differences), tuned(comparisons.runs)],
+    )
+
+
+def gate_summary(gate: Gate) -> str:
+    """The verdict, a row for each requirement, the reasons, and the next step."""
+    record, first = gate.record, gate.differences[0]
+    pairs = [*zip(record["comparisons"], gate.differences, strict=True)]
+    head = ["Requirement", "Result", f"{first.of} minus {first.against}", "95% interval", "Runs"]
+    compared = [found for each, found in pairs if not each["incomplete"]]
+    notes = [
+        *(f"not complete: {line}" for each, _ in pairs for line in each["incomplete"]),
+        *(line for found in compared for line in (*found.notes, *collapse_lines([found]))),
+        *(_alarm(each, found) for each, found in pairs),
+        *(f"warning: {line}" for line in record["warnings"]),
+    ]
+    is_tested = any(found.is_tested for found in compared)
+    one_sided = "The test is one-sided at 5%, so it can decide although the two-sided interval includes the margin."
+    return _document(
+        f"Gate {_GATE[gate.exit_code]}: {first.of} compared with {first.against}",
+        "",
+        _table(head, [_requirement(*pair) for pair in pairs], "llr"),
+        notes,
+        [record["next_step"] and f"Next: {record['next_step']['text']}"],
+        [*method_lines(compared), one_sided * is_tested, not_excluded(compared), f"Exit code {gate.exit_code}."],
+    )
+
+
+def _requirement(record: Record, found: PairedDifference) -> list[str]:
+    """As in the terminal, runs that are not complete give no difference: it would be that of the survivors."""
+    row = [f"{record['requirement']}{found.budget.at_equal}", _VERDICTS[record["verdict"]]]
+    if record["incomplete"]:
+        return [*row, *"---"]
+    interval = f"{written(found, found.low)} to {written(found, found.high)}" if found.is_tested else spread(found, 4)
+    runs = f"{found.n} pairs" if found.method is Method.paired else "{} and {}".format(*found.counts)
+    return [*row, f"{written(found, found.effect)} {found.unit}", interval or "-", runs]
+
+
+def _alarm(record: Record, found: PairedDifference) -> str | None:
+    if record["alarm_at"] is None:
+        return None
+    side = "below" if ">=" in record["requirement"].split()[-2] else "above"
+    limit = written(found, record["alarm_at"])
+    return f"{record['requirement']}: these runs are too few to pass. The alarm is raised {side} {limit}."
+
+
+def _table(head: Sequence[str], rows: Sequence[Sequence[str]], align: str) -> str:
+    first, *others = ([Styled(for_github(cell), "markdown") for cell in line] for line in (head, *rows))
+    return TextTable(first, others, align).markdown()
+
+
+def _document(
+    title: str,
+    finding: str,
+    table: str,
+    notes: Iterable[str | None],
+    closing: Iterable[str | None],
+    legend: Iterable[str | None],
+) -> str:
+    """All texts but the table are plain."""
+    items = [f"- {for_github(line)}" for line in dict.fromkeys(notes) if line]
+    folded = "\n".join(items[MOST_NOTES:])
+    blocks = [
+        f"### {for_github(title)}".removesuffix("#") + r"\#" * title.endswith("#"),
+        for_github(finding),
+        table,
+        "\n".join(items[:MOST_NOTES]),
+        folded and f"<details><summary>Further notes: {len(items) - MOST_NOTES}</summary>\n\n{folded}\n\n</details>",
+        for_github(" ".join(filter(None, closing))),
+        f"<sub>{for_github(' '.join(filter(None, legend)))}</sub>",
+    ]
+    return "\n\n".join(filter(None, blocks)) + "\n"

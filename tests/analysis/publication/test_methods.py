@@ -1,0 +1,101 @@
+"""The paragraph on the methods states what the runs record, and nothing else."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from minrl.analysis.runs.archive import BUILT_IN
+from minrl.api.opening import open_study
+from minrl.api.study import Study
+from tests.analysis.conftest import SCORE, as_tuned
+from tests.analysis.single import imported
+
+ACCURACY = "val/all/average_at_1"
+TWO = {"old": {}, "new": {SCORE: 0.05}}
+
+
+def methods(*sources, **options) -> str:
+    return Study(sources).publication("old", **options).methods()
+
+
+def lacking(text: str, *parts: str) -> list[str]:
+    return [part for part in parts if part not in text]
+
+
+@pytest.mark.long
+def test_a_tuned_sweep_on_a_real_model() -> None:
+    text = open_study(BUILT_IN / "word_problems.zip").publication("grpo").methods()
+    assert not lacking(
+        text,
+        *("SmolLM2-135M-Instruct", "10 runs (seeds 0-9)", "50 training steps", "16 prompts", "4 responses per prompt"),
+        *("final held-out accuracy", "8 responses to each of 256", "paired t test", "Holm", "4 comparisons"),
+        *("optim.lr_scale over 0.333, 1 and 3", "seed 1000", "leaves out none"),
+    )
+    assert "recorded" not in text
+    assert text.count("\n") == 1
+
+
+def test_tuning_is_stated_only_for_the_variants_that_have_its_record(planted) -> None:
+    tuned = as_tuned(planted(TWO, range(3)), new=3.0)
+    tuned = replace(tuned, plan={**tuned.plan, "variants": {"new": ["optim.lr_scale=3"]}})
+    assert not lacking(methods(tuned), "For each variant, we tuned", "3 for new", "1 for old")
+    text = methods(tuned, planted({"other": {}}, range(3), sweep="other"), accept_differences=True)
+    assert not lacking(text, "For old and new, we tuned", "is recorded for other.", "allowed runs to differ")
+    assert "tuned" not in methods(planted(TWO, range(3)))
+
+
+def test_imported_scores_have_no_seeds_budget_or_evaluation_that_minrl_has_made_up() -> None:
+    runs = imported({"old": {ACCURACY: 0.5}, "new": {ACCURACY: 0.6}}, has_seeds=False, names={"eval_acc": ACCURACY})
+    stated, _, missing = methods(runs).partition("Not recorded")
+    assert not lacking(stated, "imported", "1 run.", "logged as eval_acc", "without a test")
+    assert [word for word in ("seed", "step", "response", "Holm", "significant", "collapse") if word in stated] == []
+    assert not lacking(missing, "seeds", "model", "task", "budget", "tuning")
+
+
+def test_defaults_of_minrl_are_not_stated_for_a_custom_trainer(planted) -> None:
+    runs = planted(TWO, range(3), **{"program.command": "python train.py", "rollout.prompts_per_step": 32})
+    stated, _, missing = methods(runs).partition("Not recorded")
+    assert not lacking(stated, "custom trainer", "up to step 20", "seeds 0-2")
+    assert "prompt" not in stated
+    assert "response" not in stated
+    assert not lacking(missing, "model", "samples")
+
+
+def test_runs_that_failed_are_missing_or_have_no_partner_are_named(planted) -> None:
+    runs = planted(TWO, range(5), stopped={("new", 1): 10})
+    gone = runs.runs.query("variant == 'new' and seed == 4")["run_id"]
+    runs = replace(
+        runs, runs=runs.runs[~runs.runs["run_id"].isin(gone)], metrics=runs.metrics[~runs.metrics["run_id"].isin(gone)]
+    )
+    text = methods(runs)
+    assert not lacking(
+        text,
+        *("5 runs (seeds 0-4) of old", "4 runs (seeds 0-3) of new", "new seed 1 (diverged, last step 10)"),
+        *("old seed 4 (without a partner", "failed runs count against"),
+    )
+    assert "leaves out none" not in text
+
+
+def test_a_collapsed_run_is_named_with_its_effect() -> None:
+    values = {"old": [0.5, 0.52, 0.49, 0.51, 0.5], "new": [0.6, 0.62, 0.1, 0.62, 0.59]}
+    text = methods(imported({(name, n): {ACCURACY: it} for name, own in values.items() for n, it in enumerate(own)}))
+    assert not lacking(text, "Collapsed: new seed 2", "is +0.100 ±", "instead of +0.002 ±")
+    assert "No complete run collapsed" not in text
+
+
+def test_each_test_is_stated_with_its_variants() -> None:
+    values = {"old": {0: 0.5, 1: 0.52, 2: 0.49}, "same": {0: 0.5, 1: 0.6, 2: 0.55}, "apart": {7: 0.6, 8: 0.5, 9: 0.58}}
+    runs = {(name, seed): {ACCURACY: it} for name, own in values.items() for seed, it in own.items()}
+    text = methods(imported({**runs, ("one", 0): {ACCURACY: 0.7}}))
+    assert not lacking(text, "For same, we paired", "For apart, we used a two-sided Welch", "For one, we made no test")
+
+
+def test_selections_planned_looks_and_warnings_of_the_import_are_stated(planted) -> None:
+    runs = planted({**TWO, "other": {}}, range(6))
+    assert "seeds 2-5 are used" in Study([runs]).with_seeds("2-5").publication("old").methods()
+    assert "leaves out 1 other variant" in methods(runs, of="new")
+    assert "after 4 and 6 seeds" in methods(replace(runs, plan={"looks": [4, 6]}))
+    runs = imported({"old": {ACCURACY: 0.5}, "new": {ACCURACY: 0.6}}, warnings=["left out runs without any metric: x"])
+    assert "left out runs without any metric: x." in methods(runs)
