@@ -121,7 +121,7 @@ def next_steps(
     sweep = rows[0].path.parent.name
     if outcome is not None and not outcome.is_tested and (more := more_seeds([row.seed for row in rows], given)):
         yield more, "to test the difference"
-    yield f"dashboard {sweep}", "curves and responses"
+    yield f"report {sweep}", "result, curves and responses"
     yield f"figures {sweep}", "figures as files"
     if len({row.variant for row in rows}) > 1:
         against = "" if outcome is None else f" --against {shlex.quote(outcome.against)}"
