@@ -23,6 +23,7 @@ from minrl.analysis.figures.paper_figure_4 import VARIANTS as FIGURE_4
 from minrl.analysis.figures.paper_figure_4 import paper_figure_4
 from minrl.analysis.figures.passk import pass_at_k, unsolved
 from minrl.analysis.figures.plane import frontier, trajectories
+from minrl.analysis.figures.result import no_result, result
 from minrl.analysis.figures.scores import no_scores, scores
 from minrl.analysis.figures.sensitivity import no_axis, sensitivity
 from minrl.analysis.figures.spaghetti import spaghetti
@@ -62,6 +63,7 @@ FIGURES: Mapping[str, Figure] = {
 
 # Figures of final results, which are called with runs only.
 SUMMARIES: Mapping[str, Summary] = {
+    "result": Summary(result, no_result),
     "scores": Summary(scores, no_scores),
     "effects": Summary(effects, no_effect),
     "sensitivity": Summary(sensitivity, no_axis),
@@ -70,6 +72,8 @@ SUMMARIES: Mapping[str, Summary] = {
     "pass_at_k": Summary(pass_at_k, unsolved),
     "divergence": Summary(divergence, Needs((keys.REWARD_ACCURACY,))),
 }
+
+WITH_BASELINE = ("result", "differences", "scores")
 
 
 def figures_against(variant: str | None) -> Mapping[str, Figure]:
@@ -81,11 +85,18 @@ def figures_against(variant: str | None) -> Mapping[str, Figure]:
     return {**FIGURES, "differences": chosen}
 
 
+def all_figures(against: str | None = None) -> dict[str, Figure | Summary]:
+    """`FIGURES` and `SUMMARIES` in the order in which they are shown. `against` is as in `figures_against`."""
+    first = Summary(partial(result, against=against), no_result)
+    found: dict[str, Figure | Summary] = {"result": first, **figures_against(against), **SUMMARIES}
+    return found | {"result": first, "scores": Summary(partial(scores, against=against), no_scores)}
+
+
 def suits(name: str, runs: Runs) -> bool:
     """Whether a figure is meant for such runs. Most are made for the metrics of minrl's trainer, and for seeds."""
     if not is_imported(runs):
         return name != "scores"
-    if name in ("scores", "sensitivity"):
+    if name in ("result", "scores", "sensitivity"):
         return SUMMARIES[name].missing(runs) is None
     if runs.has_one_step:
         return name == "effects" and not has_single_runs(runs) and SUMMARIES[name].missing(runs) is None
@@ -107,8 +118,7 @@ def draw_all(
     that are not meant for such runs (`suits`). `against` is as in `figures_against`.
     """
     runs = prepared(runs)  # only once, so that the figures need not pool the runs again
-    summaries = {**SUMMARIES, "scores": Summary(partial(scores, against=against), no_scores)}
-    known: dict[str, Figure | Summary] = {**figures_against(against), **(summaries if x is XAxis.step else {})}
+    known = {name: it for name, it in all_figures(against).items() if x is XAxis.step or isinstance(it, Figure)}
     found = {
         name: figure(runs, x) if isinstance(figure, Figure) else figure(runs)
         for name, figure in followed(known.items(), "drawing figures")

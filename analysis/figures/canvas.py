@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 import re
 import textwrap
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from html import unescape
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
+from unicodedata import east_asian_width
 
 import pandas as pd
 import plotly.graph_objects as go
@@ -20,6 +21,7 @@ from minrl.core.escapes import as_plotly_text
 WIDTH = 1080  # pixels; fits two columns of a paper at twice the resolution, or the window of a laptop
 _LEFT, _LEGEND_ROW, _ROW_GAP = 66, 21, 62
 TITLED_GAP = 86
+LINE = 1.3  # Plotly's distance between lines of text, in units of the font size
 NAMES, _NAME_LETTERS = 190, 17  # margin for the names of rows in pixels, and letters per line there
 # Nothing can be selected, and figures must not be uploaded by accident.
 _REMOVED = ["select2d", "lasso2d", "sendChartToCloud"]
@@ -37,6 +39,23 @@ _AXIS = {
 }
 
 
+T = TypeVar("T")
+Spec = dict[str, Any]  # a figure or a part of it, in Plotly's format
+
+
+@dataclass(frozen=True)
+class Medium:
+    """The space for a figure, and the size of its text, in pixels. An inch has 96."""
+
+    width: int
+    font: float
+    height: float = math.inf
+
+    @property
+    def is_print(self) -> bool:
+        return math.isfinite(self.height)
+
+
 @dataclass(frozen=True)
 class Heading:
     """The title above a figure, and its finding: what the numbers show, or "" if nothing. Both are plain text."""
@@ -49,13 +68,14 @@ class Heading:
 class Drawing:
     """A figure made by `sheet`, with the name of its files and a table of exactly the values that it shows.
 
-    `not_shown` are further rows for its CSV file.
+    `not_shown` are further rows for its CSV file. `printed` draws it for a paper, if it has its own way to do so.
     """
 
     name: str
     figure: go.Figure
     data: pd.DataFrame
     not_shown: tuple[pd.DataFrame, ...] = ()
+    printed: Callable[[Medium], list[Spec]] | None = None
 
     @property
     def heading(self) -> Heading:
@@ -86,6 +106,7 @@ def sheet(
     """
     rows = math.ceil(len(titles) / columns)
     letters = int((WIDTH - left - right - _RIGHT) / columns / (_BOLD * (14 if columns < 4 else 12.5)))
+    whole = [*titles]
     titles = [each if "<br>" in each else "<br>".join(textwrap.wrap(each, letters)) for each in titles]
     inner = rows * panel_height + row_gap * (rows - 1)
     spacing = {
@@ -96,17 +117,16 @@ def sheet(
     named = [f"<b>{title}</b>" if title else "" for title in titles]
     figure = make_subplots(rows, columns, subplot_titles=named, **(spacing | grid))
     figure.update_annotations(font_size=14 if columns < 4 else 12.5, yshift=3)
-    figure.layout.template = {"layout": {"xaxis": _AXIS, "yaxis": _AXIS}}  # replaces plotly's own
+    figure.layout.template = (layout := base_layout(13)).pop("template")  # replaces plotly's own
     figure.update_layout(
+        layout,
         margin={"l": left, "r": _RIGHT + right},
-        font={"family": FONT, "size": 13, "color": INK},
         hovermode="x unified",
-        modebar={"orientation": "v", "remove": _REMOVED},
         legend={"orientation": "h", "yref": "container", "yanchor": "top", "x": 0, "tracegroupgap": 0},
-        # `set_texts` needs this to write the texts again for another width.
+        # `set_texts` needs this to write the texts again, and `printed` to place the panels again.
         meta={
             **{"title": heading.title, "finding": heading.finding, "caption": caption, "entries": list(entries)},
-            "lines": 1 + max(each.count("<br>") for each in titles),
+            **{"lines": 1 + max(each.count("<br>") for each in titles), "titles": whole, "columns": columns},
         },
     )
     style_axes(figure, "x", showgrid=False, title_standoff=8)
@@ -115,6 +135,47 @@ def sheet(
         figure.update_xaxes(matches="x")
     set_texts(figure, WIDTH, inner)
     return figure
+
+
+def base_layout(font: float) -> Spec:
+    """What the layouts of all figures have in common."""
+    return {
+        "template": {"layout": {"xaxis": _AXIS, "yaxis": _AXIS}},
+        "font": {"family": FONT, "size": font, "color": INK},
+        "modebar": {"orientation": "v", "remove": _REMOVED},
+    }
+
+
+def text_width(text: str, font: float, bold: bool = False) -> float:
+    """An estimate in pixels for a line of plain text. It is not below the width in Helvetica or Arial."""
+    widths = (
+        0.36 if letter in " .,:;()[]/-*'|!fijlrtI" else 1.0 if letter in "MWmw%@" or east_asian_width(letter) in "WF"
+        else 0.76 if letter.isupper() else 0.58
+        for letter in text
+    )  # fmt: skip
+    return sum(widths) * font * (1.08 if bold else 1)
+
+
+def wrapped(text: str, width: float, font: float, bold: bool = False) -> list[str]:
+    """Breaks plain text into lines of at most `width` pixels, if possible after a space or within ``a_b``."""
+    lines = [""]
+    for word in re.findall(r"[^ _/]*[ _/]|[^ _/]+", re.sub(r"[\t\n\r]", " ", text)):
+        for part in [word] if text_width(word.rstrip(), font, bold) <= width else word:
+            if lines[-1] and text_width((lines[-1] + part).rstrip(), font, bold) > width:
+                lines.append("")
+            lines[-1] += part
+    return [line.strip() for line in lines if line.strip()]
+
+
+def paged(bands: Sequence[T], fits: Callable[[Sequence[T]], bool]) -> list[list[T]]:
+    """Fills pages in this order. Each page has at least one band, also if it does not fit."""
+    pages: list[list[T]] = []
+    for band in bands:
+        if pages and fits([*pages[-1], band]):
+            pages[-1].append(band)
+        else:
+            pages.append([band])
+    return pages
 
 
 def style_axes(figure: go.Figure, letter: Literal["x", "y"], **properties: Any) -> None:

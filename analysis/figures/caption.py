@@ -12,7 +12,7 @@ from minrl.analysis.runs.names import describe
 from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
 
 
-def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False) -> str:
+def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, unfinished: bool = True) -> str:
     """One paragraph about the runs.
 
     For example: ``Sweep quickstart (scale tiny): toy Qwen2, 0.2 M parameters; arithmetic, 96 held-out problems. Mean
@@ -20,6 +20,7 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False) ->
 
     paired: the figure compares runs with the same seed and base model, and describes its means itself. Missing base
     models then cause no bias, so the caption does not warn about them.
+    unfinished: whether to count the runs that are not complete.
     """
     table = runs.runs
     scales = " and ".join(sorted(set(table["scale"].dropna()))) or "not recorded"
@@ -31,7 +32,7 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False) ->
         _sweep(runs) + (f" ({', '.join(known)})" if known else "") + (f": {of}" if of else ""),
         _seeds(runs, band, paired),
         *notes,
-        *_unfinished(runs),
+        *(_unfinished(runs) if unfinished else ()),
         _commit(runs),
     ]
     return ". ".join(filter(None, told)) + "."

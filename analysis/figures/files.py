@@ -8,17 +8,17 @@ Packages that are needed only for writing are imported when something is written
 
 from __future__ import annotations
 
-import asyncio
-import os
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.images import Image, render
+from minrl.analysis.figures.images import browser as browser
 from minrl.analysis.figures.page import PLOTLY, figure_page
+from minrl.analysis.figures.printing import printed
 from minrl.core.files import write_atomically
 from minrl.core.terminal import followed
 from minrl.core.text_table import to_csv
@@ -34,61 +34,54 @@ def write_drawings(
     folder: Path,
     suffix: str = "",
     pictures: Collection[str] = ("png",),
-    width: int | None = None,
+    width: int | str | None = None,
+    note: Callable[[str, str], object] = lambda name, text: None,
 ) -> list[Path]:
     """Writes <name><suffix>.html, .csv and the images of each drawing, and returns the paths.
 
-    pictures: any of png, svg and pdf, `width` pixels wide. Use them only if `browser` finds a browser.
+    pictures: any of png, svg and pdf. Use them only if `browser` finds a browser.
+    width: in pixels; or column or page, which lays svg and pdf out for a paper and writes the caption to a .txt file.
+    note: receives the name of a figure that does not fit the paper, and what was done about it.
     """
     from plotly.offline import get_plotlyjs
 
     folder.mkdir(parents=True, exist_ok=True)
-    write_atomically(folder / PLOTLY, get_plotlyjs().encode())
+    images: dict[str, Image] = {}
+    for drawing in drawings:
+        images |= _images(drawing, f"{drawing.name}{suffix}", pictures, width, note)
     written = []
-    # Written before the images, so that a browser that fails to start does not affect these files.
-    for drawing in followed(drawings, "writing figures"):
-        page = figure_page(drawing.figure, drawing.heading)
-        table = to_csv(pd.concat([drawing.data, *drawing.not_shown]))
-        for ending, content in ((".html", page), (".csv", table)):
-            written.append(folder / f"{drawing.name}{suffix}{ending}")
-            write_atomically(written[-1], content.encode())
-    wanted = [(drawing, picture) for drawing in drawings for picture in pictures]
-    if wanted:
-        images = _render([(drawing.figure, picture) for drawing, picture in wanted], width)
-        for (drawing, picture), image in zip(wanted, images, strict=True):
-            written.append(folder / f"{drawing.name}{suffix}.{picture}")
-            write_atomically(written[-1], image)
+    # The browser works meanwhile. If it fails to start, the other files are still written.
+    with ThreadPoolExecutor(1) as thread:
+        rendered = thread.submit(render, [*images.values()])
+        write_atomically(folder / PLOTLY, get_plotlyjs().encode())
+        for drawing in followed(drawings, "writing figures"):
+            texts = {"html": figure_page(drawing.figure, drawing.heading)}
+            texts["csv"] = to_csv(pd.concat([drawing.data, *drawing.not_shown]))
+            texts |= {"txt": _caption(drawing)} if pictures and isinstance(width, str) else {}
+            for ending, text in texts.items():
+                written.append(folder / f"{drawing.name}{suffix}.{ending}")
+                write_atomically(written[-1], text.encode())
+        for name, content in zip(images, rendered.result(), strict=True):
+            written.append(folder / name)
+            write_atomically(written[-1], content)
     return written
 
 
-def browser() -> str | None:
-    """The Chrome or Chromium for images (from BROWSER_PATH, plotly's own download, PATH or the usual places)."""
-    from choreographer.browsers.chromium import Chromium
-
-    found = Chromium.find_browser(skip_local=False)
-    return str(found) if found and os.access(found, os.X_OK) else None
-
-
-def _render(figures: Sequence[tuple[go.Figure, str]], width: int | None) -> list[bytes]:
-    """Renders all images with one browser, because starting it takes seconds, and a figure only tenths."""
-    import kaleido
-
-    async def render() -> list[bytes]:
-        async with kaleido.Kaleido(n=1, mathjax=False) as painter:  # MathJax would need the network
-            return [
-                await painter.calc_fig(_plain(figure), opts=_image(figure, picture, width))
-                for figure, picture in followed(figures, "drawing pictures")
-            ]
-
-    with ThreadPoolExecutor(1) as own:  # a notebook's thread already has an event loop, and cannot run another
-        return own.submit(asyncio.run, render()).result()
+def _images(
+    drawing: Drawing, name: str, pictures: Collection[str], width: int | str | None, note: Callable[[str, str], object]
+) -> dict[str, Image]:
+    """The images of a drawing by their file names. A PNG file is always laid out for a screen."""
+    on_paper = [each for each in pictures if each != "png" and isinstance(width, str)]
+    scale = width / drawing.figure.layout.width if isinstance(width, int) else SCALE
+    found = {f"{name}.{it}": Image(drawing.figure.to_dict(), it, scale) for it in pictures if it not in on_paper}
+    parts, notes = printed(drawing, str(width)) if on_paper else ([], [])
+    for number, part in enumerate(parts, start=1):
+        found |= {f"{name}{f'_part{number}' * (number > 1)}.{it}": Image(part, it, 1) for it in on_paper}
+    for text in notes:
+        note(name, text)
+    return found
 
 
-def _plain(figure: go.Figure) -> dict[str, object]:
-    plain: dict[str, object] = figure.to_dict()
-    return plain
-
-
-def _image(figure: go.Figure, picture: str, width: int | None) -> dict[str, object]:
-    scale = width / figure.layout.width if width else SCALE
-    return {"format": picture, "scale": scale, "width": figure.layout.width, "height": figure.layout.height}
+def _caption(drawing: Drawing) -> str:
+    texts = (drawing.heading.title, drawing.heading.finding, drawing.figure.layout.meta["caption"])
+    return "".join(f"{text}\n" if text[-1] in ".?" else f"{text}.\n" for text in texts if text)

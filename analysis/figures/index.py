@@ -54,6 +54,7 @@ def _figure(folder: Path, name: str) -> str:
     room = (height or USUAL_HEIGHT) + MARGINS
     live = f'<iframe src="{page}" title="{escape(words)}" height={room} loading="lazy"></iframe>'
     links = f'<a href="{page}">interactive</a><a href="{escape(name)}.csv">numbers</a>'
+    links += f'<a href="{escape(name)}.pdf">PDF</a>' * (folder / f"{name}.pdf").is_file()
     shown = picture if (folder / f"{name}.png").is_file() else live
     said = f"<p class=said>{escape(finding)}.</p>" if finding else ""
     return f"<h2>{escape(words)}{links}</h2>{said}<div class=scrolls tabindex=0>{shown}</div>"

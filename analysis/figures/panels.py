@@ -198,7 +198,7 @@ def add_curves(
         banded = part.dropna(subset=["low"])
         if (banded["seeds"] > 1).any():
             figure.add_trace(
-                _band(banded, drawn[point].faint(0.16 if len(parts) <= BANDED / 2 else 0.1), point), row, column
+                _band(banded, drawn[point].faint(0.16 if len(parts) <= BANDED / 2 else 0.07), point), row, column
             )
     for point, part in parts.items():
         figure.add_trace(curve_line(part, drawn[point], point, drawn[point].dash, markers), row, column)

@@ -39,7 +39,7 @@ def paper_figure_1(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     key = end_key(everything, panel.key)
     end = "Late in training" if key == panel.key else "Averaged weights" if is_averaged(key) else "Final evaluation"
     titles = [panel.title, end, *(["Paper, table 1: average of three sets"] if paper else [])]
-    notes = [f"Right: {LATE if key == panel.key else evaluation_of(key)}, a mark a run"]
+    notes = [f"{end}: {LATE if key == panel.key else evaluation_of(key)}, a mark a run"]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
     values = runs.runs[["point"]].assign(value=late_by_run(runs, key).to_numpy(), base=bases_of_runs(runs))
@@ -104,7 +104,7 @@ def _add_table_1(figure: go.Figure) -> pd.DataFrame:
         variant: f"{_short(look)}  " + " | ".join(average.get((variant, model), "-") for model in _SYMBOLS)
         for variant, look in found.items()
     }
-    heading = "<i>LLaMA ■ | Qwen ◆</i>"
+    heading = "<b>LLaMA ■ | Qwen ◆</b>"
     for model, symbol in _SYMBOLS.items():
         part = table[table["model"] == model]
         dots = pd.DataFrame({"label": part["variant"].map(label), "value": part["average"], "n": 1})

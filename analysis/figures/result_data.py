@@ -235,13 +235,14 @@ def _key(panels: Sequence[Panel], against: str) -> str:
     rows = [row for panel in panels for row in panel.rows]
     kinds = {dot.kind for row in rows for dot in row.dots}
     parts = ["Dot: one run", *["line: mean"] * any(len(row.dots) > 1 for row in rows)]
+    parts += [f"dotted line: {against}"] * any(row.is_baseline and row.dots != () for row in rows)
     parts += [words for kind, words in _SYMBOLS.items() if kind in kinds]
     found = ["; ".join(parts)]
     if any(row.effect is not None for row in rows):
         is_tested = any(row.p is not None for row in rows)
         found.append(f"Numbers: difference from {against}" + ", with its 95% interval" * is_tested)
     if any(row.side for row in rows):
-        found.append("Star and colour: significant after correction (Holm, 5%)")
+        found.append("Star and colour: significant after correction for all comparisons (Holm, 5%)")
     return ". ".join(found)
 
 

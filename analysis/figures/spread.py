@@ -49,6 +49,7 @@ def seed_spread(runs: Runs, x: XAxis) -> Drawing:
                     customdata=part["seeds"],
                     mode="lines+markers" if panel.markers else "lines",
                     line={"color": look.colour, "dash": look.dash, "width": 1.9},
+                    marker={"size": 6, "symbol": look.symbol},
                     name=look.name,
                     legendgroup=point,
                     showlegend=False,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.figures import FIGURES, SUMMARIES, draw_all
+from minrl.analysis.figures import all_figures, draw_all
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.files import browser, write_drawings
 from minrl.analysis.figures.index import write_index
@@ -75,11 +75,17 @@ def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list
     return folders
 
 
-def write(drawn: Drawn, folder: Path, formats: Sequence[str], width: int | None) -> dict[str, Any]:
+def write(drawn: Drawn, folder: Path, formats: Sequence[str], width: int | str | None) -> dict[str, Any]:
     """Writes figures, tables and their index page, and pictures if there is a browser. Returns names and paths."""
     runs, drawings = drawn.runs, drawn.drawings
+    if isinstance(width, str) and {*formats} <= {"png"}:
+        formats = [*formats, "pdf"]
     pictures = [*dict.fromkeys(formats)] if formats and browser() is not None else []
-    files = write_drawings(drawings, folder, "" if drawn.x is XAxis.step else f"_by_{drawn.x}", pictures, width)
+    suffix = "" if drawn.x is XAxis.step else f"_by_{drawn.x}"
+    unfit: dict[str, list[str]] = {}
+    files = write_drawings(
+        drawings, folder, suffix, pictures, width, lambda name, text: unfit.setdefault(text, []).append(name)
+    )
     markdown, table = late_report(runs)
     against = drawn.against if drawn.against in set(runs.runs["variant"]) else None
     tables = {
@@ -94,10 +100,11 @@ def write(drawn: Drawn, folder: Path, formats: Sequence[str], width: int | None)
         write_atomically(folder / name, content.encode())
     return {
         "sweep": runs.sweep,
-        "page": str(write_index(folder, runs.sweep, [*FIGURES, *SUMMARIES])),
+        "page": str(write_index(folder, runs.sweep, [*all_figures()])),
         "figures": [drawing.name for drawing in drawings],
         "findings": {drawing.name: drawing.heading.finding for drawing in drawings},
         "pictures": pictures,
         "files": [str(file) for file in (*files, *(folder / name for name in tables))],
+        "notes": [f"{', '.join(names)}: {text}" for text, names in unfit.items()],
         "left_out": dict(drawn.left_out),
     }

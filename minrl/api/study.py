@@ -21,10 +21,11 @@ from minrl.analysis.compare.beside import beside, beside_frame, everyone
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
 from minrl.analysis.compare.gate import Gate, only_other
 from minrl.analysis.compare.require import judge, parse
-from minrl.analysis.figures import SUMMARIES, figures_against
+from minrl.analysis.figures import WITH_BASELINE, all_figures
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.metrics import metric_panels
-from minrl.analysis.figures.needs import Figure, Summary
+from minrl.analysis.figures.needs import Figure
+from minrl.analysis.figures.printing import check_width
 from minrl.analysis.figures.style import is_built_in
 from minrl.analysis.judging.judge import scope_named, verdicts_on
 from minrl.analysis.measures.curves import curves
@@ -147,7 +148,7 @@ class Study:
         variants: only these variants; by default all.
         x: as in `curves`.
         at: only runs at these values of axes, such as ``{"rollout.n": 4}``.
-        against: the baseline of the figure "differences"; by default grpo, or else the first variant of the sweep file.
+        against: the baseline of "result", "differences" and "scores"; by default grpo, or else the first variant.
 
         Returns a plotly figure, with axes in the metric's unit. So that a notebook also runs with other runs, it only
         warns about built-in variants and axes that the runs lack. If they lack what the figure needs, it returns a line
@@ -157,12 +158,11 @@ class Study:
         figure.
         """
         against = against and find_variant(self._sources, against)
-        drawn = figures_against(against)
-        known: dict[str, Figure | Summary] = {**drawn, **SUMMARIES}
+        known = all_figures(against)
         if name not in known:
             name = logged_metric(self._pooled, name, list(known))
-        if against is not None and name != "differences":
-            raise ConfigError(f"against={against!r} is for the figure 'differences', not for {name!r}: leave it out")
+        if against is not None and name not in WITH_BASELINE:
+            raise ConfigError(f"against={against!r} is for {', '.join(WITH_BASELINE)}, not for {name!r}: leave it out")
         axis = _x_axis(x)
         asked = find_variants(self._sources, variants)
         self._pooled.check([label for label in asked or () if not is_built_in(label)])
@@ -173,7 +173,7 @@ class Study:
             return NoFigure(escape(f"No {name}: {error}.", quote=False))
         if name not in known:
             return metric_panels(runs, axis, [name]).figure
-        drawing = drawn[name](runs, axis) if name in drawn else SUMMARIES[name](runs)
+        drawing = chosen(runs, axis) if isinstance(chosen := known[name], Figure) else chosen(runs)
         if drawing is None:
             return NoFigure(escape(f"No {name}: {known[name].missing(runs)}.", quote=False))
         return drawing.figure
@@ -446,17 +446,20 @@ class Study:
         accept_differences: bool = False,
         pool: bool = False,
         formats: str | Sequence[str] = (),
-        width: int | None = None,
+        width: int | str | None = None,
     ) -> list[dict[str, Any]]:
         """Writes the figures as HTML and CSV, with tables and index.html, like `minrl figures`.
 
         out: by default figures/ in the sweep's folder. Each sweep gets its own folder, unless `pool` is set.
-        formats: any of png, svg and pdf, `width` pixels wide. They need Chrome or Chromium.
+        formats: any of png, svg and pdf. They need Chrome or Chromium.
+        width: in pixels; or "column" (3.25 in) or "page" (6.75 in), which writes PDF files for a paper.
         The other arguments and the errors are as in `figures`.
 
-        Returns for each folder: sweep, page, figures, findings, pictures (the formats written), files, left_out.
+        Returns for each folder: sweep, page, figures, findings, pictures (the formats written), files, notes,
+        left_out.
         """
         formats, chosen = _several(formats), None if variants is None else _several(variants)
+        check_width(width)
         if unknown := [each for each in formats if each not in FORMATS]:
             raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
         sweeps = [pool_runs(self._sources, accept_differences)] if pool else [*map(with_one_seed, self._sources)]

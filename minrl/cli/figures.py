@@ -77,8 +77,13 @@ def figures_command(
         ),
     ] = None,
     width: Annotated[
-        int | None,
-        typer.Option(min=100, max=10_000, help="Width of pictures in pixels; default: 2160.", show_default=False),
+        str | None,
+        typer.Option(
+            metavar="column|page|PIXELS",
+            help="Write PDFs for a paper's column (3.25 in) or page (6.75 in). Or the width of pictures in pixels; "
+            "default: 2160.",
+            show_default=False,
+        ),
     ] = None,
     as_json: AsJson = False,
     runs_dir: RunsDir = Path("runs"),
@@ -86,16 +91,18 @@ def figures_command(
     *,
     reading: ReadOptions,
 ) -> None:
-    """Draw curves and differences of a sweep as HTML, CSV and PNG.
+    """Draw the result and the curves of a sweep as HTML, CSV and PNG.
 
     [bold]minrl figures quickstart --against reinforce[/]
     [bold]minrl figures positive_only --x generated_tokens --variants raftpp,grpo[/]
-    [bold]minrl figures results/[/]
+    [bold]minrl figures results/ --width column[/]
     [bold]minrl figures toy.zip --metric actor/grad_norm[/]
 
     Open index.html to see all figures. They also work while a sweep runs:
 
-    differences: each variant minus the baseline, run by run. Look at this first.
+    result: a dot for each run, and the difference from the baseline. Start here.
+
+    differences: each variant minus the baseline during training, run by run.
 
     learning_curves, seed_curves: accuracy, held-out accuracy, entropy and KL, as
     mean and range over seeds, or with every seed.
@@ -119,6 +126,7 @@ def figures_command(
     metrics: those of --metric. late_means, final: tables.
     """
     from minrl.analysis.figures import METRIC_KEYS
+    from minrl.analysis.figures.printing import check_width
     from minrl.analysis.runs import ALL_KEYS
     from minrl.analysis.runs.slices import read_values
     from minrl.api.study import Study
@@ -126,6 +134,7 @@ def figures_command(
     labels = None if variants is None else [label.strip() for label in variants.split(",") if label.strip()]
     if labels == []:
         raise ConfigError(f"--variants {variants!r} names none: write it like --variants raftpp,grpo")
+    check_width(size := int(width) if width and width.isdecimal() else width)
     reading = replace(reading, metrics=tuple(metric or ()))
     sources = found_sources("figures", sweeps, reading, runs_dir, tracking_uri, to_stderr=as_json)
     found = read_runs(sources, ALL_KEYS if metric else METRIC_KEYS)
@@ -142,13 +151,13 @@ def figures_command(
         pool=pooled,
         accept_differences=accept_differences,
         formats=pictures,
-        width=width,
+        width=size,
     )
     if as_json:
         typer.echo(json.dumps(written, indent=1))
         return
     for each in written:
-        _tell(each, bool(pictures))
+        _tell(each, bool(pictures) or isinstance(size, str))
 
 
 def _tell(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
@@ -163,5 +172,9 @@ def _tell(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
     typer.echo(f"look at {written['page']}")
     if asked_for_pictures and not written["pictures"]:
         typer.echo(NO_BROWSER)
+    if first := next((file for file in written["files"] if file.endswith(".pdf")), None):
+        typer.echo(f"PDF files: {first} and the others in its folder")
+    for line in written["notes"]:
+        typer.echo(line)
     for name, why in written["left_out"].items():
         typer.echo(f"no {name}: {why}")

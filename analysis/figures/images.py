@@ -1,0 +1,83 @@
+"""Renders figures as PNG, SVG or PDF in Chrome or Chromium.
+
+It drives the browser with Choreographer, as Kaleido does. Kaleido itself loads plotly.js again for each figure, which
+takes longer than drawing it, and it shrinks a PDF to make space for margins.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import unquote
+
+from minrl.analysis.figures.canvas import Spec
+
+TIMEOUT = 120  # seconds for one request to the browser
+_SHOW = """(async (url, width, height) => {
+    const style = `@page { size: ${width}px ${height}px; margin: 0 } body { margin: 0 } img { display: block }`;
+    document.body.innerHTML = `<style>${style}</style><img width=${width} height=${height}>`;
+    document.images[0].src = url;
+    await document.images[0].decode();
+})"""
+
+
+@dataclass(frozen=True)
+class Image:
+    """format: png, svg or pdf. scale: pixels of the image per pixel of the figure."""
+
+    figure: Spec
+    format: str
+    scale: float
+
+
+def browser() -> str | None:
+    """The Chrome or Chromium for images (from BROWSER_PATH, plotly's own download, PATH or the usual places)."""
+    from choreographer.browsers.chromium import Chromium
+
+    found = Chromium.find_browser(skip_local=False)
+    return str(found) if found and os.access(found, os.X_OK) else None
+
+
+def render(images: Sequence[Image]) -> list[bytes]:
+    """The content of each file. It runs an event loop, so a notebook must call it in another thread."""
+    return asyncio.run(_render(images)) if images else []
+
+
+async def _render(images: Sequence[Image]) -> list[bytes]:
+    from choreographer import Browser
+    from plotly.offline import get_plotlyjs
+
+    async with Browser() as chrome:
+        tab = await chrome.create_tab("")
+        await _evaluate(tab, f"{get_plotlyjs()}\n;0")
+        return [await _content(tab, image) for image in images]
+
+
+async def _content(tab: Any, image: Image) -> bytes:
+    from plotly.io.json import to_json_plotly
+
+    width, height = (image.figure["layout"][name] for name in ("width", "height"))
+    options = {"format": "png" if image.format == "png" else "svg", "width": width, "height": height}
+    drawn = f"Plotly.toImage({to_json_plotly(image.figure)}, {to_json_plotly(options | {'scale': image.scale})})"
+    if image.format == "pdf":
+        await _evaluate(tab, f"{drawn}.then(url => {_SHOW}(url, {width * image.scale}, {height * image.scale}))")
+        page = await _send(tab, "Page.printToPDF", printBackground=True, preferCSSPageSize=True, pageRanges="1")
+        return base64.b64decode(page["data"])
+    content = (await _evaluate(tab, drawn)).partition(",")[2]  # of a data URL
+    return base64.b64decode(content) if image.format == "png" else unquote(content).encode()
+
+
+async def _evaluate(tab: Any, script: str) -> Any:
+    found = await _send(tab, "Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
+    return found["result"].get("value")
+
+
+async def _send(tab: Any, command: str, **params: object) -> Any:
+    answer = await asyncio.wait_for(tab.send_command(command, params=params), TIMEOUT)
+    if error := answer.get("error") or answer["result"].get("exceptionDetails"):
+        raise RuntimeError(f"the browser could not draw a figure: {error}")
+    return answer["result"]

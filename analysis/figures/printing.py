@@ -1,0 +1,299 @@
+"""Lays figures out for a paper: in the width of a column or a page, with type of a fixed size.
+
+The panels of a figure from `sheet` get new places. Title, finding and caption are left out, because a paper has its own
+caption. Panels that do not fit on one page continue in a further figure.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Sequence
+from copy import deepcopy
+from dataclasses import dataclass
+from html import unescape
+from itertools import groupby
+
+from minrl.analysis.figures.canvas import LINE, Drawing, Medium, Spec, paged, text_width, wrapped
+from minrl.core.errors import ConfigError
+from minrl.core.escapes import as_plotly_text
+
+INCH = 96  # pixels
+FONT = 10  # pixels, which are 7.5 pt
+TALLEST = 8.5 * INCH  # leaves three lines for a caption on a page of 9 inches
+MEDIA = {"column": Medium(round(3.25 * INCH), FONT, TALLEST), "page": Medium(round(6.75 * INCH), FONT, TALLEST)}
+PIXELS = range(100, 10_001)
+# Lengths in pixels.
+_TEXT = LINE * FONT
+_Y_TICKS, _X_TICKS, _GAP, _EDGE = 36, 22, 8, 3
+_NARROWEST, _HIGHEST = 72, 125  # a panel
+_NAMED_ROW = 58  # height of a panel in a figure with a row for each variant
+_LEGEND_ROW, _LEGEND_MARK = 19, 46  # Plotly's own sizes
+_THINNER = 0.6  # lines and markers, compared with the screen
+_TAG = re.compile("</?b>")
+
+
+def check_width(width: int | str | None) -> None:
+    """Raises `ConfigError` unless this is a number of pixels, a name of `MEDIA`, or None."""
+    if width is not None and width not in MEDIA and width not in PIXELS:
+        raise ConfigError(f"width {width!r} must be column, page, or {PIXELS[0]} to {PIXELS[-1]} pixels")
+
+
+def printed(drawing: Drawing, width: str) -> tuple[list[Spec], list[str]]:
+    """The figure for a width of `MEDIA`, in one or more parts, and notes on where it does not keep to this size."""
+    notes, medium = [], MEDIA[width]
+    if drawing.printed is not None:
+        parts = drawing.printed(medium)
+    else:
+        spec = drawing.figure.to_dict()
+        sheet = _Sheet(spec, medium)
+        if not sheet.fits and medium != MEDIA["page"]:
+            sheet = _Sheet(spec, MEDIA["page"])
+            notes.append("too wide for a column, so in the width of a page")
+        parts = sheet.parts()
+    if len(parts) > 1:
+        notes.append("too tall for one page, so continued in NAME_part2")
+    if any(part["layout"]["height"] > medium.height for part in parts):
+        notes.append("taller than a page; choose fewer variants with --variants")
+    return parts, notes
+
+
+@dataclass(frozen=True)
+class _Panel:
+    """x, y, second: its axes, as traces name them. name: the text to the left of its row.
+
+    labels: those of a y axis with names. x_title, y_title: its own, or else those that it shares with a neighbour.
+    """
+
+    x: str
+    y: str
+    second: str | None
+    title: str
+    name: str
+    labels: tuple[str, ...]
+    x_title: str
+    y_title: str
+
+
+@dataclass(frozen=True)
+class _Band:
+    """Panels side by side. labels: broken into lines. The lengths are in pixels.
+
+    left: space for labels or the row's name. before, after: space for the axes of each panel. step: from one panel to
+    the next. is_last: no panel with the same x axis is below it.
+    """
+
+    panels: Sequence[_Panel]
+    labels: Sequence[str]
+    left: float
+    before: float
+    after: float
+    step: float
+    height: float
+    is_last: bool
+
+    @property
+    def width(self) -> float:
+        return self.step - self.before - self.after
+
+
+class _Sheet:
+    """Places the panels of a figure from `sheet` on a medium."""
+
+    def __init__(self, spec: Spec, medium: Medium) -> None:
+        self.spec, self.layout, self.medium = spec, spec["layout"], medium
+        self.columns = self.layout["meta"]["columns"]
+        panels = _panels(spec)
+        self.has_names = any(panel.name for panel in panels)
+        self.titles = [panel.title for panel in panels[: self.columns]]
+        groups = groupby(panels, lambda it: () if self.has_names else (it.labels, "" if it.labels else it.x_title))
+        self.bands = [band for _, group in groups for band in self._bands([*group])]
+        self.fits = all(band.width >= _NARROWEST for band in self.bands)
+        self.entries = [trace for trace in spec["data"] if _is_entry(trace)]
+        room = medium.width - _LEGEND_MARK - 2 * _GAP
+        self.entry_names = [_broken(trace["name"], room) for trace in self.entries]
+        rows = paged(self.entry_names, lambda row: sum(_width(name) + _LEGEND_MARK for name in row) < medium.width)
+        self.legend = sum(_LEGEND_ROW + _TEXT * (max(map(_lines, row)) - 1) for row in rows) + _GAP * bool(rows)
+
+    def parts(self) -> list[Spec]:
+        room = self.medium.height - self.legend - 2 * _EDGE
+        return [*map(self._part, paged(self.bands, lambda bands: sum(map(sum, self._heights(bands))) <= room))]
+
+    def _bands(self, panels: Sequence[_Panel]) -> list[_Band]:
+        """As many panels in a row as the screen has, or as fit. Rows with names cannot be broken."""
+        share = 0.3 if self.medium.width > 2 * _NARROWEST * 3 else 0.55
+        labels = [_broken(label, share * self.medium.width) for label in panels[0].labels]
+        named = [*labels, *(panel.name for panel in panels if panel.name)]
+        left = max(map(_width, named), default=0) + _EDGE * (1 + bool(named))
+        lines = max(_lines(_broken(self._y_title(panel.y), _HIGHEST * 0.8)) for panel in panels)
+        before = _EDGE if labels else _Y_TICKS + _TEXT * lines
+        seconds = [_lines(_broken(self._y_title(each.second), _HIGHEST * 0.8)) for each in panels if each.second]
+        after = _Y_TICKS + _TEXT * max(seconds) + _EDGE if seconds else 1.5 * _GAP
+        room, across = self.medium.width - left, min(self.columns, len(panels))
+        if not self.has_names:
+            across = max(1, min(across, int(room // (before + _NARROWEST + after))))
+            across = math.ceil(len(panels) / math.ceil(len(panels) / across))
+        height = min(_HIGHEST, max(0.8 * _HIGHEST, 0.75 * (room / across - before - after)))
+        if labels:
+            height = (len(labels) + 0.2) * (_TEXT * max(map(_lines, labels)) + 1)
+        bands = []
+        for at in range(0, len(panels), across):
+            own = panels[at : at + across]
+            tall = max(_NAMED_ROW, _TEXT * _lines(own[0].name)) if self.has_names else height
+            bands.append(_Band(own, labels, left, before, after, room / across, tall, at + across >= len(panels)))
+        return bands
+
+    def _y_title(self, axis: str) -> str:
+        return _title(self.layout[_key(axis)])
+
+    def _titles(self, band: _Band, is_first: bool) -> list[str]:
+        """In a figure with a row for each variant, each part has the titles of the columns."""
+        titles = self.titles * is_first if self.has_names else [panel.title for panel in band.panels]
+        return [_broken(title, band.width + 2 * min(band.before, band.after), bold=True) for title in titles]
+
+    def _x_titles(self, band: _Band, is_last: bool) -> list[str]:
+        is_shown = is_last or band.is_last or bool(band.labels)
+        return [_broken(panel.x_title * is_shown, band.width + _GAP) for panel in band.panels]
+
+    def _heights(self, bands: Sequence[_Band]) -> list[tuple[float, float, float]]:
+        """The space above the panels of each band, for them, and below them."""
+        found = []
+        for band in bands:
+            is_last = band is bands[-1]
+            above = _TEXT * max(map(_lines, self._titles(band, band is bands[0])), default=0) + _GAP
+            below = _TEXT * max(map(_lines, self._x_titles(band, is_last))) + _X_TICKS
+            found.append((above, band.height, below if is_last or not self.has_names else _EDGE))
+        return found
+
+    def _part(self, bands: Sequence[_Band]) -> Spec:
+        heights, width = self._heights(bands), self.medium.width
+        height = math.ceil(self.legend + sum(map(sum, heights)) + 2 * _EDGE)
+        layout = {
+            **{"width": width, "height": height, "annotations": [], "showlegend": bool(self.entries)},
+            "margin": {"l": 0, "r": 0, "t": 0, "b": 0, "autoexpand": False},
+            **{"template": _template(self.layout), "font": self.layout["font"] | {"size": FONT}},
+            "legend": {"orientation": "h", "x": 0, "y": 1, "yanchor": "top", "maxheight": 1, "tracegroupgap": 0}
+            | {"traceorder": "grouped", "font": {"size": FONT}},
+            "uniformtext": {"mode": "show", "minsize": FONT},
+        }
+        top = self.legend + _EDGE
+        for band, (above, own, below) in zip(bands, heights, strict=True):
+            domain = [1 - (top + above + own) / height, 1 - (top + above) / height]
+            self._place(layout, band, domain, band is bands[0], band is bands[-1])
+            top += above + own + below
+        first, shown = bands[0].panels[0], {panel.x for band in bands for panel in band.panels}
+        layout["shapes"] = [each for each in self.layout.get("shapes", ()) if each["xref"] in shown]
+        data = [each for each in self.spec["data"] if not _is_entry(each) and each.get("xaxis", "x") in shown]
+        data += [
+            trace | {"xaxis": first.x, "yaxis": first.y, "name": name}
+            for trace, name in zip(self.entries, self.entry_names, strict=True)
+        ]
+        return {"data": [*map(_thinner, data)], "layout": layout}
+
+    def _place(self, layout: Spec, band: _Band, domain: list[float], is_first: bool, is_last: bool) -> None:
+        """Adds the axes and texts of a band to `layout`."""
+        note = {"showarrow": False, "borderpad": 0, "borderwidth": 0}
+        titles, x_titles = self._titles(band, is_first), self._x_titles(band, is_last)
+        for place, panel in enumerate(band.panels):
+            start = band.left + place * band.step + band.before
+            x = _axis(self.layout[_key(panel.x)], x_titles[place], band.width / (3.4 * FONT))
+            x["domain"] = [start / self.medium.width, (start + band.width) / self.medium.width]
+            layout[_key(panel.x)] = x | {"showticklabels": is_last or not self.has_names, "tickangle": 0}
+            title = _broken(self._y_title(panel.y) if place else panel.y_title, band.height)
+            y = _axis(self.layout[_key(panel.y)], title, band.height / (1.6 * FONT))
+            y |= {"ticktext": band.labels} if band.labels else {}
+            layout[_key(panel.y)] = y | {"domain": domain, "showticklabels": not (band.labels and place)}
+            if panel.second:
+                title = _broken(self._y_title(panel.second), band.height)
+                layout[_key(panel.second)] = _axis(self.layout[_key(panel.second)], title, y["nticks"])
+            above = {"xref": f"{panel.x} domain", "x": 0.5, "yref": f"{panel.y} domain", "y": 1, "yanchor": "bottom"}
+            layout["annotations"] += [
+                note | above | {"text": text, "yshift": 3} for text in titles[place : place + 1] if text
+            ]
+            if panel.name:
+                beside = {"xref": "paper", "x": 0, "xanchor": "left", "yref": f"{panel.y} domain", "y": 0.5}
+                layout["annotations"].append(note | beside | {"text": panel.name, "align": "left", "xshift": _EDGE})
+
+
+def _panels(spec: Spec) -> list[_Panel]:
+    """The panels, row by row. Places of the grid that have neither a title nor a trace are left out."""
+    layout, found = spec["layout"], []
+    titles, columns = layout["meta"]["titles"], layout["meta"]["columns"]
+    names = {note["yref"]: note["text"] for note in layout["annotations"] if note["yref"].endswith(" domain")}
+    seconds = {
+        axis["overlaying"]: f"y{key[5:]}" for key, axis in layout.items() if key[1:5] == "axis" and "overlaying" in axis
+    }
+    xs = [f"x{number if number > 1 else ''}" for number in range(1, len(titles) + 1)]
+    for at, (x, title) in enumerate(zip(xs, titles, strict=True)):
+        y = layout[_key(x)]["anchor"]
+        below = (_title(layout[_key(each)]) for each in xs[at::columns])
+        y_title = _title(layout[_key(y)]) or _title(layout[_key(layout[_key(xs[at - at % columns])]["anchor"])])
+        labels = tuple(layout[_key(y)].get("ticktext", ()))
+        x_title = next(filter(None, below), "")
+        name = names.get(f"{y} domain", "")
+        found.append(_Panel(x, y, seconds.get(y), title, name, labels, x_title, "" if labels else y_title))
+    return found
+
+
+def _axis(axis: Spec, title: str, ticks: float) -> Spec:
+    """A copy that does not depend on other axes, which may be in another part. All such axes have their own range."""
+    found = {name: value for name, value in axis.items() if name not in ("matches", "tickfont")}
+    return found | {"title": {"text": title}, "nticks": min(6, max(4, int(ticks)))}
+
+
+def _template(layout: Spec) -> Spec:
+    """Powers of ten are written as 1e-5, because a raised exponent would be smaller than the other type."""
+    found: Spec = deepcopy(layout["template"])
+    for name in ("xaxis", "yaxis"):
+        axis = found["layout"][name]
+        axis |= {"title": {"font": {"size": FONT}, "standoff": 5}, "tickfont": {"size": FONT}, "ticklen": 3}
+        axis |= {"linewidth": 0.7, "tickwidth": 0.7, "gridwidth": 0.7, "zerolinewidth": 0.8}
+        axis |= {"exponentformat": "e"} if "exponentformat" in axis else {}
+    return found
+
+
+def _thinner(trace: Spec) -> Spec:
+    """A copy with thinner lines and smaller markers."""
+    trace = dict(trace)
+    for part, name in (("line", "width"), ("marker", "size"), ("error_x", "thickness"), ("error_y", "thickness")):
+        if (value := trace.get(part, {}).get(name)) is not None:
+            smaller = [each * _THINNER for each in value] if isinstance(value, list | tuple) else value * _THINNER
+            trace[part] = trace[part] | {name: smaller}
+    return trace
+
+
+def _broken(text: str, width: float, bold: bool = False) -> str:
+    """Plotly's text with further line breaks. A line stays bold if it is within ``<b>``."""
+    found = []
+    for line in text.split("<br>"):
+        bold = bold or line.startswith("<b>")
+        lines = map(as_plotly_text, wrapped(_plain(line), width, FONT, bold))
+        found += [f"<b>{each}</b>" if bold else each for each in lines]
+        bold = bold and "</b>" not in line
+    return "<br>".join(found)
+
+
+def _plain(line: str) -> str:
+    return unescape(_TAG.sub("", line))
+
+
+def _width(text: str) -> float:
+    return max(text_width(_plain(line), FONT, "<b>" in text) for line in text.split("<br>"))
+
+
+def _lines(text: str) -> int:
+    return text.count("<br>") + 1 if text else 0
+
+
+def _title(axis: Spec) -> str:
+    return str(axis.get("title", {}).get("text") or "")
+
+
+def _key(axis: str) -> str:
+    """``xaxis2`` for ``x2``."""
+    return f"{axis[0]}axis{axis[1:]}"
+
+
+def _is_entry(trace: Spec) -> bool:
+    """Whether this trace is from `add_legend`. All others are hidden from the legend."""
+    return bool(trace.get("showlegend", True))

@@ -1,0 +1,82 @@
+"""The figure `result`: every run, the numbers of `minrl compare`, and its place as the first figure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import plotly.graph_objects as go
+import pytest
+
+from minrl.analysis.figures import SUMMARIES
+from minrl.analysis.figures.canvas import text_width, wrapped
+from minrl.analysis.figures.result import result
+from minrl.api.study import Study
+from minrl.core.errors import ConfigError
+from tests.analysis.conftest import SCORE, Planted
+from tests.analysis.single import imported
+
+TWO = {"grpo": {}, "raftpp": {SCORE: 0.05}}
+
+
+def numbers(figure: go.Figure) -> list[str]:
+    return [text for trace in figure.select_traces({"name": "numbers"}) for text in trace.text]
+
+
+def test_every_run_is_a_dot_in_the_row_of_its_variant(planted: Planted) -> None:
+    drawing = result(planted(TWO, seeds=range(10), stopped={("grpo", 4): 12}))
+    [dots], axis = drawing.figure.select_traces({"name": "runs"}), drawing.figure.layout.yaxis
+    assert list(dots.x) == drawing.data["value"].tolist()
+    rows = [min((0, 1), key=lambda row: abs(axis.tickvals[row] - y)) for y in dots.y]
+    assert rows == [0] * 10 + [1] * 10
+    assert axis.ticktext[0] == "RAFT++"
+    assert "1 diverged" in axis.ticktext[1]
+    assert [at for at, symbol in enumerate(dots.marker.symbol) if symbol != "circle"] == [14]
+    assert "grpo seed 4" in drawing.figure.layout.meta["caption"]
+
+
+def test_the_baseline_can_be_chosen(planted: Planted) -> None:
+    study = Study([planted(TWO, seeds=range(4))])
+    found = study.compare("grpo", "raftpp")
+    expected = f"{found.effect:+.3f}* ({found.low:.3f} to {found.high:.3f})".replace("-", "\N{MINUS SIGN}")
+    figure = study.figure("result", against="raftpp")
+    assert isinstance(figure, go.Figure)
+    assert numbers(figure)[-2:] == ["baseline", expected]
+    with pytest.raises(ConfigError, match="learning_curves"):
+        study.figure("learning_curves", against="raftpp")
+
+
+def test_it_is_the_first_figure_and_scores_remain(tmp_path: Path) -> None:
+    runs = imported({"grpo": {"a": 30.0, "b": 50.0}, "ours": {"a": 28.0, "b": 60.0}}, benchmarks={"A": "a", "B": "b"})
+    [written] = Study([runs]).save_figures(tmp_path)
+    assert written["figures"] == ["result", "scores"]
+    index = (tmp_path / "index.html").read_text()
+    assert index.index("result.html") < index.index("scores.html")
+
+
+def test_names_stay_text_and_long_ones_stay_different() -> None:
+    long = "a_very_long_name_" * 6 + "{}" + "_that_goes_on" * 6
+    names = ["<b>50%{x}</b>", long.format(1), long.format(2)]
+    figure = result(imported({name: {"accuracy": 0.5} for name in names})).figure
+    assert len({*figure.layout.yaxis.ticktext}) == 3
+    assert "&lt;b&gt;50&#37;{x}&lt;/b&gt;" in figure.layout.yaxis.ticktext
+    assert figure.layout.margin.l < figure.layout.width / 3
+
+
+@pytest.mark.parametrize("values", [(0.0, 0.0), (0.5, 0.5), (1e-7, 3e-7), (-2.0, 1e9), (0.40441, 0.40442)])
+def test_the_axis_has_different_ticks_for_any_values(values: tuple[float, float]) -> None:
+    axis = result(imported({"a": {"loss": values[0]}, "b": {"loss": values[1]}})).figure.layout.xaxis
+    assert axis.range[0] < min(values) <= max(values) < axis.range[1]
+    assert len({*axis.ticktext}) == len(axis.ticktext) >= 2
+
+
+def test_there_is_none_before_a_run_has_finished(planted: Planted) -> None:
+    runs = planted(TWO, seeds=[0])
+    assert SUMMARIES["result"](replace(runs, runs=runs.runs.assign(state="running"))) is None
+
+
+def test_wrapped_text_loses_no_letter() -> None:
+    text = "Qwen2.5_Math/7B with " + "W" * 40
+    lines = wrapped(text, 100, 10)
+    assert "".join(lines).replace(" ", "") == text.replace(" ", "")
+    assert max(text_width(line, 10) for line in lines) <= 100
