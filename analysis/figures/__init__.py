@@ -87,9 +87,12 @@ def figures_against(variant: str | None) -> Mapping[str, Figure]:
 
 def all_figures(against: str | None = None) -> dict[str, Figure | Summary]:
     """`FIGURES` and `SUMMARIES` in the order in which they are shown. `against` is as in `figures_against`."""
-    first = Summary(partial(result, against=against), no_result)
-    found: dict[str, Figure | Summary] = {"result": first, **figures_against(against), **SUMMARIES}
-    return found | {"result": first, "scores": Summary(partial(scores, against=against), no_scores)}
+    summaries = {
+        name: Summary(partial(each.draw, against=against), each.needs) if name in WITH_BASELINE else each
+        for name, each in SUMMARIES.items()
+    }
+    found: dict[str, Figure | Summary] = {**figures_against(against), **summaries}
+    return dict(sorted(found.items(), key=lambda each: each[0] != "result"))
 
 
 def suits(name: str, runs: Runs) -> bool:

@@ -13,7 +13,6 @@ from unicodedata import east_asian_width
 
 import pandas as pd
 import plotly.graph_objects as go
-from plotly.subplots import make_subplots
 
 from minrl.analysis.figures.style import FAINT_INK, FONT, GRID, INK, Look
 from minrl.core.escapes import as_plotly_text
@@ -104,6 +103,8 @@ def sheet(
     shared_x: if false, each panel has its own x axis.
     grid: passed to plotly's make_subplots.
     """
+    from plotly.subplots import make_subplots  # slow to import
+
     rows = math.ceil(len(titles) / columns)
     letters = int((WIDTH - left - right - _RIGHT) / columns / (_BOLD * (14 if columns < 4 else 12.5)))
     whole = [*titles]

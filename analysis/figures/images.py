@@ -6,7 +6,6 @@ takes longer than drawing it, and it shrinks a PDF to make space for margins.
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import os
 from collections.abc import Sequence
@@ -44,6 +43,8 @@ def browser() -> str | None:
 
 def render(images: Sequence[Image]) -> list[bytes]:
     """The content of each file. It runs an event loop, so a notebook must call it in another thread."""
+    import asyncio  # `minrl compare` imports this module, and seldom draws
+
     return asyncio.run(_render(images)) if images else []
 
 
@@ -77,6 +78,8 @@ async def _evaluate(tab: Any, script: str) -> Any:
 
 
 async def _send(tab: Any, command: str, **params: object) -> Any:
+    import asyncio
+
     answer = await asyncio.wait_for(tab.send_command(command, params=params), TIMEOUT)
     if error := answer.get("error") or answer["result"].get("exceptionDetails"):
         raise RuntimeError(f"the browser could not draw a figure: {error}")

@@ -76,7 +76,7 @@ class Figure:
 class Summary:
     """Like `Figure`, for drawings of final results, which have no x."""
 
-    draw: Callable[[Runs], Drawing]
+    draw: Callable[..., Drawing]  # of runs; some also take a baseline
     needs: Callable[[Runs], str | None]
 
     def __call__(self, runs: Runs) -> Drawing | None:

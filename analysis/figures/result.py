@@ -39,6 +39,8 @@ SCREEN = Medium(WIDTH, font=14)
 COLOURS = {"above": BLUE, "below": VERMILLION, "": GREY}
 SYMBOLS = {"complete": "circle", "collapsed": "triangle-down", "failed": "x", "unused": "circle-open"}
 _ROW_COLUMNS = ["mean", "effect", "low", "high", "p"]
+COLUMNS = ["key", "endpoint", "variant", "run_id", "seed", "value", "kind", "against", *_ROW_COLUMNS]
+COLUMNS += ["significant", "runs"]
 # Lengths in units of the font size.
 _TICKS, _GAP = 2.6, 0.8  # space below a panel, and between its parts
 _NARROWEST = 9  # a panel with its numbers
@@ -178,7 +180,7 @@ class _Sheet:
         heading = f"minus {self.found.against_name}"
         if self.is_wide:
             heading += " (95%\N{NO-BREAK SPACE}interval)" * any(row.p is not None for row in panel.rows)
-            cells = [[f"{_starred(row)} {row.interval}"] for row in panel.rows]
+            cells = [[f"{_starred(row)} {row.interval}".strip()] for row in panel.rows]
         else:
             cells = [
                 [f"{_starred(row)} {row.margin}"] if row.margin else [*filter(None, (_starred(row), row.interval))]
@@ -294,7 +296,8 @@ def _scale(panel: Panel, width: float, font: float) -> Spec:
     for step in (power * each for each in (1, 2, 5, 10, 20, 50, 100)):
         ticks = [step * at for at in range(math.ceil(low / step), math.floor(high / step) + 1)]
         decimals = max(0, -math.floor(math.log10(step) + 1e-9))
-        form = f".{decimals}f" if decimals <= 5 and max(-low, high) < 1e7 else ".4g"
+        digits = math.ceil(math.log10(max(-low, high, step) / step))
+        form = f".{decimals}f" if 1e-3 <= max(-low, high) < 1e7 else f".{digits}e"
         texts = [f"{tick:{form}}".replace("-", "\N{MINUS SIGN}") for tick in ticks]
         needed = max((text_width(text, font) for text in texts), default=0) + max(0.7 * font, width / 20)
         if needed <= width * step / (high - low):
@@ -324,8 +327,8 @@ def _table(found: Result) -> pd.DataFrame:
     for panel in found.panels:
         for row in panel.rows:
             dots = [{"run_id": dot.run_id, "seed": dot.seed, "value": dot.value, "kind": dot.kind} for dot in row.dots]
-            shared = {"endpoint": panel.title, "variant": row.label, "against": found.against if row.difference else ""}
+            shared = {"key": panel.endpoint, "endpoint": panel.title, "variant": row.label}
+            shared |= {"against": found.against if row.difference else ""}
             shared |= {name: getattr(row, name) for name in _ROW_COLUMNS}
             records += [shared | {"significant": bool(row.side), "runs": row.mark} | dot for dot in dots or [{}]]
-    names = ["endpoint", "variant", "run_id", "seed", "value", "kind", "against", *_ROW_COLUMNS, "significant", "runs"]
-    return pd.DataFrame(records, columns=names).astype({"seed": "Int64"})
+    return pd.DataFrame(records, columns=COLUMNS).astype({"seed": "Int64"})

@@ -53,7 +53,8 @@ def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_pat
     texts = [
         " ".join(capsys.readouterr().out.split()),
         str([*summary["findings"], *summary["mind"], *summary["answer"].values(), *summary["beside"].values()]),
-        str([[*each.figure.layout.meta.values()] for each in drawings]),
+        str([*drawings[0].figure.layout.meta.values()]),
+        str([[*each.figure.layout.meta.values()] for each in drawings[1:]]),
     ]
     for text in texts:
         assert "+5.00" in text
@@ -66,8 +67,9 @@ def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_pat
 
 def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path, capsys) -> None:
     drawn = {each.name: set(each.data["key"]) for each in draw_all(curves(), XAxis.step)[0]}
+    assert drawn.pop("result") == {"eval_acc"}
     assert drawn == {"differences": {"eval_acc", "kl_div"}, "learning_curves": {"eval_acc", "kl_div", "aux_loss"}}
-    assert [each.name for each in draw_all(final(), XAxis.step)[0]] == ["scores"]
+    assert [each.name for each in draw_all(final(), XAxis.step)[0]] == ["result", "scores"]
     print_two(Comparisons([curves()]), "ours", "Baseline", tmp_path, png=False, markdown=False)
     assert (tmp_path / "differences.html").is_file()
     assert "+1.00e-06" in capsys.readouterr().out
@@ -83,7 +85,7 @@ def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path
         late_report(runs)[0],
         *answer(shown(runs, tmp_path, monkeypatch), "summary", {})["mind"][:1],
     ]
-    assert [text.count("to step 77") for text in texts] == [1] * 5
+    assert [text.count("to step 77") for text in texts] == [1] * 6
 
 
 @pytest.mark.parametrize(

@@ -72,6 +72,7 @@ def test_every_figure_lands_in_the_sweeps_folder_and_one_page_shows_them(store: 
     assert done.returncode == 0, done.stderr
     folder = store.runs_dir / "pair" / "figures"
     names = (
+        "result",
         "differences",
         "learning_curves",
         "ablation",
@@ -89,7 +90,7 @@ def test_every_figure_lands_in_the_sweeps_folder_and_one_page_shows_them(store: 
     assert {*files} < {path.name for path in folder.iterdir()}
     lines = done.stdout.splitlines()
     assert "RAFT++ (-0.100) is below GRPO" in lines[0], "what the first figure shows, in a line"
-    assert lines[1:3] == ["11 figures, each as page, numbers; 2 tables", f"look at {folder / 'index.html'}"]
+    assert lines[1:3] == ["12 figures, each as page, numbers; 2 tables", f"look at {folder / 'index.html'}"]
     assert "no pass_at_k: no run has logged val/*/pass_at_*" in lines
     page = (folder / "index.html").read_text()
     assert [name for name in names if f'src="{name}.html"' not in page] == []
