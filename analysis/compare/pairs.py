@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import Any, Protocol
 
 import numpy as np
+import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out
@@ -35,7 +36,7 @@ from minrl.analysis.runs.frames import means
 from minrl.analysis.runs.names import Names, kinds_of
 from minrl.analysis.runs.replicates import BASE_SEED as BASE
 from minrl.analysis.runs.slices import would_be_at
-from minrl.analysis.runs.untrained import is_untrained, with_untrained
+from minrl.analysis.runs.untrained import with_untrained
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
 from minrl.core.errors import ConfigError, nearest
@@ -109,7 +110,7 @@ class Pairing:
         self._checked: set[tuple[str, ...]] = set()
         names = ["variant", "point", "state", "sweep", *self._key(), *catalogue.reference, *catalogue.settings]
         self._all = table[[name for name in dict.fromkeys(names) if name in table]]
-        self.table = _ended(self._all)
+        self.table, self._has_ended = _ended(self._all), self._all["state"].isin(keys.ENDED).to_numpy()
         self._rows = self._all.groupby("variant", sort=False).indices  # by variant
         self._known = {*self._rows, *(trial["variant"] for trial in pool.missing)}
         self._states: dict[str, list[str]] = {}  # of the runs that have ended, by variant
@@ -210,6 +211,11 @@ class Pairing:
         ends = {role: self._states.get(self.catalogue.roles[role], []) for role in roles}
         return {role: (states.count(state), len(states)) for role, states in ends.items()}
 
+    @cached_property
+    def sweeps(self) -> tuple[str, ...]:
+        """The sweeps of the runs that have ended."""
+        return tuple(dict.fromkeys(self.table["sweep"].astype(str)))
+
     def kinds(self, roles: Collection[str]) -> tuple[Names, ...]:
         """The models and tasks of these roles' runs."""
         return tuple(kinds_of(self._pool, {self.catalogue.roles[role] for role in roles} & self._known))
@@ -255,16 +261,23 @@ class Pairing:
 
         For other settings it takes only the runs at the reference value, if every variant has finished runs there.
         """
-        of_variants = [self._rows[label] for label in set(labels) if label in self._rows]
-        chosen, held = self._all.iloc[np.sort(np.concatenate(of_variants)) if of_variants else []], dict(at)
+        variants, chosen, held = self._all["variant"].to_numpy(), np.zeros(len(self._all), dtype=bool), dict(at)
+        for label in self._rows.keys() & labels:
+            chosen[self._rows[label]] = True
         for key, value in at.items():
-            chosen = chosen[means(chosen[key], value)] if key in chosen else chosen.iloc[:0]
+            chosen &= self._having(key, value)
         for key, value in self.catalogue.reference.items():
-            if key in chosen and key not in at:
-                at_reference = chosen[means(chosen[key], value)]
-                if set(_ended(at_reference)["variant"]) == set(_ended(chosen)["variant"]):
+            if key in self._all and key not in at:
+                at_reference = chosen & self._having(key, value)
+                if set(variants[at_reference & self._has_ended]) == set(variants[chosen & self._has_ended]):
                     chosen, held[key] = at_reference, value
-        return chosen, held
+        return self._all[chosen], held
+
+    def _having(self, key: str, value: Any) -> npt.NDArray[np.bool_]:
+        """Which runs have this value of a setting."""
+        if key not in self._all:
+            return np.zeros(len(self._all), dtype=bool)
+        return self._pool.cached((means, key, repr(value)), lambda: means(self._all[key], value).to_numpy(dtype=bool))
 
     def _gaps(self, labels: Collection[str], held: Mapping[str, Any], cells: Grid, several: bool) -> list[Account]:
         """The planned trials of these variants that have no run, and the other places in `cells` without one."""
@@ -303,14 +316,15 @@ class Pairing:
 
     def _check(self, chosen: pd.DataFrame, may_differ: tuple[str, ...]) -> None:
         """Raises `ConfigError` if settings differ within a variant, or between two variants and not in `may_differ`."""
-        chosen = chosen[~is_untrained(chosen.index)]  # the untrained model has none of these settings
+        # The untrained model has none of these settings.
+        trained = {run: name for run, name in chosen["variant"].to_dict().items() if not str(run).endswith(MARK)}
         if is_imported(self._pool):  # settings of another trainer, which the import has already checked
             may_differ = ("*",)
-        variants = sorted(set(chosen["variant"]))
+        variants = sorted(set(trained.values()))
         groups = {variant: ([variant], self.axes) for variant in variants}
         groups[" and ".join(variants)] = (variants, (*self.axes, *may_differ))
         for members, allowed in groups.values():
-            of_group = chosen[chosen["variant"].isin(members)].index
+            of_group = [run for run, variant in trained.items() if variant in members]
             asked = (*of_group, *allowed)
             if asked not in self._checked:  # many claims use the same runs
                 table = self._varying.loc[of_group].reset_index()
@@ -330,7 +344,8 @@ def _by_run_id(runs: pd.DataFrame) -> pd.DataFrame:
 
 
 def _ended(table: pd.DataFrame) -> pd.DataFrame:
-    return table[table["state"].isin(keys.ENDED)]
+    has_ended = table["state"].isin(keys.ENDED).to_numpy()
+    return table if has_ended.all() else table[has_ended]
 
 
 def has_value(comparison: Comparison) -> bool:

@@ -105,10 +105,10 @@ def judge(
     verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(pairing, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and pairing.subtraction.has_logged(budget):
-            others = verdicts_of(pairing, catalogue.at_budget(budget))
+            others = verdicts_of(pairing, catalogue.at_budget(budget), plans=False)
             verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
     for axis, values in averaged_axes(pooled).items() if by_value else ():
-        found = [(value, verdicts_of(pairing, at_value(catalogue, axis, value))) for value in values]
+        found = [(value, verdicts_of(pairing, at_value(catalogue, axis, value), plans=False)) for value in values]
         verdicts = [
             with_values(each, axis, [(value, others[row]) for value, others in found])
             for row, each in enumerate(verdicts)
@@ -123,9 +123,14 @@ def judge(
 
 
 def _judge(
-    pairing: Pairing, catalogue: Catalogue, advice: Advice, measured: Measuring, families: Mapping[str, int]
+    pairing: Pairing,
+    catalogue: Catalogue,
+    advice: Advice,
+    measured: Measuring,
+    families: Mapping[str, int],
+    plans: bool = True,
 ) -> list[ClaimVerdict]:
-    """families: the number of claims in each question."""
+    """families: the number of claims in each question. plans: whether to calculate the units that claims need."""
     found: dict[int, ClaimVerdict] = {}
     for question, claims in catalogue.by_question.items():
         findings = {claim.id: [_finding(test, claim, pairing, measured) for test in claim.tests] for claim in claims}
@@ -137,7 +142,10 @@ def _judge(
         for claim in claims:
             judged = (decision, tested.index(claim)) if decision and claim in tested else None
             beside = tuple(_finding(test, claim, pairing, measured) for test in claim.beside)
-            found[claim.id] = _verdict(claim, findings[claim.id], beside, pairing, judged, advice, families[question])
+            verdict = _verdict(claim, findings[claim.id], beside, pairing, judged, advice, families[question])
+            if plans and verdict.status is ClaimStatus.undecided and verdict.doubt is None:
+                verdict = replace(verdict, needed=units_to_decide(verdict.findings, verdict.level))
+            found[claim.id] = verdict
     return [found[claim.id] for claim in catalogue.claims]
 
 
@@ -152,13 +160,12 @@ def _verdict(
 ) -> ClaimVerdict:
     """judged: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
     pairs = [finding.pairs for finding in findings]
-    status, p, p_opposite, level, needed, doubt = ClaimStatus.not_tested, math.nan, math.nan, math.nan, None, None
+    status, p, p_opposite, level, doubt = ClaimStatus.not_tested, math.nan, math.nan, math.nan, None
     if judged is not None:
         decision, row = judged
         status, p = decision.status(row), as_float(decision.p[row])
         level = as_float(decision.level[row])
         doubt = _doubt(findings, status, family)
-        needed = units_to_decide(findings, level) if status is ClaimStatus.undecided and doubt is None else None
         p_opposite = _opposite(findings, level)
     verdict = ClaimVerdict(
         claim=claim,
@@ -166,10 +173,10 @@ def _verdict(
         findings=tuple(findings),
         beside=beside,
         p=p,
-        needed=needed,
+        needed=None,
         diverged=pairing.ended(claim.roles, "diverged"),
         stopped=pairing.ended(claim.roles, "stopped"),
-        sweeps=tuple(dict.fromkeys(pairing.table["sweep"].astype(str))),
+        sweeps=pairing.sweeps,
         kinds=pairing.kinds(claim.roles),
         to_run=advice.runs_for(claim, pairs),
         more_seeds=None,

@@ -51,6 +51,7 @@ class Budget:
         if self._spent.empty:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._curves: dict[str, dict[str, Curve]] = {}
+        self._splines: dict[tuple[str, str], Callable[[Array], Array]] = {}
         self._stopped = {*histories.stopped.index[histories.stopped.to_numpy(dtype=bool)]}
 
     def difference(self, endpoint: Endpoint, of: Units, against: Units) -> Array:
@@ -80,11 +81,9 @@ class Budget:
             span, curves = self._span(endpoint, runs, window), [self._curve(endpoint, run) for run in runs]
             if span is None or any(run.endswith(MARK) or run in self._stopped for run in runs):
                 continue  # a constant value needs no interpolation
-            cost, values = max(curves, key=lambda curve: curve[0][-1])
+            longest, (cost, _) = max(zip(runs, curves, strict=True), key=lambda each: each[1][0][-1])
             if len(cost) > 2 and (np.diff(cost) > 0).all() and ((cost > span[0]) & (cost < span[1])).sum() < _DENSE:
-                from scipy.interpolate import CubicSpline  # only here, because importing it takes half a second
-
-                smooth = CubicSpline(cost, values)
+                smooth = self._spline(endpoint, longest)
                 found[unit] = _gap([(at, smooth(np.maximum(at, cost[0]))) for at, _ in curves], len(first), *span)
         return float(found.mean())
 
@@ -121,6 +120,14 @@ class Budget:
         if len(cost) and endpoint.is_share and self._histories.after_stop == "zero" and self._ended_early(run):
             return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
         return cost, values
+
+    def _spline(self, endpoint: Endpoint, run: str) -> Callable[[Array], Array]:
+        """For a run that has not stopped early."""
+        from scipy.interpolate import CubicSpline  # only here, because importing it takes half a second
+
+        if (endpoint.key, run) not in self._splines:
+            self._splines[endpoint.key, run] = CubicSpline(*self._curve(endpoint, run))
+        return self._splines[endpoint.key, run]
 
     def _ended_early(self, run: str) -> bool:
         return not run.endswith(MARK) and bool(self._histories.ended_early[run])

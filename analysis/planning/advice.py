@@ -21,7 +21,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_custom, is_imported
 from minrl.analysis.runs.archive import BUILT_IN, ENDING
 from minrl.analysis.runs.completeness import RunState, completeness
-from minrl.analysis.runs.names import Names, kinds, told
+from minrl.analysis.runs.names import Names, kinds_of, told
 from minrl.analysis.runs.replicates import seed_range
 
 FIRST_SEEDS = 4  # added to runs that are too few for a test
@@ -121,7 +121,7 @@ class Advice:
 
     def variants(self, verdicts: Sequence[ClaimVerdict]) -> tuple[str, ...]:
         """The trained variants that these claims compare."""
-        trained = {str(label) for source in self._sources for label in source.runs["variant"].unique()}
+        trained = {label for source in self._sources for label in source.variants}
         return tuple(sorted(trained & {label for each in verdicts for label in self._labels(each.claim)}))
 
     def seconds(self, verdicts: Sequence[ClaimVerdict], whole: bool = False) -> float:
@@ -149,7 +149,7 @@ class Advice:
         None if no single command adds them: they come from several sweeps, or new base models are needed.
         """
         labels = self._labels(verdict.claim)
-        sources = [each for each in self._sources if labels & set(each.runs["variant"].astype(str))]
+        sources = [each for each in self._sources if labels.intersection(each.variants)]
         if len(sources) != 1 or verdict.needs_new_bases or is_imported(sources[0]) or sources[0].plan is None:
             return None
         return sources[0]
@@ -186,7 +186,7 @@ def _is_own(source: Runs) -> bool:
 
 
 def _variants(source: Runs) -> set[str]:
-    return set((source.plan or {}).get("variants", ())) | set(source.runs["variant"].astype(str))
+    return set((source.plan or {}).get("variants", ())) | set(source.variants)
 
 
 def _file(source: Runs) -> str:
@@ -225,5 +225,5 @@ def _command(source: Runs) -> str:
 
 
 def _of(source: Runs) -> str:
-    model = told(Names(model=each.model) for each in kinds(source.runs))
+    model = told(Names(model=each.model) for each in kinds_of(source))
     return f" (of {model})" if model else ""

@@ -104,7 +104,7 @@ class Runs:
 
     def check(self, variants: Collection[str]) -> None:
         """Raises `ConfigError` for a variant that the sweep does not have."""
-        known = self.cached("variants", lambda: sorted(set(self.runs["variant"])))
+        known = self.variants
         for variant in variants:
             if variant not in known:
                 near = nearest(variant, known, most=3)
@@ -140,6 +140,11 @@ class Runs:
     @cached_property
     def _run_ids(self) -> pd.Categorical:
         return pd.Categorical(self.metrics["run_id"])
+
+    @cached_property
+    def variants(self) -> tuple[str, ...]:
+        """The variants that have a run, sorted."""
+        return tuple(sorted(map(str, self.runs["variant"].unique())))
 
     @cached_property
     def logged(self) -> tuple[str, ...]:

@@ -116,7 +116,7 @@ def _tables(
             cells, text = cells + size.cells, text + size.text_bytes
             check_values(cells // POINT, path.stat().st_size // POINT)
             check_unpacked(text)
-            table = pq.read_table(pa.BufferReader(content))
+            table = pq.ParquetFile(pa.BufferReader(content)).read()  # `read_table` would import pyarrow.dataset
         yield table
 
 

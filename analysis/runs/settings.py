@@ -91,7 +91,8 @@ def _written_defaults() -> pd.Series[str]:
 
 def _alike(settings: pd.DataFrame) -> Iterator[tuple[str, list[tuple[str, str]]]]:
     """Each setting with groups of variants that agree in all others, and their values of this setting."""
-    varying = settings[settings.nunique(axis=1) > 1]
+    cells = settings.to_numpy(dtype=object)
+    varying = settings[(cells != cells[:, :1]).any(axis=1)]
     values = {str(variant): tuple(varying[variant]) for variant in varying}
     for place, key in enumerate(varying.index):
         groups: dict[tuple[str, ...], list[tuple[str, str]]] = {}

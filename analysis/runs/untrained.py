@@ -30,9 +30,9 @@ def with_untrained(runs: Runs, variants: Collection[str]) -> Runs:
     metrics that are not logged at step 0, such as those of training. If the sweep has its own variant with this name,
     nothing is added.
     """
-    table = runs.runs
-    if UNTRAINED not in variants or UNTRAINED in set(table["variant"]):
+    if UNTRAINED not in variants or UNTRAINED in runs.variants:
         return runs
+    table = runs.runs
     cell = ["seed", *(name for name in (BASE_SEED, *runs.axes) if name in table and name != "seed")]
     ended = table.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
     first = ended.drop_duplicates(cell)

@@ -1,4 +1,7 @@
-"""Composes a trial's configuration from presets and a list of Hydra overrides."""
+"""Composes a trial's configuration from presets and a list of Hydra overrides.
+
+Functions import OmegaConf and Hydra themselves, because commands on results import this module and rarely need them.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +11,6 @@ from dataclasses import fields, is_dataclass, replace
 from enum import Enum
 from functools import cache
 from typing import TYPE_CHECKING, Any, cast, get_type_hints
-
-from omegaconf import OmegaConf
-from omegaconf.errors import OmegaConfBaseException
 
 from minrl.core import former
 from minrl.core.encodings import encodable
@@ -57,6 +57,9 @@ def compose_on(own: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
 
     Raises `ConfigError` like `compose`.
     """
+    from omegaconf import OmegaConf
+    from omegaconf.errors import OmegaConfBaseException
+
     overrides = list(map(encodable, overrides))
     for override in overrides:
         _check_key(override)
@@ -106,6 +109,9 @@ def from_dict(content: Mapping[str, Any]) -> TrialConfig:
 
 
 def _merged(content: dict[str, Any]) -> TrialConfig:
+    from omegaconf import OmegaConf
+    from omegaconf.errors import OmegaConfBaseException
+
     try:
         config = cast(TrialConfig, OmegaConf.to_object(OmegaConf.merge(_schema(), OmegaConf.create(content))))
     except OmegaConfBaseException as error:
@@ -140,6 +146,9 @@ def _plain(value: Any) -> Any:
 
 
 def _composed(overrides: Sequence[str]) -> DictConfig:
+    from omegaconf import OmegaConf
+    from omegaconf.errors import OmegaConfBaseException
+
     overrides = list(map(encodable, overrides))
     for override in overrides:
         _check_key(override)
@@ -179,6 +188,9 @@ def _validated(content: DictConfig) -> TrialConfig:
 
 
 def _typed(content: DictConfig) -> TrialConfig:
+    from omegaconf import OmegaConf
+    from omegaconf.errors import OmegaConfBaseException
+
     try:
         config = cast(TrialConfig, OmegaConf.to_object(content))
     except OmegaConfBaseException as error:
@@ -188,6 +200,8 @@ def _typed(content: DictConfig) -> TrialConfig:
 
 def _with_seed(content: DictConfig, config: TrialConfig, seed: int) -> TrialConfig:
     """`config`, made from `content`, with another seed. A base seed that follows the trial's seed changes too."""
+    from omegaconf import OmegaConf
+
     model = config.model
     if OmegaConf.is_interpolation(content.model, "base_seed"):  # a given model does not depend on the seed
         model = replace(model, base_seed=seed if is_trained_first(model) else ModelConfig.base_seed)
@@ -203,11 +217,15 @@ def _with_metrics_of_today(config: TrialConfig) -> TrialConfig:
 @cache
 def _schema() -> Any:
     """The schema to merge into. Do not change it."""
+    from omegaconf import OmegaConf
+
     return OmegaConf.structured(TrialConfig)
 
 
 def _apply(content: Any, text: str) -> None:
     """Applies one override to `content`, like Hydra."""
+    from omegaconf import OmegaConf
+
     override = _parsed(text)
     if not override.is_delete():
         value = override.value()

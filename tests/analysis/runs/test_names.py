@@ -35,7 +35,8 @@ def test_the_shipped_runs_of_a_real_model_say_what_they_are() -> None:
     assert set(runs.metrics.groupby("run_id")["step"].max()) == {30}
 
 
-def test_a_recorded_number_reaches_captions_and_comes_back_from_an_archive(store: Store, tmp_path: Path) -> None:
+def test_a_recorded_number_reaches_captions_and_comes_back_from_an_archive(empty_store: Store, tmp_path: Path) -> None:
+    store = empty_store
     store.trial("counted", "grpo", 0, {"reward/accuracy": {1: 0.5}}, **{keys.TAG_HELDOUT: "40"})
     runs = load(store.uri, "counted")
     runs = replace(runs, runs=runs.runs.assign(task="parity:Parity", model="qwen"))
