@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Callable, Collection, Hashable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -125,6 +125,10 @@ class Runs:
     @cached_property
     def _cache(self) -> dict[Hashable, Any]:
         return {}
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Copies and pickles have no cached results."""
+        return {each.name: getattr(self, each.name) for each in fields(self)}
 
     def values_of(self, key: str) -> tuple[npt.NDArray[np.intp], npt.NDArray[np.int64], npt.NDArray[np.float64]]:
         """The values of one metric as three arrays: the index of the run in `logged_runs`, the step, and the value."""

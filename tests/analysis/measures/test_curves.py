@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import pandas as pd
 import pytest
 
-from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.curves import curves, run_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core import keys
@@ -39,6 +39,12 @@ def test_a_seed_that_ended_early_leaves_the_mean_to_the_others_and_the_count_say
 def test_the_running_mean_is_centred_and_shorter_at_the_ends() -> None:
     drawn = curves(runs_of({0: {"a": {1: 3.0, 2: 6.0, 3: 0.0, 4: 3.0}}}), "a", window=3)
     assert drawn["mean"].tolist() == pytest.approx([4.5, 3.0, 3.0, 1.5])
+
+
+def test_each_run_is_smoothed_over_its_own_values() -> None:
+    runs = runs_of({0: {"a": {1: 1e30, 2: 0.1, 3: 1e30, 4: 1e30}}, 1: {"a": {1: 3.0, 3: 6.0, 4: 0.0}}})
+    single = run_curves(runs, "a", window=3)
+    assert single.loc[single["run_id"] == "run1", ["x", "value"]].values.tolist() == [[1, 4.5], [3, 3], [4, 3]]
 
 
 def test_the_running_mean_is_taken_before_the_band() -> None:

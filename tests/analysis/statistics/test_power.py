@@ -41,6 +41,12 @@ def test_the_smallest_number_is_found_wherever_it_lies(first: int) -> None:
     assert units_needed(lambda n: 0.8 if n >= first else 0.79) == first
 
 
+@pytest.mark.parametrize("near", [2, 3, 50, 99, 100, 101, 10_000])
+def test_the_start_of_the_search_does_not_change_its_result(near: int) -> None:
+    for first in (2, 3, 100, 10_000, None):
+        assert units_needed(lambda n, first=first: float(n >= (first or 10_001)), near=near) == first
+
+
 def test_more_than_ten_thousand_units_are_no_advice() -> None:
     assert units_needed(lambda n: float(n > 10_000)) is None
 
