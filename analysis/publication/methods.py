@@ -74,6 +74,10 @@ def _subject(results: Results, table: pd.DataFrame) -> str:
     return "Each run" if is_all else f"Each run of {_named(results, table['variant'])}"
 
 
+def _each(results: Results) -> str:
+    return "each variant" if results.untrained is None else "each trained variant"
+
+
 def _values(table: pd.DataFrame, key: str) -> str:
     """The distinct values of a setting: ``4``, or ``4 or 8``; "" unless every run has recorded one."""
     if key not in table or table.empty or table[key].isna().any():
@@ -107,12 +111,14 @@ def _described(table: pd.DataFrame, name: str) -> str:
 def _seeds(results: Results) -> Iterator[str]:
     runs, table = results.comparisons.runs, _trained(results)
     made_up, groups = without_seed(runs), dict[str, list[str]]()
+    if made_up and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
+        made_up = {*table.index}
     for variant, own in table.groupby("variant", sort=False):
         seeds = {*map(int, own["seed"])}
         named = "" if made_up & {*own.index} else f" (seed{'s' * (len(seeds) > 1)} {seed_range(seeds)})"
         groups.setdefault(plural(len(own), "run") + named, []).append(str(variant))
     if len(groups) == 1 and len(next(iter(groups.values()))) == len({*results.names} - {results.untrained}):
-        yield f"Each {'trained ' * (results.untrained is not None)}variant has {next(iter(groups))}."
+        yield f"{_each(results).capitalize()} has {next(iter(groups))}."
     else:
         counts = [f"{count} of {'each of ' * (len(of) > 1)}{_named(results, of)}" for count, of in groups.items()]
         yield f"The study has {'; '.join(counts)}."
@@ -134,7 +140,8 @@ def _budget(results: Results) -> Iterator[str]:
         batch = (
             f", with {prompts} prompts per step and {responses} responses per prompt" if prompts and responses else ""
         )
-        yield f"{_subject(results, own)} had a budget of {steps} training steps{batch}."
+        varies = ", depending on its settings" * (" or " in steps + batch)
+        yield f"{_subject(results, own)} had a budget of {steps} training steps{batch}{varies}."
         if "algorithm.rejected" in own and len(dynamic := own[own["algorithm.rejected"] == "resample"]):
             yield f"Dynamic sampling adds further prompts for {_named(results, dynamic['variant'])}."
         yield from _tokens(comparisons.runs, own)
@@ -247,7 +254,7 @@ def _tuning(results: Results) -> Iterator[str]:
         is_all = {*own["variant"]} == {*_trained(results)["variant"]}
         grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in over.items())
         on = f", on separate runs with seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}" if seeds else ""
-        yield f"For {'each variant' if is_all else _named(results, own['variant'])}, we tuned {grid}{on}."
+        yield f"For {_each(results) if is_all else _named(results, own['variant'])}, we tuned {grid}{on}."
         for key in (key for key in over if key in own):
             by_value: dict[str, list[str]] = {}
             for variant, part in own.groupby("variant", sort=False):

@@ -138,6 +138,8 @@ def _cell(results: Results, variant: str, column: Column, digits: _Digits, footn
     level = digits(results.comparisons.level(variant, column.endpoint))
     spread = digits(float(results.values(variant, column).std())) if level else ""
     ranked = _ranked(column, variant)
+    if ranked is None and results.comparisons.budget is not XAxis.step:  # each pair of runs has its own level
+        return Cell(difference="baseline")
     if ranked is None or not ranked.difference.n:
         return Cell(level, spread)
     found = ranked.difference

@@ -155,6 +155,7 @@ def test_another_budget_has_differences_without_levels(planted) -> None:
         "4",
         f"{100 * expected.effect:+.1f} ± {50 * (expected.high - expected.low):.1f}*",
     ]
+    assert found.rows[1][:3] == ["old", "4", "baseline"]
     assert "at equal generated tokens" in found.text
     assert "at equal generated tokens" in study.publication("old", budget="generated_tokens").methods()
 
