@@ -11,6 +11,7 @@ from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.publication.markup import for_github, for_latex, with_definitions
 from minrl.analysis.publication.table import DASH, Cell, Row, Table
 from minrl.core.text_table import BREAK, Styled, TextTable
+from minrl.core.text_table import Cell as TextCell
 
 MOST_COLUMNS = 8  # of numbers; further ones continue below
 _NARROW = 2  # columns of numbers that fit into one column of a two-column page
@@ -20,7 +21,7 @@ _HEADING, _NAME = 14, 18  # characters in a line
 def as_markdown(table: Table) -> str:
     """The table, and its caption below it."""
     head = [_text(each) for each in ("Variant", table.counted, *table.headings)]
-    rows = [
+    rows: list[list[TextCell]] = [
         [Styled(for_github(row.name) + _raised(row.marks), "markdown"), row.count, *map(_markdown_cell, row.cells)]
         for row in table.rows
     ]

@@ -83,7 +83,7 @@ def _character(character: str) -> str:
     """The LaTeX for one character; "" if pdflatex has none without further packages."""
     if character in _KNOWN or character.isascii():
         return _KNOWN.get(character, character)
-    letter, *accents = unicodedata.normalize("NFD", character)
+    letter, *accents = list(unicodedata.normalize("NFD", character))
     is_latin = letter.isascii() and letter.isalpha() and len(accents) == 1 and accents[0] in _ACCENTS
     return f"\\{_ACCENTS[accents[0]]}{{{letter}}}" if is_latin else ""
 

@@ -190,7 +190,9 @@ def _endpoint(results: Results, column: Column) -> str:
     comparisons, measured = results.comparisons, results.comparisons.measured(column.endpoint)
     key = full_key(measured.key, comparisons.runs.logged)
     logged = [theirs for theirs, ours in comparisons.names.items() if ours == key != theirs]
-    return f"the {measured.words}" + (f" (logged as {listed(logged, 'or')})" if logged else "")
+    return f"the {'metric ' * (measured.words == key)}{measured.words}" + (
+        f" (logged as {listed(logged, 'or')})" if logged else ""
+    )
 
 
 def _benchmark(results: Results, name: str) -> str:

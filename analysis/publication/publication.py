@@ -21,6 +21,7 @@ from minrl.core.terminal import escape_controls
 
 log = logging.getLogger(__name__)
 
+_OTHER_ENGINES = "use XeLaTeX or LuaLaTeX with a font that has them"
 File = str | os.PathLike[str] | None
 
 
@@ -64,7 +65,7 @@ class Publication:
         for kind, path in files.items():
             write_file(kind, path, texts[kind])
             if path.suffix.lower() == ".tex" and UNICODE in texts[kind]:
-                log.warning("%s has letters that pdflatex prints as code points: use XeLaTeX or LuaLaTeX", path)
+                log.warning("%s has letters that pdflatex prints as code points: %s", path, _OTHER_ENGINES)
         return [*files.values()]
 
     def _text(self, kind: str, path: Path) -> str:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -94,13 +95,13 @@ Csv = Annotated[Path | None, _file("--csv", "Also write the table of all variant
 _STORE = "Store the runs of --of in a small file, for a later --against. It has the main result and --metric."
 SaveBaseline = Annotated[Path | None, _file("--save-baseline", _STORE, "FILE.json")]
 
-_published = partial(_file, panel="For a paper or a pull request")
-Table = Annotated[Path | None, _published("--table", "Write the table with its caption: .tex (booktabs) or .md.")]
+_for_readers = partial(_file, panel="For a paper or a pull request")
+Table = Annotated[Path | None, _for_readers("--table", "Write the table with its caption: .tex (booktabs) or .md.")]
 Methods = Annotated[
-    Path | None, _published("--methods", "Write a paragraph for the methods section: .tex, .md or .txt.")
+    Path | None, _for_readers("--methods", "Write a paragraph for the methods section: .tex, .md or .txt.")
 ]
 _SUMMARISE = "Write a short summary in Markdown, also of a gate. It is appended to $GITHUB_STEP_SUMMARY."
-Summary = Annotated[Path | None, _published("--summary", _SUMMARISE)]
+Summary = Annotated[Path | None, _for_readers("--summary", _SUMMARISE)]
 
 
 @with_reading_options
@@ -145,7 +146,9 @@ def compare_command(
     """
     from minrl.analysis.compare.beside import everyone
     from minrl.analysis.compare.contrast import is_described
+    from minrl.analysis.compare.record import of_table
     from minrl.analysis.opening import is_baseline_file, lasting_warnings
+    from minrl.analysis.publication.results import Results
     from minrl.analysis.runs.slices import read_values
     from minrl.api.study import Study
 
@@ -159,18 +162,16 @@ def compare_command(
     reading = replace(reading, metrics=tuple(metric or ()))
     sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, to_stderr=markdown or as_json)
     found, of, against = _read(sources, bool(metric or require), only_seeds, of, against, as_json)
-    study = Study(
-        found, sources.lines, [*sources.warnings, *lasting_warnings(found)], note=partial(typer.echo, err=as_json)
-    )
+    warnings = [*sources.warnings, *lasting_warnings(found)]
+    study = Study(found, sources.lines, warnings, note=partial(typer.echo, err=as_json))
     if save_baseline is not None:
         saved = study.save_baseline(save_baseline, of, metric or (), values, accept_differences, budget)
         typer.echo("\n".join(saved))
         return
     if require and against is not None:
         gate = study.require(require, of, against, values, accept_differences, budget, unpaired, expect_runs)
-        typer.echo(_as_json(gate.record) if as_json else gate)
-        if files:
-            _publish(gate, files, as_json)
+        with _published(gate, files, as_json):
+            typer.echo(_as_json(gate.record) if as_json else gate)
         raise typer.Exit(gate.exit_code)
     variants = None if against is None else [of, against] if of else everyone(found, against)
     comparisons, warnings = study.comparisons(variants, values, accept_differences, budget, unpaired)
@@ -178,20 +179,15 @@ def compare_command(
         print_switches(comparisons, markdown, metric)
         return
     against = against or _reference(comparisons)
-    if as_json:
-        from minrl.analysis.compare.record import of_table
-
-        typer.echo(_as_json(of_table(comparisons, against, metric, warnings)))
-    elif of is None or metric or not is_described(comparisons):
-        print_all(comparisons, against, markdown, metric, csv)
-    else:
-        folder = out or runs_dir / "compare" / sources.label / for_file_name(f"{of}-{against}")
-        print_two(comparisons, of, against, folder, png, markdown)
-    if files:
-        from minrl.analysis.publication.results import Results
-
-        results = Results(comparisons, against, metric or (), study.warnings, only_seeds, accept_differences)
-        _publish(results, files, markdown or as_json)
+    results = Results(comparisons, against, metric or (), study.warnings, only_seeds, accept_differences)
+    with _published(results, files, markdown or as_json):
+        if as_json:
+            typer.echo(_as_json(of_table(comparisons, against, metric, warnings)))
+        elif of is None or metric or not is_described(comparisons):
+            print_all(comparisons, against, markdown, metric, csv)
+        else:
+            folder = out or runs_dir / "compare" / sources.label / for_file_name(f"{of}-{against}")
+            print_two(comparisons, of, against, folder, png, markdown)
 
 
 def _read(
@@ -219,10 +215,15 @@ def _reference(comparisons: Comparisons) -> str:
     return reference(comparisons.runs)
 
 
-def _publish(result: Results | Gate, files: Mapping[str, Path], to_stderr: bool) -> None:
-    from minrl.analysis.publication.publication import Publication
+@contextmanager
+def _published(result: Results | Gate, files: Mapping[str, Path], to_stderr: bool) -> Iterator[None]:
+    """Writes the files before the block, which a closed pipe may end, and prints their paths after it."""
+    if files:
+        from minrl.analysis.publication.publication import Publication
 
-    for path in Publication(result).save(**files):
+        Publication(result).save(**files)
+    yield
+    for path in files.values():
         typer.echo(str(path), err=to_stderr)
 
 

@@ -7,6 +7,7 @@ import re
 
 import numpy as np
 import pytest
+import typer
 from scipy import stats
 
 from minrl.api.opening import open_study
@@ -36,6 +37,16 @@ def test_the_files_have_the_texts_of_python_and_leave_the_output_as_it_is(minrl,
     rows = Page(publication.summary()).rows
     assert rows[1:3] == [["old", "0.6100"], ["new", f"+0.0600 ± {(high - low) / 2:.4f} *"]]
     assert all(cell in done.stdout for row in rows for cell in row)
+
+
+def test_the_files_are_written_although_the_reader_of_the_output_has_gone(minrl, tmp_path, monkeypatch) -> None:
+    def closed(*_: object) -> None:
+        raise typer.Exit(1)
+
+    write(tmp_path, old=OLD, new=NEW)
+    monkeypatch.setattr("minrl.cli.compare.print_all", closed)
+    assert minrl("compare", "scores.csv", "--table", "table.md").returncode == 1
+    assert "new" in Page((tmp_path / "table.md").read_text()).cells
 
 
 def test_json_stays_the_only_output(minrl, tmp_path) -> None:
