@@ -17,7 +17,7 @@ SEED = "seed"
 ByUnit = tuple[Array, tuple[str, ...], tuple[int, ...]]  # a value for each unit, with its base model and seed
 
 
-class Units:
+class UnitRows:
     """Assigns the rows of a table to units, which are sorted by base model and seed. A row without them has no unit."""
 
     def __init__(self, index: pd.Index[Any]) -> None:
@@ -35,7 +35,7 @@ class Units:
         found = values[[row for rows in units.values() for row in rows]]
         if len(found) > len(units):
             numbers = np.repeat(np.arange(len(units)), [*map(len, units.values())])
-            found = pd.Series(found).groupby(numbers).mean().to_numpy()
+            found = np.asarray(pd.Series(found).groupby(numbers).mean(), dtype=np.float64)
         return found, tuple(str(base) for base, _ in units), tuple(int(seed) for _, seed in units)
 
 
@@ -48,13 +48,13 @@ class Grid:
         self.variants = {str(name): place for place, name in enumerate(table.columns)}
 
     @cached_property
-    def units(self) -> Units:
-        return Units(self.table.index)
+    def units(self) -> UnitRows:
+        return UnitRows(self.table.index)
 
     @cached_property
     def complete(self) -> Grid:
         """The rows in which every variant has a run."""
-        return self.only(pd.notna(self.ids).all(axis=1))
+        return self.only(np.asarray(pd.notna(self.ids).all(axis=1)))
 
     def only(self, rows: npt.NDArray[np.bool_]) -> Grid:
         return self if rows.all() else Grid(self.table[rows])

@@ -317,7 +317,7 @@ class Pairing:
     def _check(self, chosen: pd.DataFrame, may_differ: tuple[str, ...]) -> None:
         """Raises `ConfigError` if settings differ within a variant, or between two variants and not in `may_differ`."""
         # The untrained model has none of these settings.
-        trained = {run: name for run, name in chosen["variant"].to_dict().items() if not str(run).endswith(MARK)}
+        trained = {str(run): name for run, name in chosen["variant"].to_dict().items() if not str(run).endswith(MARK)}
         if is_imported(self._pool):  # settings of another trainer, which the import has already checked
             may_differ = ("*",)
         variants = sorted(set(trained.values()))

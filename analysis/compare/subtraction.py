@@ -12,8 +12,7 @@ import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.compare.estimator import Check, Doubt
-from minrl.analysis.compare.grid import ByUnit, Grid
-from minrl.analysis.compare.grid import Units as UnitsOfRows
+from minrl.analysis.compare.grid import ByUnit, Grid, UnitRows
 from minrl.analysis.compare.request import Comparison
 from minrl.analysis.measures.budget import AT_THE_END, Budget, Units
 from minrl.analysis.measures.conditions import conditions
@@ -174,7 +173,7 @@ class Subtraction:
 
 def by_unit(values: pd.Series[float]) -> ByUnit:
     """One difference for each base model and seed, the mean over the axes, with these base models and seeds."""
-    return UnitsOfRows(values.index).means(np.asarray(values, dtype=np.float64))
+    return UnitRows(values.index).means(np.asarray(values, dtype=np.float64))
 
 
 def _check(doubt: Doubt, units: ByUnit, above: bool, below: bool) -> Check:

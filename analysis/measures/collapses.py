@@ -113,7 +113,7 @@ class Collapses:
             yield run, Fall(_name(endpoint), each.peak, int(steps[each.at]), each.end, size, is_far)
 
     def _below(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
-        table = self._runs.runs.set_index("run_id")
+        table = self._runs.runs[["run_id", "point", "state"]].set_index("run_id")
         is_counted = table["state"].isin(keys.ENDED).to_numpy(dtype=bool) & ~is_untrained(table.index)
         values = self._values(replace(endpoint, words="")).reindex(table.index[is_counted]).dropna()
         scale, size = _scales(endpoint, list(values))

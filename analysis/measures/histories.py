@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Literal, NamedTuple
+from typing import Any, Literal
 
 import numpy as np
 import pandas as pd
@@ -18,15 +18,6 @@ NEARLY = 0.9  # an imported run with this share of the steps that it should have
 _COLUMNS = ["run_id", "trial_id", "point", "state", "finish_reason", "trainer.steps", "program.command"]
 
 
-class _Read(NamedTuple):
-    """What is known about each metric that has been read."""
-
-    curves: dict[tuple[str, bool], tuple[pd.DataFrame, pd.Series[float]]]
-    horizons: dict[str, pd.Series[int]]
-    compared_until: dict[str, pd.Series[int]]
-    finals: dict[str, bool]
-
-
 class Histories:
     """The curves of many runs. Values that are not finite count as not logged.
 
@@ -39,16 +30,20 @@ class Histories:
     """
 
     def __init__(self, runs: Runs, after_stop: AfterStop = "carry") -> None:
-        self.after_stop = after_stop
-        self.runs = runs
-        # The curves depend only on the runs, so all their histories share them.
-        self._read, self._horizons, self._compared_until, self._finals = runs.cached(
-            _Read, lambda: _Read({}, {}, {}, {})
-        )
-        table = runs.cached(Histories, lambda: runs.runs.filter(_COLUMNS).set_index("run_id"))
-        self.last = runs.last_steps.reindex(table.index)
+        self.after_stop, self.runs = after_stop, runs
+        # Everything else depends only on the runs, so all their histories share it.
+        vars(self).update(runs.cached(Histories, self._shared))
+
+    def _shared(self) -> dict[str, Any]:
+        """Sets and returns the attributes that depend only on the runs."""
+        table = self.runs.runs.filter(_COLUMNS).set_index("run_id")
+        self._read: dict[tuple[str, bool], tuple[pd.DataFrame, pd.Series[float]]] = {}
+        self.last = self.runs.last_steps.reindex(table.index)
         self.is_custom, self.is_imported = _trainers(table)
         self.length = self.horizon = self._lengths(table)
+        self._horizons: dict[str, pd.Series[int]] = {}
+        self._compared_until: dict[str, pd.Series[int]] = {}
+        self._finals: dict[str, bool] = {}
         self._is_uneven = False
         if self.is_imported.any():
             self._align(table)
@@ -58,6 +53,7 @@ class Histories:
         short = (self.last < self.horizon) & (table["state"] == "done").astype(bool)
         self.on_target = short & reason.notna() & ~reason.isin(["done"])
         self.stopped = self.ended_early | self.on_target | (short & self.is_custom)
+        return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
 
     def _lengths(self, table: pd.DataFrame) -> pd.Series[int]:
         """The last step of a complete run: the planned one, or else that of the longest run.

@@ -139,7 +139,8 @@ class Runs:
     @cached_property
     def logged_runs(self) -> pd.Index[Any]:
         """The run ids that `values_of` refers to."""
-        return pd.Index(self._run_ids.categories.tolist(), dtype="object", name="run_id")
+        found: pd.Index[Any] = pd.Index(self._run_ids.categories.tolist(), dtype="object", name="run_id")
+        return found
 
     @cached_property
     def _run_ids(self) -> pd.Categorical:

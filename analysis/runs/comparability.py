@@ -93,10 +93,11 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
         evaluated = table[table[_FINAL_K].notna()]
         columns = [name for name in columns if name not in _FINAL_SIZE or evaluated[name].nunique(dropna=False) > 1]
     text = settings_as_written(table[columns])
-    differing = text.nunique() > 1
+    cells = text.to_numpy()
+    differing = (cells != cells[:1]).sum(axis=1)
     if not differing.any():
         return None
-    first, other = text.iloc[0], text.ne(text.iloc[0]).sum(axis=1).to_numpy().argmax()
+    first, other = text.iloc[0], differing.argmax()
     second = text.iloc[other]
     found = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
     two = [table.iloc[0], table.iloc[other]]
@@ -112,7 +113,8 @@ def known_differences(found: list[Difference]) -> list[Difference]:
 
 def settings_as_written(settings: pd.DataFrame) -> pd.DataFrame:
     """The settings as text, written as in a sweep file, so that values with the same meaning are equal."""
-    return pd.DataFrame({name: _as_written(settings[name]) for name in settings}, index=settings.index)
+    columns = {name: _as_written(column) for name, column in settings.items()}
+    return pd.DataFrame(columns, index=settings.index, dtype=object)
 
 
 def _as_written(column: pd.Series[Any]) -> npt.NDArray[Any]:

@@ -43,7 +43,7 @@ def by_variant(runs: Runs) -> pd.DataFrame:
 def _by_variant(runs: Runs) -> pd.DataFrame:
     text = settings_as_written(runs.runs[[name for name in runs.runs if name not in NOT_CONFIGURATION]])
     places = runs.runs.groupby("variant", sort=False).indices
-    columns = [text[name].to_numpy() for name in text]
+    columns = text.to_numpy().T
     cells = {
         str(variant): [", ".join(sorted(set(column[there]), key=_order)) for column in columns]
         for variant, there in places.items()

@@ -108,6 +108,7 @@ class Study:
         (text), model, task (text: descriptions), heldout (number of held-out problems; NaN if unknown), seed (int),
         git_dirty (bool), started (time, UTC), and one for each configuration key with its dotted name
         (``algorithm.clip_ratio_high``), as a number, bool or text. A point is a variant at one value of each axis.
+        Copy the table before you change it.
         """
         return self._pooled.runs
 
@@ -117,6 +118,7 @@ class Study:
 
         Columns: run_id, variant, point, key (categories of text), one for each axis, seed, step (int), value (float, in
         the unit that `core.keys` gives for its key: shares, nats, tokens, seconds), timestamp (time, UTC).
+        Copy the table before you change it.
         """
         return self._pooled.metrics
 
