@@ -15,6 +15,7 @@ from minrl.core.text_table import Cell as TextCell
 
 MOST_COLUMNS = 8  # of numbers; further ones continue below
 _NARROW = 2  # columns of numbers that fit into one column of a two-column page
+_TALL = 20  # rows that fit a page; more get smaller type
 _HEADING, _NAME = 14, 18  # characters in a line
 
 
@@ -47,6 +48,8 @@ def _markdown_cell(cell: Cell) -> tuple[str | Styled, ...]:
 def as_latex(table: Table, label: str) -> str:
     """A float with the label ``tab:LABEL``. It shrinks only if it is wider than the text."""
     kind = "table" if len(table.headings) <= _NARROW else "table*"
+    parts = [*_parts(table)]
+    size = "footnotesize" if len(table.rows) * len(parts) <= _TALL else "scriptsize"
     footnotes = [f"{_superscript(letter)}{for_latex(text)}" for letter, text in table.footnotes.items()]
     lines = [
         r"% Needs \usepackage{booktabs,graphicx}",
@@ -54,8 +57,8 @@ def as_latex(table: Table, label: str) -> str:
         r"\centering",
         rf"\caption{{{' '.join([for_latex(table.caption), *footnotes])}}}",
         rf"\label{{tab:{re.sub('[^A-Za-z0-9_-]+', '-', label)}}}",
-        r"\smallskip\footnotesize\setlength{\tabcolsep}{5pt}",
-        "\n\\par\\medskip\n".join("\n".join(_tabular(part)) for part in _parts(table)),
+        rf"\smallskip\{size}\setlength{{\tabcolsep}}{{5pt}}",
+        "\n\\par\\medskip\n".join("\n".join(_tabular(part)) for part in parts),
         rf"\end{{{kind}}}",
     ]
     return with_definitions("\n".join(lines) + "\n")

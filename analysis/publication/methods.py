@@ -274,9 +274,12 @@ def _failures(results: Results) -> Iterator[str]:
         named = [
             replace(run, variant=names[run.variant], point=names[run.variant] + run.point.removeprefix(run.variant))
             for run in each.accounts
+            if each.n or run.unused != accounts.NO_PARTNER  # these count in the comparisons of other variants
         ]
         lines = (*accounts.notes(named), *accounts.remarks(each.notes))
         by_endpoint.setdefault(each.endpoint.removesuffix(each.budget.at_equal), []).extend(lines)
+    if alone := {each.of for each in found} - {each.of for each in found if each.n}:
+        yield f"We could not compare {_named(results, alone)} with the baseline."
     runs = [run for each in found for run in each.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."

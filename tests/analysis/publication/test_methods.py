@@ -78,6 +78,16 @@ def test_runs_that_failed_are_missing_or_have_no_partner_are_named(planted) -> N
     assert "leaves out none" not in text
 
 
+def test_a_variant_without_a_finished_run_does_not_leave_out_the_baseline(planted) -> None:
+    runs = planted({**TWO, "slow": {}}, range(3))
+    runs = replace(
+        runs, runs=runs.runs.assign(state=runs.runs["state"].mask(runs.runs["variant"] == "slow", "running"))
+    )
+    text = methods(runs)
+    assert not lacking(text, "could not compare slow", "Left out: slow seeds 0-2 (not finished).")
+    assert "old seeds" not in text
+
+
 def test_a_collapsed_run_is_named_with_its_effect() -> None:
     values = {"old": [0.5, 0.52, 0.49, 0.51, 0.5], "new": [0.6, 0.62, 0.1, 0.62, 0.59]}
     text = methods(imported({(name, n): {ACCURACY: it} for name, own in values.items() for n, it in enumerate(own)}))
