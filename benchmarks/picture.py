@@ -9,12 +9,12 @@ from pathlib import Path
 from statistics import median
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from benchmarks.page import NAMES, PEER, PHASES, Found, found_in
 from benchmarks.results import PROCESSOR, ratios, summary
 from minrl.analysis.figures.canvas import Drawing, sheet
 from minrl.analysis.figures.files import browser, write_drawings
+from minrl.analysis.figures.grid import Grid, bar, scatter
 from minrl.analysis.figures.style import BLUE, GREEN, GREY, INK, VERMILLION
 
 COLOURS = {"sampling": BLUE, "scoring": GREEN, "updating": VERMILLION, "verifying": GREY}
@@ -36,7 +36,7 @@ def draw(folder: Path, figures: Path) -> None:
         shutil.copy(picture, figures)
 
 
-def figure(found: Found) -> go.Figure:
+def figure(found: Found) -> Grid:
     titles = ["A step compared with TRL's", "Where the time goes"]
     drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.23, left=250)
     _ratios(drawn, found)
@@ -45,7 +45,7 @@ def figure(found: Found) -> go.Figure:
     return drawn
 
 
-def _ratios(drawn: go.Figure, found: Found) -> None:
+def _ratios(drawn: Grid, found: Found) -> None:
     names, middles, lows, highs = [], [], [], []
     for case, side in found.pairs("against_trl"):
         theirs, ours = (found.of("against_trl", case, each, PROCESSOR) for each in ("TRL", side))
@@ -60,14 +60,14 @@ def _ratios(drawn: go.Figure, found: Found) -> None:
     spread = {"type": "data", "symmetric": False, "array": highs, "arrayminus": lows, "color": INK, "thickness": 1.2}
     marks = {"size": 9, "color": BLUE}
     drawn.add_trace(
-        go.Scatter(x=middles, y=names, error_x=spread, mode="markers", marker=marks, showlegend=False), row=1, col=1
+        scatter(x=middles, y=names, error_x=spread, mode="markers", marker=marks, showlegend=False), row=1, col=1
     )
-    drawn.add_vline(x=1, line_color=GREY, line_dash="dot", row=1, col=1)
+    drawn.add_vline(x=1, line={"color": GREY, "dash": "dot"}, row=1, col=1)
     drawn.update_xaxes(title_text="TRL / minrl", rangemode="tozero", row=1, col=1)
     drawn.update_yaxes(autorange="reversed", nticks=len(names) + 1, row=1, col=1)
 
 
-def _phases(drawn: go.Figure, found: Found) -> None:
+def _phases(drawn: Grid, found: Found) -> None:
     cases = [case for case, _ in PEER.values() if (case, "TRL") in found.pairs("against_trl")]
     bars = [(case, side) for case in cases for side in ("TRL", "grpo")]
     wholes = {case: median(found.of("against_trl", case, "TRL", PROCESSOR).values()) for case in cases}
@@ -77,7 +77,7 @@ def _phases(drawn: go.Figure, found: Found) -> None:
             median(each.values()) / wholes[case] if each else 0.0 for each, (case, _) in zip(taken, bars, strict=True)
         ]
         drawn.add_trace(
-            go.Bar(
+            bar(
                 x=shares,
                 y=[f"{NAMES[case]}, {'TRL' if side == 'TRL' else 'minrl'}" for case, side in bars],
                 orientation="h",

@@ -7,6 +7,7 @@ import re
 import textwrap
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from html import unescape
 from typing import Any, Literal, TypeVar
 from unicodedata import east_asian_width
@@ -14,6 +15,7 @@ from unicodedata import east_asian_width
 import pandas as pd
 import plotly.graph_objects as go
 
+from minrl.analysis.figures.grid import Grid, Spec, axis_key, scatter, update
 from minrl.analysis.figures.style import FAINT_INK, FONT, GRID, INK, Look
 from minrl.core.escapes import as_plotly_text
 
@@ -39,7 +41,6 @@ _AXIS = {
 
 
 T = TypeVar("T")
-Spec = dict[str, Any]  # a figure or a part of it, in Plotly's format
 
 
 @dataclass(frozen=True)
@@ -71,14 +72,19 @@ class Drawing:
     """
 
     name: str
-    figure: go.Figure
+    grid: Grid
     data: pd.DataFrame
     not_shown: tuple[pd.DataFrame, ...] = ()
     printed: Callable[[Medium], list[Spec]] | None = None
 
     @property
     def heading(self) -> Heading:
-        return Heading(self.figure.layout.meta["title"], self.figure.layout.meta["finding"])
+        return Heading(self.grid.layout["meta"]["title"], self.grid.layout["meta"]["finding"])
+
+    @cached_property
+    def figure(self) -> go.Figure:
+        """The figure as an object of Plotly, which checks all of its values."""
+        return go.Figure(self.grid.spec)
 
 
 def sheet(
@@ -93,7 +99,7 @@ def sheet(
     shared_x: bool = True,
     row_gap: int = _ROW_GAP,
     **grid: Any,
-) -> go.Figure:
+) -> Grid:
     """An empty figure with one panel per title, filled row by row.
 
     entries: the names in the legend.
@@ -101,33 +107,24 @@ def sheet(
     right, left: margins in pixels; `right` is added to the space for the mode bar.
     row_gap: pixels between rows. `TITLED_GAP` leaves space for titles of x axes.
     shared_x: if false, each panel has its own x axis.
-    grid: passed to plotly's make_subplots.
+    grid: passed to `Grid.add_panels`.
     """
-    from plotly.subplots import make_subplots  # slow to import
-
     rows = math.ceil(len(titles) / columns)
     letters = int((WIDTH - left - right - _RIGHT) / columns / (_BOLD * (14 if columns < 4 else 12.5)))
-    whole = [*titles]
-    titles = [each if "<br>" in each else "<br>".join(textwrap.wrap(each, letters)) for each in titles]
+    shown = [each if "<br>" in each else "<br>".join(textwrap.wrap(each, letters)) for each in titles]
     inner = rows * panel_height + row_gap * (rows - 1)
-    spacing = {
-        "vertical_spacing": row_gap / inner if rows > 1 else 0,
-        "horizontal_spacing": 0.075 if columns < 4 else 0.03,
-    }
-    # An empty title would become an annotation, too, and a figure can have thousands of panels.
-    named = [f"<b>{title}</b>" if title else "" for title in titles]
-    figure = make_subplots(rows, columns, subplot_titles=named, **(spacing | grid))
-    figure.update_annotations(font_size=14 if columns < 4 else 12.5, yshift=3)
-    figure.layout.template = (layout := base_layout(13)).pop("template")  # replaces plotly's own
+    usual = {"column_widths": [1] * columns, "horizontal_spacing": 0.075 if columns < 4 else 0.03}
+    figure = Grid(layout=base_layout(13))
+    figure.add_panels(rows, vertical_spacing=row_gap / inner, **(usual | grid))
     figure.update_layout(
-        layout,
+        annotations=_titles(figure, shown, 14 if columns < 4 else 12.5),
         margin={"l": left, "r": _RIGHT + right},
         hovermode="x unified",
         legend={"orientation": "h", "yref": "container", "yanchor": "top", "x": 0, "tracegroupgap": 0},
         # `set_texts` needs this to write the texts again, and `printed` to place the panels again.
         meta={
             **{"title": heading.title, "finding": heading.finding, "caption": caption, "entries": list(entries)},
-            **{"lines": 1 + max(each.count("<br>") for each in titles), "titles": whole, "columns": columns},
+            **{"lines": 1 + max(each.count("<br>") for each in shown), "titles": [*titles], "columns": columns},
         },
     )
     style_axes(figure, "x", showgrid=False, title_standoff=8)
@@ -138,10 +135,27 @@ def sheet(
     return figure
 
 
+def _titles(figure: Grid, titles: Sequence[str], size: float) -> list[Spec]:
+    """A text above each panel that has a title."""
+    above = {
+        "xref": "paper",
+        "yref": "paper",
+        "xanchor": "center",
+        "yanchor": "bottom",
+        "yshift": 3,
+        "showarrow": False,
+    }
+    found = []
+    for cell, title in zip(figure.cells.values(), titles, strict=False):  # the last row may have empty places
+        x, y = (figure.layout[axis_key(axis)]["domain"] for axis in (cell.x, cell.y))
+        found += [above | {"text": f"<b>{title}</b>", "x": sum(x) / 2, "y": y[1], "font": {"size": size}}] * bool(title)
+    return found
+
+
 def base_layout(font: float) -> Spec:
     """What the layouts of all figures have in common."""
     return {
-        "template": {"layout": {"xaxis": _AXIS, "yaxis": _AXIS}},
+        "template": update({}, {"layout": {"xaxis": _AXIS, "yaxis": _AXIS}}),  # a copy; it replaces Plotly's own
         "font": {"family": FONT, "size": font, "color": INK},
         "modebar": {"orientation": "v", "remove": _REMOVED},
     }
@@ -179,32 +193,29 @@ def paged(bands: Sequence[T], fits: Callable[[Sequence[T]], bool]) -> list[list[
     return pages
 
 
-def style_axes(figure: go.Figure, letter: Literal["x", "y"], **properties: Any) -> None:
-    """Sets defaults for all x or y axes of a figure from `sheet`.
-
-    This is faster than plotly's `update_xaxes`, which takes milliseconds for each of hundreds of axes.
-    """
-    figure.layout.template.layout[f"{letter}axis"].update(properties)
+def style_axes(figure: Grid, letter: Literal["x", "y"], **properties: Any) -> None:
+    """Sets defaults for all x or y axes of a figure from `sheet`. Single axes can override them."""
+    update(figure.layout["template"]["layout"][f"{letter}axis"], properties)
 
 
-def set_texts(figure: go.Figure, width: int, inner: int) -> None:
+def set_texts(figure: Grid, width: int, inner: int) -> None:
     """Sets the width of a figure from `sheet`, with `inner` pixels for the panels, and space for texts and legend."""
-    meta, margin = figure.layout.meta, figure.layout.margin
+    meta, margin = figure.layout["meta"], figure.layout["margin"]
     lines = {name: textwrap.wrap(meta[name], int((width - 2 * _EDGE) / (_LETTER * _TEXTS[name][0]))) for name in _TEXTS}
     heights = {name: _TEXTS[name][1] * len(lines[name]) for name in _TEXTS}
     over = heights["title"] + heights["finding"]
     over += 8 if over else 0
     entry = 8 + round(_LEGEND_LETTER * max(map(len, meta["entries"]), default=0))
-    per_row = max(1, int((width - margin.l - margin.r) // (entry + 42)))
+    per_row = max(1, int((width - margin["l"] - margin["r"]) // (entry + 42)))
     top = 22 + 18 * meta["lines"] + over + _LEGEND_ROW * math.ceil(len(meta["entries"]) / per_row)
     bottom = 64 + heights["caption"]
     height = top + inner + bottom
     figure.update_layout(width=width, height=height, margin={"t": top, "b": bottom})
     figure.update_layout(legend={"y": 1 - (8 + over) / height, "entrywidth": entry, "font_size": 12.5})
     flush = {"xref": "paper", "yref": "paper", "x": 0, "xanchor": "left", "yanchor": "top", "showarrow": False}
-    flush |= {"align": "left", "xshift": _EDGE - margin.l}
+    flush |= {"align": "left", "xshift": _EDGE - margin["l"]}
     places = {"title": (1, top - 8), "finding": (1, top - 8 - heights["title"]), "caption": (0, -54)}
-    others = [note for note in figure.layout.annotations if note.name not in _TEXTS]
+    others = [note for note in figure.layout["annotations"] if note.get("name") not in _TEXTS]
     texts = []
     for name, (y, shift) in places.items():
         if lines[name]:
@@ -212,26 +223,29 @@ def set_texts(figure: go.Figure, width: int, inner: int) -> None:
             text = "<br>".join(as_plotly_text(line) for line in lines[name])
             text = f"<b>{text}</b>" if name == "title" else text
             texts.append({"name": name, "text": text, "y": y, "yshift": shift, "font": {"size": size, "color": colour}})
-    figure.layout.annotations = [*others, *(flush | text for text in texts)]
+    figure.layout["annotations"] = [*others, *(flush | text for text in texts)]
 
 
-def add_note(figure: go.Figure, note: str) -> None:
+def add_note(figure: Grid, note: str) -> None:
     """Adds a sentence to the caption of a figure from `sheet`, unless it is already there."""
-    layout = figure.layout
-    if note not in layout.meta["caption"]:
-        inner = layout.height - layout.margin.t - layout.margin.b
-        figure.update_layout(meta={**layout.meta, "caption": f"{layout.meta['caption']} {note}."})
-        set_texts(figure, layout.width, inner)
+    if note not in figure.layout["meta"]["caption"]:
+        figure.layout["meta"]["caption"] += f" {note}."
+        set_texts(figure, figure.layout["width"], inner_height(figure))
 
 
-def finish_x(figure: go.Figure, data: pd.DataFrame, panels: int, columns: int, title: str) -> None:
+def inner_height(figure: Grid) -> int:
+    """The pixels from the top of the first panel to the bottom of the last."""
+    return round(figure.layout["height"] - figure.layout["margin"]["t"] - figure.layout["margin"]["b"])
+
+
+def finish_x(figure: Grid, data: pd.DataFrame, panels: int, columns: int, title: str) -> None:
     """Gives all panels the same range of x, starting at zero, and shows the axis title only below each column."""
     figure.update_xaxes(range=[0, 1.01 * data["x"].max()])
     for place in range(max(0, panels - columns), panels):
         figure.update_xaxes(title_text=title, showticklabels=True, row=place // columns + 1, col=place % columns + 1)
 
 
-def name_rows(figure: go.Figure, names: Mapping[str, str], columns: int) -> None:
+def name_rows(figure: Grid, names: Mapping[str, str], columns: int) -> None:
     """Writes names to the left of the rows, each with a line below. The grid's left margin must be `NAMES` wide."""
     place = {"x": 0, "xref": "paper", "xanchor": "left", "xshift": _EDGE - NAMES, "y": 0.5, "showarrow": False}
     notes = []
@@ -239,7 +253,7 @@ def name_rows(figure: go.Figure, names: Mapping[str, str], columns: int) -> None
         text = "<br>".join([f"<b>{'<br>'.join(broken(name))}</b>", *([below] if below else [])])
         axis = f"y{row * columns + 1 if row else ''} domain"
         notes.append({"text": text, "align": "left", "yref": axis, **place})
-    figure.layout.annotations = [*figure.layout.annotations, *notes]  # adding them one by one would take a second
+    figure.layout["annotations"] += notes
 
 
 def broken(name: str) -> list[str]:
@@ -252,7 +266,7 @@ def broken(name: str) -> list[str]:
 
 
 def add_legend(
-    figure: go.Figure, looks: Mapping[str, Look], dash: str | None = None, areas: bool = False, marks: bool = False
+    figure: Grid, looks: Mapping[str, Look], dash: str | None = None, areas: bool = False, marks: bool = False
 ) -> None:
     """Adds separate legend entries, so that each appears only once for all panels. A click hides a point.
 
@@ -260,7 +274,7 @@ def add_legend(
     """
     for point, look in looks.items():
         figure.add_trace(
-            go.Scatter(
+            scatter(
                 x=[None],
                 y=[None],
                 mode="markers" if areas else "lines+markers" if marks else "lines",

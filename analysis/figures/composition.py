@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import by_variant, mean_by_point, means_of, when_ended
+from minrl.analysis.figures.grid import Spec, scatter
 from minrl.analysis.figures.panels import drawn_looks
 from minrl.analysis.figures.style import BLUE, ORANGE, SKY, Look
 from minrl.analysis.measures.curves import curves
@@ -64,8 +64,8 @@ def _columns(runs: Runs) -> int:
     return places if 2 <= places <= MOST_COLUMNS else min(len(runs.drawn), MOST_COLUMNS)
 
 
-def _area(part: pd.DataFrame, layer: Look, key: str, stack: str) -> go.Scatter:
-    return go.Scatter(
+def _area(part: pd.DataFrame, layer: Look, key: str, stack: str) -> Spec:
+    return scatter(
         x=part["x"],
         y=part["mean"],
         stackgroup=stack,

@@ -11,11 +11,11 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import difference_from, names_of
+from minrl.analysis.figures.grid import Grid, scatter
 from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import SMOOTHING, Panel, add_curves, compared, drawn_looks, measured_on
 from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
@@ -216,15 +216,13 @@ def _table(
     return table, axis_range((min(0.0, ends[0]), max(0.0, ends[1])))
 
 
-def _add_point(
-    figure: go.Figure, table: pd.DataFrame, point: str, look: Look, markers: bool, row: int, column: int
-) -> None:
+def _add_point(figure: Grid, table: pd.DataFrame, point: str, look: Look, markers: bool, row: int, column: int) -> None:
     """Draws the mean with its band, or single pairs."""
     means = table[table["seed"].isna()]
     add_curves(figure, means, {point: look}, row, column, markers)
     for (base, seed), pair in table.groupby(["base", "seed"]):
         figure.add_trace(
-            go.Scatter(
+            scatter(
                 x=pair["x"],
                 y=pair["mean"],
                 mode="lines",

@@ -8,8 +8,8 @@ from html import escape
 from typing import Any
 
 import pandas as pd
-import plotly.graph_objects as go
 
+from minrl.analysis.figures.grid import Grid, scatter
 from minrl.core.escapes import LONGEST_LABEL, for_figure
 
 COLUMNS = ["panel", "label", "value", "low", "high", "n"]  # the data for `add_dots`, one row per dot
@@ -18,7 +18,7 @@ _LABELS, _LETTER = 262, 7.3  # pixels: minimum width of the labels, and width of
 
 
 def add_dots(
-    figure: go.Figure,
+    figure: Grid,
     data: pd.DataFrame,
     colours: Sequence[str],
     row: int,
@@ -40,7 +40,7 @@ def add_dots(
     for (colour, without), places in groups.items():
         labels = data["label"].iloc[places]
         figure.add_trace(
-            go.Scatter(
+            scatter(
                 x=data["value"].iloc[places],
                 y=labels,
                 error_x={
@@ -82,10 +82,10 @@ def cut_off(low: pd.Series[Any], high: pd.Series[Any]) -> list[str]:
     return ["Intervals that reach below 0 or above 1 are cut off; the table has the full values"] if beyond else []
 
 
-def add_single_runs(figure: go.Figure, values: pd.DataFrame, colours: Sequence[str], row: int, column: int) -> None:
+def add_single_runs(figure: Grid, values: pd.DataFrame, colours: Sequence[str], row: int, column: int) -> None:
     """Draws a faint mark for each run behind the dots. `values` has the columns label and value."""
     figure.add_trace(
-        go.Scatter(
+        scatter(
             x=values["value"],
             y=values["label"],
             mode="markers",
@@ -110,7 +110,7 @@ def _tick(label: str) -> str:
     return f"<b>{for_figure(label[3:-4])}</b>" if heading else for_figure(label)
 
 
-def name_rows(figure: go.Figure, labels: Sequence[str], row: int, column: int, shown: bool = True) -> None:
+def name_rows(figure: Grid, labels: Sequence[str], row: int, column: int, shown: bool = True) -> None:
     """Sets the order of the rows from top to bottom, with a faint line for each, and their names if `shown`."""
     figure.update_yaxes(
         type="category",

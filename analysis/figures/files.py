@@ -55,7 +55,7 @@ def write_drawings(
         rendered = thread.submit(render, [*images.values()])
         write_atomically(folder / PLOTLY, get_plotlyjs().encode())
         for drawing in followed(drawings, "writing figures"):
-            texts = {"html": figure_page(drawing.figure, drawing.heading)}
+            texts = {"html": figure_page(drawing.grid.spec, drawing.heading)}
             texts["csv"] = to_csv(pd.concat([drawing.data, *drawing.not_shown]))
             texts |= {"txt": _caption(drawing)} if pictures and isinstance(width, str) else {}
             for ending, text in texts.items():
@@ -72,8 +72,8 @@ def _images(
 ) -> dict[str, Image]:
     """The images of a drawing by their file names. A PNG file is always laid out for a screen."""
     on_paper = [each for each in pictures if each != "png" and isinstance(width, str)]
-    scale = width / drawing.figure.layout.width if isinstance(width, int) else SCALE
-    found = {f"{name}.{it}": Image(drawing.figure.to_dict(), it, scale) for it in pictures if it not in on_paper}
+    scale = width / drawing.grid.layout["width"] if isinstance(width, int) else SCALE
+    found = {f"{name}.{it}": Image(drawing.grid.spec, it, scale) for it in pictures if it not in on_paper}
     parts, notes = printed(drawing, str(width)) if on_paper else ([], [])
     for number, part in enumerate(parts, start=1):
         found |= {f"{name}{f'_part{number}' * (number > 1)}.{it}": Image(part, it, 1) for it in on_paper}
@@ -83,5 +83,5 @@ def _images(
 
 
 def _caption(drawing: Drawing) -> str:
-    texts = (drawing.heading.title, drawing.heading.finding, drawing.figure.layout.meta["caption"])
+    texts = (drawing.heading.title, drawing.heading.finding, drawing.grid.layout["meta"]["caption"])
     return "".join(f"{text}\n" if text[-1] in ".?" else f"{text}.\n" for text in texts if text)

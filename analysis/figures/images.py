@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import unquote
 
-from minrl.analysis.figures.canvas import Spec
+from minrl.analysis.figures.grid import Spec
 
 TIMEOUT = 120  # seconds for one request to the browser
 _SHOW = """(async (url, width, height) => {

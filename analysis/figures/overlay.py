@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import (
     ACCURACY,
@@ -43,7 +43,7 @@ def overlay(runs: Runs, x: XAxis) -> Drawing:
     titles = ["Accuracy and entropy", "Accuracy and KL to the base"]
     entries = [look.name for look in drawn.values()]
     heading = Heading("Accuracy with entropy and KL", levels(runs, names_of_levels(runs)))
-    figure = sheet(titles, 2, 310, entries, caption(runs, note, SMOOTHED, band=False), heading, **second_axes(1))
+    figure = sheet(titles, 2, 310, entries, caption(runs, note, SMOOTHED, band=False), heading, **second_axes())
     data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
     finish_x(figure, data, 2, 2, x.label)
     add_legend(figure, drawn, dash="solid")
@@ -65,13 +65,12 @@ def too_many(runs: Runs) -> str | None:
     return None
 
 
-def second_axes(rows: int) -> dict[str, Any]:
+def second_axes() -> dict[str, Any]:
     """Arguments for `sheet`: two columns of panels, each with a second y axis."""
-    specs = [[{"secondary_y": True}, {"secondary_y": True}] for _ in range(rows)]
-    return {"specs": specs, "horizontal_spacing": 0.17, "right": 24}
+    return {"secondary_y": True, "horizontal_spacing": 0.17, "right": 24}
 
 
-def overlay_panels(figure: go.Figure, runs: Runs, x: XAxis, accuracy: Panel, kl: Panel) -> pd.DataFrame:
+def overlay_panels(figure: Grid, runs: Runs, x: XAxis, accuracy: Panel, kl: Panel) -> pd.DataFrame:
     """Draws the two panels of the first row. `accuracy` is smoothed too, unless it is measured only every few steps."""
     drawn = drawn_looks(runs)
     first = curves(runs, accuracy.key, x, 1 if accuracy.markers else SMOOTHING)
@@ -82,7 +81,7 @@ def overlay_panels(figure: go.Figure, runs: Runs, x: XAxis, accuracy: Panel, kl:
         _add_lines(figure, table, drawn, column, SECOND_DASH, second_axis=True)
         figure.update_yaxes(title_text=f"Accuracy, {accuracy.unit}", secondary_y=False, row=1, col=column)
         title = f"{panel.title}, {panel.unit}"
-        second = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
+        second: Spec = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
         figure.update_yaxes(title_text=title, **second, row=1, col=column)
         if ends := ends_of(runs, panel.key, table):
             shown = axis_range(ends, from_zero=True)
@@ -101,7 +100,7 @@ def _at_most_three(runs: Runs) -> Runs:
 
 
 def _add_lines(
-    figure: go.Figure,
+    figure: Grid,
     data: pd.DataFrame,
     drawn: Mapping[str, Look],
     column: int,

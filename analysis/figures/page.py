@@ -9,9 +9,8 @@ from html import escape
 from html.parser import HTMLParser
 from pathlib import Path
 
-import plotly.graph_objects as go
-
 from minrl.analysis.figures.canvas import Heading
+from minrl.analysis.figures.grid import Spec
 
 PLOTLY = "plotly.min.js"
 # Dark mode inverts figures, and then restores the hue of each variant. On narrow screens the figure scrolls, not the
@@ -29,18 +28,21 @@ _ALONE = (
 )
 
 
-def figure_page(figure: go.Figure, heading: Heading) -> str:
+def figure_page(figure: Spec, heading: Heading) -> str:
     """The HTML of a page, with the finding as its description."""
+    from plotly.io import to_html
+
     head = [
         "<meta charset=utf-8>",
         "<meta name=viewport content='width=device-width'>",
         f"<title>{escape(heading.title)}</title>",
         f'<meta name=description content="{escape(heading.finding)}">',
-        f"<meta name=height content={figure.layout.height}>",
+        f"<meta name=height content={figure['layout']['height']}>",
         f"<style>{STYLE}</style>",
         f'<script src="{PLOTLY}"></script>',
     ]
-    drawn = figure.to_html(full_html=False, include_plotlyjs=False, config={"displaylogo": False, "responsive": False})
+    config = {"displaylogo": False, "responsive": False}
+    drawn = to_html(figure, config, full_html=False, include_plotlyjs=False, validate=False)
     label = escape(" ".join(filter(None, (heading.title, heading.finding))))
     body = [
         f'<div class=scrolls tabindex=0 role=group aria-label="{label}">{drawn}</div>',

@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
 from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.grid import Grid, Spec, scatter
 from minrl.analysis.figures.ranges import axis_range, by_point, ends_of, mark_beyond
 from minrl.analysis.figures.style import Look, looks
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
@@ -94,7 +94,7 @@ def curve_panels(
     return Drawing(name, figure, data, tuple(curves(runs, key, x, window) for key in other_kl(runs, panels)))
 
 
-def add_panel(figure: go.Figure, runs: Runs, table: pd.DataFrame, panel: Panel, row: int, column: int) -> None:
+def add_panel(figure: Grid, runs: Runs, table: pd.DataFrame, panel: Panel, row: int, column: int) -> None:
     """Draws `table`, the curves of the panel's metric. The y axis ignores single runs that are far off."""
     drawn = drawn_looks(runs)
     add_curves(figure, table, drawn, row, column, panel.markers)
@@ -186,7 +186,7 @@ def _usual(runs: Runs) -> list[Panel]:
 
 
 def add_curves(
-    figure: go.Figure, data: pd.DataFrame, drawn: Mapping[str, Look], row: int, column: int, markers: bool
+    figure: Grid, data: pd.DataFrame, drawn: Mapping[str, Look], row: int, column: int, markers: bool
 ) -> None:
     """Draws a line for each point of `drawn` in `data`, a table from `curves`, and bands if there are few points.
 
@@ -204,9 +204,9 @@ def add_curves(
         figure.add_trace(curve_line(part, drawn[point], point, drawn[point].dash, markers), row, column)
 
 
-def curve_line(part: pd.DataFrame, look: Look, point: str, dash: str, markers: bool = False) -> go.Scatter:
+def curve_line(part: pd.DataFrame, look: Look, point: str, dash: str, markers: bool = False) -> Spec:
     """The mean over seeds of one point. Hovering shows the ends of the band and the number of seeds."""
-    return go.Scatter(
+    return scatter(
         x=part["x"],
         y=part["mean"],
         customdata=part[["low", "high", "seeds"]],
@@ -221,8 +221,8 @@ def curve_line(part: pd.DataFrame, look: Look, point: str, dash: str, markers: b
     )
 
 
-def _band(part: pd.DataFrame, colour: str, point: str) -> go.Scatter:
-    return go.Scatter(
+def _band(part: pd.DataFrame, colour: str, point: str) -> Spec:
+    return scatter(
         x=[*part["x"], *part["x"][::-1]],
         y=[*part["high"], *part["low"][::-1]],
         fill="toself",

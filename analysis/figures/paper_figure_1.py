@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from typing import Any
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.dots import SHARES, add_dots, add_single_runs, cut_off, name_rows
 from minrl.analysis.figures.findings import difference_from
+from minrl.analysis.figures.grid import Grid
 from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import BANDED, LATE, add_curves, drawn_looks, held_out
 from minrl.analysis.figures.paper_rows import RUNS, SHORT
@@ -47,7 +46,6 @@ def paper_figure_1(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     notes += cut_off(final["low"], final["high"])
     if paper:
         notes.append(f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT[LLAMA]} and {SHORT[QWEN]}")
-    grid: dict[str, Any] = {"specs": [[{"rowspan": 2}, {}], [None, {}]] if paper else [[{}, {}]]}
     entries = [look.name for look in drawn.values()]
     finding = difference_from(everything, reference(runs), labels.values()) if x is XAxis.step else ""
     figure = sheet(
@@ -61,7 +59,7 @@ def paper_figure_1(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
         row_gap=TITLED_GAP,
         column_widths=[0.62, 0.38],
         horizontal_spacing=0.25,
-        **grid,
+        tall_first=True,
     )
     table = curves(runs, panel.key, x).assign(source=RUNS)
     add_curves(figure, table, drawn, 1, 1, panel.markers)
@@ -82,7 +80,7 @@ def _final(values: pd.DataFrame, drawn: Mapping[str, Look]) -> pd.DataFrame:
     return pd.DataFrame(rows, columns=["point", "value", "low", "high", "n"])
 
 
-def _add_final(figure: go.Figure, values: pd.DataFrame, drawn: Mapping[str, Look], final: pd.DataFrame) -> pd.DataFrame:
+def _add_final(figure: Grid, values: pd.DataFrame, drawn: Mapping[str, Look], final: pd.DataFrame) -> pd.DataFrame:
     """Draws the final results of all runs at the top right, with their numbers. Returns the rows for the table."""
     label = {}
     for point, mean, _, high, _ in final.itertuples(index=False, name=None):
@@ -95,7 +93,7 @@ def _add_final(figure: go.Figure, values: pd.DataFrame, drawn: Mapping[str, Look
     return final.rename(columns={"value": "mean", "n": "seeds"}).assign(source=FINAL)
 
 
-def _add_table_1(figure: go.Figure) -> pd.DataFrame:
+def _add_table_1(figure: Grid) -> pd.DataFrame:
     """Draws the averages of table 1 at the bottom right, with their numbers. Returns the rows for the table."""
     table = table_1().dropna(subset=["variant"])
     found = looks(SHOWN)

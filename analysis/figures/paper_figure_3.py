@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, finish_x, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.overlay import PAPER_PAIR, SECOND_DASH, overlay_panels, second_axes
 from minrl.analysis.figures.panels import ACCURACY, ENTROPY, KL, LEVELS, SHARE, drawn_looks, held_out
@@ -36,7 +36,7 @@ def paper_figure_3(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     if models:
         notes.append(f"{paper_note(3)}; the entropies of {SHORT[LLAMA]} show the order of methods, not a level in nats")
     entries = [look.name for look in drawn.values()]
-    grid = second_axes(1 + len(models)) | {"row_gap": TITLED_GAP}
+    grid = second_axes() | {"row_gap": TITLED_GAP}
     heading = Heading("RAFT++ and GRPO (the paper's figure 3)", levels(runs, LEVELS))
     figure = sheet(titles, 2, 230, entries, caption(runs, *notes, band=False), heading, **grid)
     tables = [overlay_panels(figure, runs, x, accuracy, KL).assign(source=RUNS)]
@@ -48,7 +48,7 @@ def paper_figure_3(runs: Runs, x: XAxis, paper: bool = True) -> Drawing:
     return Drawing("paper_figure_3", figure, pd.concat(tables, ignore_index=True))
 
 
-def _paper_row(figure: go.Figure, row: int, model: str, labels: dict[str, str]) -> pd.DataFrame:
+def _paper_row(figure: Grid, row: int, model: str, labels: dict[str, str]) -> pd.DataFrame:
     accuracy = paper_curves(3, model, "accuracy", labels)
     tables = [accuracy]
     for column, (metric, panel) in enumerate(_METRICS.items(), start=1):
@@ -57,8 +57,8 @@ def _paper_row(figure: go.Figure, row: int, model: str, labels: dict[str, str]) 
         add_paper_curves(figure, table, row, column, SECOND_DASH, secondary_y=True)
         figure.update_yaxes(title_text=f"Average@16, {SHARE}", secondary_y=False, row=row, col=column)
         unit = "as plotted" if metric == "entropy" else panel.unit
-        title = {"title_text": f"{panel.title if metric == 'entropy' else 'KL loss'}, {unit}"}
-        second = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
+        title: Spec = {"title_text": f"{panel.title if metric == 'entropy' else 'KL loss'}, {unit}"}
+        second: Spec = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
         figure.update_yaxes(**title, **second, row=row, col=column)
         tables.append(table)
     return pd.concat(tables, ignore_index=True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import pandas as pd
-import plotly.graph_objects as go
 
+from minrl.analysis.figures.grid import Grid, update
 from minrl.analysis.figures.panels import curve_line
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.curves import COLUMNS
@@ -38,16 +38,16 @@ def paper_note(figure: int) -> str:
 
 
 def add_paper_curves(
-    figure: go.Figure, data: pd.DataFrame, row: int, column: int, dash: str | None = None, **axis: bool
+    figure: Grid, data: pd.DataFrame, row: int, column: int, dash: str | None = None, **axis: bool
 ) -> None:
     """Draws thin lines with markers at the digitised points, in the colours of the variants."""
     for point, look in looks(sorted(set(data["point"]))).items():
         line = curve_line(data[data["point"] == point], look, point, dash or look.dash, markers=True)
-        line.update(line_width=1.4, marker_size=3.5, hovertemplate="%{y:.4g} (paper)")
+        update(line, {"line_width": 1.4, "marker_size": 3.5, "hovertemplate": "%{y:.4g} (paper)"})
         figure.add_trace(line, row, column, **axis)
 
 
-def finish_paper_row(figure: go.Figure, row: int, columns: int, data: pd.DataFrame, anchor: str) -> None:
+def finish_paper_row(figure: Grid, row: int, columns: int, data: pd.DataFrame, anchor: str) -> None:
     """Gives the row's x axes a common range and title. `anchor` is the axis of its first panel."""
     figure.update_xaxes(range=[0, 1.02 * data["x"].max()], matches=anchor, showticklabels=True, row=row)
     for column in range(1, columns + 1):

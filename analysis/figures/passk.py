@@ -6,12 +6,12 @@ import math
 import re
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.dots import SHARES, cut_off, reaches
 from minrl.analysis.figures.findings import by_variant, means_of, when_ended, written
+from minrl.analysis.figures.grid import Spec, scatter
 from minrl.analysis.figures.panels import LATE, drawn_looks
 from minrl.analysis.figures.style import GREY, Look
 from minrl.analysis.measures.outcomes import base_values, bases_of_runs, held_out_keys, is_all, late_by_run
@@ -111,9 +111,9 @@ def _points(runs: Runs, name: str, by_k: dict[int, str]) -> pd.DataFrame:
     return pd.DataFrame(rows)
 
 
-def _line(part: pd.DataFrame, look: Look, point: str) -> go.Scatter:
+def _line(part: pd.DataFrame, look: Look, point: str) -> Spec:
     upper, lower = reaches(part["mean"], part["low"], part["high"], SHARES)
-    return go.Scatter(
+    return scatter(
         x=part["k"],
         y=part["mean"],
         error_y={

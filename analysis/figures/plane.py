@@ -8,11 +8,11 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import levels
+from minrl.analysis.figures.grid import Grid, scatter
 from minrl.analysis.figures.panels import ACCURACY, ENTROPY, LEVELS, MEASURED_ON, Panel, drawn_looks, kl_panel
 from minrl.analysis.figures.ranges import Ends, axis_range, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import Look
@@ -64,7 +64,7 @@ def draw_plane(name: str, runs: Runs, plane: Plane) -> Drawing:
     return Drawing(name, figure, pd.concat([paths, ends], ignore_index=True))
 
 
-def _hold(figure: go.Figure, table: pd.DataFrame, usual: Ends | None, drawn: Mapping[str, Look], column: int) -> None:
+def _hold(figure: Grid, table: pd.DataFrame, usual: Ends | None, drawn: Mapping[str, Look], column: int) -> None:
     """Keeps single runs far off from stretching the x axis, and draws arrows for marks of `table` outside of it."""
     along = table.assign(
         mean=table["x"], low=table["x"], high=table["x"], x=table["mean"], point=table.index.astype(str)
@@ -105,11 +105,11 @@ def _ends(runs: Runs, plane: Plane) -> pd.DataFrame:
     return pd.concat([table.assign(what=RUN, seeds=1), means.assign(what=MEAN)], ignore_index=True)
 
 
-def _add_path(figure: go.Figure, path: pd.DataFrame, look: Look, point: str) -> None:
+def _add_path(figure: Grid, path: pd.DataFrame, look: Look, point: str) -> None:
     """Draws a path that starts with an open circle and ends with a filled one."""
     inner = [5] * max(0, len(path) - 2)
     figure.add_trace(
-        go.Scatter(
+        scatter(
             x=path["x"],
             y=path["mean"],
             customdata=path["step"],
@@ -131,12 +131,12 @@ def _add_path(figure: go.Figure, path: pd.DataFrame, look: Look, point: str) -> 
     )
 
 
-def _add_ends(figure: go.Figure, ends: pd.DataFrame, look: Look, point: str) -> None:
+def _add_ends(figure: Grid, ends: pd.DataFrame, look: Look, point: str) -> None:
     for what, size, opacity in ((RUN, 8, 0.55), (MEAN, 13, 1.0)):
         part = ends[ends["what"] == what]
         edge = {"width": 1.2, "color": "white"}
         figure.add_trace(
-            go.Scatter(
+            scatter(
                 x=part["x"],
                 y=part["mean"],
                 customdata=part["seed"],

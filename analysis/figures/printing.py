@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from html import unescape
 from itertools import groupby
 
-from minrl.analysis.figures.canvas import LINE, Drawing, Medium, Spec, paged, text_width, wrapped
+from minrl.analysis.figures.canvas import LINE, Drawing, Medium, paged, text_width, wrapped
+from minrl.analysis.figures.grid import Grid, Spec, axis_key
 from minrl.core.errors import ConfigError
 from minrl.core.escapes import as_plotly_text
 
@@ -45,10 +46,9 @@ def printed(drawing: Drawing, width: str) -> tuple[list[Spec], list[str]]:
     if drawing.printed is not None:
         parts = drawing.printed(medium)
     else:
-        spec = drawing.figure.to_dict()
-        sheet = _Sheet(spec, medium)
+        sheet = _Sheet(drawing.grid, medium)
         if not sheet.fits and medium != MEDIA["page"]:
-            sheet = _Sheet(spec, MEDIA["page"])
+            sheet = _Sheet(drawing.grid, MEDIA["page"])
             notes.append("too wide for a column, so in the width of a page")
         parts = sheet.parts()
     if len(parts) > 1:
@@ -100,16 +100,16 @@ class _Band:
 class _Sheet:
     """Places the panels of a figure from `sheet` on a medium."""
 
-    def __init__(self, spec: Spec, medium: Medium) -> None:
-        self.spec, self.layout, self.medium = spec, spec["layout"], medium
+    def __init__(self, grid: Grid, medium: Medium) -> None:
+        self.data, self.layout, self.medium = grid.data, grid.layout, medium
         self.columns = self.layout["meta"]["columns"]
-        panels = _panels(spec)
+        panels = _panels(grid)
         self.has_names = any(panel.name for panel in panels)
         self.titles = [panel.title for panel in panels[: self.columns]]
         groups = groupby(panels, lambda it: () if self.has_names else (it.labels, "" if it.labels else it.x_title))
         self.bands = [band for _, group in groups for band in self._bands([*group])]
         self.fits = all(band.width >= _NARROWEST for band in self.bands)
-        self.entries = [trace for trace in spec["data"] if _is_entry(trace)]
+        self.entries = [trace for trace in grid.data if _is_entry(trace)]
         room = medium.width - _LEGEND_MARK - 2 * _GAP
         self.entry_names = [_broken(trace["name"], room) for trace in self.entries]
         rows = paged(self.entry_names, lambda row: sum(_width(name) + _LEGEND_MARK for name in row) < medium.width)
@@ -144,7 +144,7 @@ class _Sheet:
         return bands
 
     def _y_title(self, axis: str) -> str:
-        return _title(self.layout[_key(axis)])
+        return _title(self.layout[axis_key(axis)])
 
     def _titles(self, band: _Band, is_first: bool) -> list[str]:
         """In a figure with a row for each variant, each part has the titles of the columns."""
@@ -183,7 +183,7 @@ class _Sheet:
             top += above + own + below
         first, shown = bands[0].panels[0], {panel.x for band in bands for panel in band.panels}
         layout["shapes"] = [each for each in self.layout.get("shapes", ()) if each["xref"] in shown]
-        data = [each for each in self.spec["data"] if not _is_entry(each) and each.get("xaxis", "x") in shown]
+        data = [each for each in self.data if not _is_entry(each) and each["xaxis"] in shown]
         data += [
             trace | {"xaxis": first.x, "yaxis": first.y, "name": name}
             for trace, name in zip(self.entries, self.entry_names, strict=True)
@@ -196,16 +196,16 @@ class _Sheet:
         titles, x_titles = self._titles(band, is_first), self._x_titles(band, is_last)
         for place, panel in enumerate(band.panels):
             start = band.left + place * band.step + band.before
-            x = _axis(self.layout[_key(panel.x)], x_titles[place], band.width / (3.4 * FONT))
+            x = _axis(self.layout[axis_key(panel.x)], x_titles[place], band.width / (3.4 * FONT))
             x["domain"] = [start / self.medium.width, (start + band.width) / self.medium.width]
-            layout[_key(panel.x)] = x | {"showticklabels": is_last or not self.has_names, "tickangle": 0}
+            layout[axis_key(panel.x)] = x | {"showticklabels": is_last or not self.has_names, "tickangle": 0}
             title = _broken(self._y_title(panel.y) if place else panel.y_title, band.height)
-            y = _axis(self.layout[_key(panel.y)], title, band.height / (1.6 * FONT))
+            y = _axis(self.layout[axis_key(panel.y)], title, band.height / (1.6 * FONT))
             y |= {"ticktext": band.labels} if band.labels else {}
-            layout[_key(panel.y)] = y | {"domain": domain, "showticklabels": not (band.labels and place)}
+            layout[axis_key(panel.y)] = y | {"domain": domain, "showticklabels": not (band.labels and place)}
             if panel.second:
                 title = _broken(self._y_title(panel.second), band.height)
-                layout[_key(panel.second)] = _axis(self.layout[_key(panel.second)], title, y["nticks"])
+                layout[axis_key(panel.second)] = _axis(self.layout[axis_key(panel.second)], title, y["nticks"])
             above = {"xref": f"{panel.x} domain", "x": 0.5, "yref": f"{panel.y} domain", "y": 1, "yanchor": "bottom"}
             layout["annotations"] += [
                 note | above | {"text": text, "yshift": 3} for text in titles[place : place + 1] if text
@@ -215,23 +215,16 @@ class _Sheet:
                 layout["annotations"].append(note | beside | {"text": panel.name, "align": "left", "xshift": _EDGE})
 
 
-def _panels(spec: Spec) -> list[_Panel]:
-    """The panels, row by row. Places of the grid that have neither a title nor a trace are left out."""
-    layout, found = spec["layout"], []
-    titles, columns = layout["meta"]["titles"], layout["meta"]["columns"]
-    names = {note["yref"]: note["text"] for note in layout["annotations"] if note["yref"].endswith(" domain")}
-    seconds = {
-        axis["overlaying"]: f"y{key[5:]}" for key, axis in layout.items() if key[1:5] == "axis" and "overlaying" in axis
-    }
-    xs = [f"x{number if number > 1 else ''}" for number in range(1, len(titles) + 1)]
-    for at, (x, title) in enumerate(zip(xs, titles, strict=True)):
-        y = layout[_key(x)]["anchor"]
-        below = (_title(layout[_key(each)]) for each in xs[at::columns])
-        y_title = _title(layout[_key(y)]) or _title(layout[_key(layout[_key(xs[at - at % columns])]["anchor"])])
-        labels = tuple(layout[_key(y)].get("ticktext", ()))
-        x_title = next(filter(None, below), "")
-        name = names.get(f"{y} domain", "")
-        found.append(_Panel(x, y, seconds.get(y), title, name, labels, x_title, "" if labels else y_title))
+def _panels(grid: Grid) -> list[_Panel]:
+    """The panels, row by row, without the empty places of the last row."""
+    layout, cells, found = grid.layout, [*grid.cells.values()], []
+    names = {note["yref"]: note["text"] for note in layout["annotations"]}
+    for cell, title in zip(cells, layout["meta"]["titles"], strict=False):
+        below = (_title(layout[axis_key(it.x)]) for it in cells if it.col == cell.col and it.row >= cell.row)
+        before = (_title(layout[axis_key(it.y)]) for it in reversed(cells) if it.row == cell.row and it.col <= cell.col)
+        labels = tuple(layout[axis_key(cell.y)].get("ticktext", ()))
+        titles = next(filter(None, below), ""), "" if labels else next(filter(None, before), "")
+        found.append(_Panel(cell.x, cell.y, cell.second, title, names.get(f"{cell.y} domain", ""), labels, *titles))
     return found
 
 
@@ -287,11 +280,6 @@ def _lines(text: str) -> int:
 
 def _title(axis: Spec) -> str:
     return str(axis.get("title", {}).get("text") or "")
-
-
-def _key(axis: str) -> str:
-    """``xaxis2`` for ``x2``."""
-    return f"{axis[0]}axis{axis[1:]}"
 
 
 def _is_entry(trace: Spec) -> bool:

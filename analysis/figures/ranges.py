@@ -7,10 +7,10 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import plotly.graph_objects as go
 from numpy.typing import ArrayLike
 
 from minrl.analysis.figures.canvas import add_note
+from minrl.analysis.figures.grid import Grid, Spec, scatter
 from minrl.analysis.figures.style import Look
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import LEAST
@@ -85,7 +85,7 @@ def by_point(table: pd.DataFrame) -> dict[str, pd.DataFrame]:
 
 
 def mark_beyond(
-    figure: go.Figure, table: pd.DataFrame, drawn: Mapping[str, Look], shown: Sequence[float], row: int, column: int,
+    figure: Grid, table: pd.DataFrame, drawn: Mapping[str, Look], shown: Sequence[float], row: int, column: int,
     across: bool = False, **axis: Any,
 ) -> None:  # fmt: skip
     """Draws an arrow at the edge for each point of `table` that goes beyond `shown`, and adds a note to the caption.
@@ -129,9 +129,9 @@ def _furthest(part: pd.DataFrame, edge: str, sign: int, end: float) -> tuple[Any
     return None
 
 
-def _arrows(arrows: Sequence[tuple[Any, float, str, str]], look: Look, point: str, across: bool) -> go.Scatter:
+def _arrows(arrows: Sequence[tuple[Any, float, str, str]], look: Look, point: str, across: bool) -> Spec:
     at, ends, symbols, texts = zip(*arrows, strict=True)
-    return go.Scatter(
+    return scatter(
         x=ends if across else at,
         y=at if across else ends,
         customdata=texts,

@@ -11,7 +11,6 @@ from itertools import accumulate
 from typing import Any
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.canvas import (
@@ -20,8 +19,8 @@ from minrl.analysis.figures.canvas import (
     Drawing,
     Heading,
     Medium,
-    Spec,
     base_layout,
+    inner_height,
     paged,
     set_texts,
     text_width,
@@ -29,6 +28,7 @@ from minrl.analysis.figures.canvas import (
 )
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.grid import Grid, Spec, axis_key, axis_name
 from minrl.analysis.figures.result_data import Panel, Result, Row, result_of
 from minrl.analysis.figures.style import BLUE, FAINT_INK, GREY, GRID, INK, VERMILLION
 from minrl.analysis.measures.headlines import columns
@@ -63,11 +63,10 @@ def result(runs: Runs, against: str | None = None) -> Drawing:
     text = caption(runs, found.key, *notes, band=False, paired=True, unfinished=not notes)
     is_compared = any(row.is_baseline for row in found.panels[0].rows)
     title = f"Result: every run, and the difference from {found.against_name}" if is_compared else "Result: every run"
-    figure = go.Figure(result_figures(found, SCREEN)[0])
-    layout = figure.layout
-    inner, lines = layout.height - layout.margin.t - layout.margin.b, round(layout.margin.t / LINE / SCREEN.font)
-    layout.meta = {**vars(Heading(title, found.finding)), "caption": text, "entries": [], "lines": lines}
-    set_texts(figure, WIDTH, inner)
+    figure = Grid(**result_figures(found, SCREEN)[0])
+    lines = round(figure.layout["margin"]["t"] / LINE / SCREEN.font)
+    figure.update_layout(meta={**vars(Heading(title, found.finding)), "caption": text, "entries": [], "lines": lines})
+    set_texts(figure, WIDTH, inner_height(figure))
     return Drawing("result", figure, _table(found), printed=partial(result_figures, found))
 
 
@@ -139,21 +138,21 @@ class _Sheet:
         """Each panel has a y axis in pixels, an x axis for the dots, and one in pixels for the numbers."""
         layout, font, heights = spec["layout"], self.font, self._row_heights(band)
         number = 1 + sum(key.startswith("yaxis") for key in layout)
-        y, x, x_text = _axis("y", number), _axis("x", 2 * number - 1), _axis("x", 2 * number)
+        y, x, x_text = axis_name("y", number), axis_name("x", 2 * number - 1), axis_name("x", 2 * number)
         middles = [end - each / 2 for end, each in zip(accumulate(heights), heights, strict=True)]
         share = self.right_of_names / band.across
         text = max(sum(column.width(font) for column in self._columns(band, each)) for each in band.panels)
         width = max(share - text - _GAP * font * (band.across > 1), 3 * font)
         start, split, end = (min(1.0, (place * share + edge) / self.right_of_names) for edge in (0, width, share))
         scale = _scale(panel, width, font)
-        layout[f"yaxis{y[1:]}"] = {
+        layout[axis_key(y)] = {
             **{"domain": domain, "anchor": x, "range": [sum(heights), 0], "fixedrange": True, "showline": False},
             **{"tickvals": middles, "ticktext": self._labels(band), "showticklabels": place == 0, "ticks": ""},
             **{"showgrid": False, "ticklabelstandoff": round(font / 3)},
         }
-        layout[f"xaxis{x[1:]}"] = {"domain": [start, split], "anchor": y, "gridcolor": GRID, "tickangle": 0, **scale}
+        layout[axis_key(x)] = {"domain": [start, split], "anchor": y, "gridcolor": GRID, "tickangle": 0, **scale}
         hidden = {"anchor": y, "visible": False, "fixedrange": True}
-        layout[f"xaxis{x_text[1:]}"] = {"domain": [split, end], "range": [0, share - width], **hidden}
+        layout[axis_key(x_text)] = {"domain": [split, end], "range": [0, share - width], **hidden}
         size = min(0.95 * font, 0.5 * min(heights), max(0.5 * font, width / 18))
         traces = [*_guides(panel, middles, scale["range"], sum(heights)), *_marks(panel, middles, size, width)]
         spec["data"] += [trace | {"xaxis": x, "yaxis": y} for trace in traces]
@@ -315,10 +314,6 @@ def _joined(lines: Sequence[str]) -> str:
 
 def _hover(text: str) -> str:
     return _joined(textwrap.wrap(text, 70))
-
-
-def _axis(letter: str, number: int) -> str:
-    return f"{letter}{number if number > 1 else ''}"
 
 
 def _table(found: Result) -> pd.DataFrame:

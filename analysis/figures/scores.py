@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, sheet
@@ -13,6 +12,7 @@ from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.dots import labels_width, name_rows
 from minrl.analysis.figures.findings import difference_from
+from minrl.analysis.figures.grid import bar
 from minrl.analysis.figures.style import INK, looks
 from minrl.analysis.measures.benchmarks import base_variant, benchmarks
 from minrl.analysis.measures.headlines import columns, leading
@@ -50,7 +50,7 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
         written = [number(level, comparisons.scale(name), 3) for level in levels]
         bars = {"x": levels, "y": labels, "text": written, "marker_color": [look.colour for look in drawn.values()]}
         style = {"orientation": "h", "textposition": "auto", "insidetextanchor": "start", "hoverinfo": "x+y"}
-        figure.add_trace(go.Bar(**bars, **style, showlegend=False), row, column)
+        figure.add_trace(bar(**bars, **style, showlegend=False), row, column)
         name_rows(figure, labels, row, column, shown=column == 1)
         if pd.notna(levels[against]):
             figure.add_vline(x=levels[against], line={"color": INK, "width": 1, "dash": "dash"}, row=row, col=column)

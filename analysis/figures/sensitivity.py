@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import numpy as np
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
 from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.grid import Spec, scatter
 from minrl.analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
 from minrl.analysis.figures.style import Look, looks
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, late_by_run
@@ -54,8 +54,8 @@ def sensitivity(runs: Runs) -> Drawing:
     return Drawing("sensitivity", figure, table)
 
 
-def _line(part: pd.DataFrame, x: list[float], look: Look) -> go.Scatter:
-    return go.Scatter(
+def _line(part: pd.DataFrame, x: list[float], look: Look) -> Spec:
+    return scatter(
         x=x,
         y=part["mean"],
         error_y={"array": part["high"] - part["mean"], "width": 0, "thickness": 1.6},

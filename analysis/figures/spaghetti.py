@@ -7,11 +7,11 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import when_ended, written
+from minrl.analysis.figures.grid import Grid, scatter
 from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
@@ -103,14 +103,14 @@ def _dash_of(runs: Runs, dashes: Mapping[int, str]) -> dict[str, str]:
 
 
 def _add_single(
-    figure: go.Figure, data: pd.DataFrame, look: Look, dash_of: Mapping[str, str], row: int, column: int
+    figure: Grid, data: pd.DataFrame, look: Look, dash_of: Mapping[str, str], row: int, column: int
 ) -> None:
     """Adds one trace for all runs with the same dash, with gaps between the runs, because browsers draw it faster."""
     for dash, part in data.groupby(data["run_id"].map(dash_of), sort=False):
         run_ids = part["run_id"].to_numpy()
         begins = np.flatnonzero(run_ids[1:] != run_ids[:-1]) + 1
         figure.add_trace(
-            go.Scatter(
+            scatter(
                 x=np.insert(part["x"].to_numpy(float), begins, np.nan),
                 y=np.insert(part["value"].to_numpy(float), begins, np.nan),
                 mode="lines",

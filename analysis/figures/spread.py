@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pandas as pd
-import plotly.graph_objects as go
 
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import by_variant, when_ended
+from minrl.analysis.figures.grid import scatter
 from minrl.analysis.figures.panels import Panel, compared, drawn_looks, held_out
 from minrl.analysis.figures.ranges import by_point
 from minrl.analysis.measures.curves import run_curves
@@ -43,7 +43,7 @@ def seed_spread(runs: Runs, x: XAxis) -> Drawing:
         cell = {"row": place // 2 + 1, "col": place % 2 + 1}
         for point, part in by_point(data[data["key"] == panel.key]).items():
             if (look := drawn.get(point)) is not None:
-                line = go.Scatter(
+                line = scatter(
                     x=part["x"],
                     y=part["sd"],
                     customdata=part["seeds"],

@@ -6,6 +6,7 @@ import json
 import shutil
 from pathlib import Path
 
+import plotly.graph_objects as go
 import pytest
 
 from benchmarks.bench import MEASURED, PARTS
@@ -70,7 +71,7 @@ def test_what_stands_outside_of_the_marks_is_kept(folder: Path) -> None:
 
 
 def test_the_figure_has_ratios_and_phases(folder: Path) -> None:
-    dots, *bars = figure(found_in(folder)).data
+    dots, *bars = go.Figure(figure(found_in(folder)).spec).data
     assert (list(dots.x), list(dots.error_x.array), list(dots.error_x.arrayminus)) == ([2.5], [0.5], [0.5])
     assert [list(bar.x) for bar in bars] == [[0.25, 0.1], [0.0, 0.0], [0.5, 0.2], [0.0, 0.0]]  # of 2.5 s: TRL's, ours
 

@@ -1,0 +1,132 @@
+"""A figure with a grid of panels, as plain dictionaries in Plotly's format.
+
+Its methods work like those of Plotly's `Figure`, which spends most of its time on checking values. Files are written
+from the dictionaries. A `Figure` is made only for a Python user who asks for one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import pandas as pd
+
+Spec = dict[str, Any]  # a figure or a part of it, in Plotly's format
+_WITH_UNDERSCORE = ("error_x", "error_y")
+_BEFORE_SECOND_AXIS = 0.94  # the share of the width that panels with two y axes use
+
+
+@dataclass(frozen=True)
+class Cell:
+    """A panel's place, counted from 1, and its axes as traces name them (``x2``). second: the y axis on its right."""
+
+    row: int
+    col: int
+    x: str
+    y: str
+    second: str | None
+
+
+@dataclass
+class Grid:
+    """Properties may be nested, or joined by underscores: ``title_text="k"``. None removes a property."""
+
+    data: list[Spec] = field(default_factory=list)
+    layout: Spec = field(default_factory=dict)
+    cells: dict[tuple[int, int], Cell] = field(default_factory=dict)
+
+    @property
+    def spec(self) -> Spec:
+        return {"data": self.data, "layout": self.layout}
+
+    def add_panels(
+        self,
+        rows: int,
+        column_widths: Sequence[float],
+        horizontal_spacing: float,
+        vertical_spacing: float,
+        shared_yaxes: bool = False,
+        secondary_y: bool = False,
+        tall_first: bool = False,
+    ) -> None:
+        """Adds the axes, like Plotly's `make_subplots`. tall_first: the first column is one panel of full height."""
+        room = (_BEFORE_SECOND_AXIS if secondary_y else 1) - horizontal_spacing * (len(column_widths) - 1)
+        widths = [room * each / sum(column_widths) for each in column_widths]
+        height = (1 - vertical_spacing * (rows - 1)) / rows
+        places = [
+            (row, col) for row in range(rows) for col in range(len(widths)) if not (tall_first and row and not col)
+        ]
+        for number, (row, col) in enumerate(places):
+            x, y = axis_name("x", number + 1), axis_name("y", number * (1 + secondary_y) + 1)
+            second = axis_name("y", 2 * number + 2) if secondary_y else None
+            self.cells[row + 1, col + 1] = Cell(row + 1, col + 1, x, y, second)
+            left, top = sum(widths[:col]) + col * horizontal_spacing, 1 - row * (height + vertical_spacing)
+            bottom = 0.0 if tall_first and not col else max(0.0, top - height)
+            self.layout[axis_key(x)] = {"anchor": y, "domain": [left, min(1.0, left + widths[col])]}
+            shared = {"matches": self.cells[row + 1, 1].y, "showticklabels": False} if shared_yaxes and col else {}
+            self.layout[axis_key(y)] = {"anchor": x, "domain": [bottom, top], **shared}
+            if second:
+                self.layout[axis_key(second)] = {"anchor": x, "overlaying": y, "side": "right"}
+
+    def add_trace(self, trace: Spec, row: int = 1, col: int = 1, secondary_y: bool = False) -> None:
+        cell = self.cells[row, col]
+        self.data.append(trace | {"xaxis": cell.x, "yaxis": cell.second if secondary_y else cell.y})
+
+    def add_vline(self, x: float, line: Spec, row: int, col: int) -> None:
+        cell = self.cells[row, col]
+        place = {"xref": cell.x, "x0": x, "x1": x, "yref": f"{cell.y} domain", "y0": 0, "y1": 1}
+        self.layout.setdefault("shapes", []).append({"type": "line", "line": line, **place})
+
+    def update_layout(self, **properties: Any) -> None:
+        update(self.layout, properties)
+
+    def update_xaxes(self, row: int | None = None, col: int | None = None, **properties: Any) -> None:
+        for cell in self._chosen(row, col):
+            update(self.layout[axis_key(cell.x)], properties)
+
+    def update_yaxes(
+        self, row: int | None = None, col: int | None = None, secondary_y: bool = False, **properties: Any
+    ) -> None:
+        for cell in self._chosen(row, col):
+            update(self.layout[axis_key(str(cell.second if secondary_y else cell.y))], properties)
+
+    def _chosen(self, row: int | None, col: int | None) -> list[Cell]:
+        if row is not None and col is not None:
+            return [self.cells[row, col]]
+        return [cell for cell in self.cells.values() if row in (None, cell.row) and col in (None, cell.col)]
+
+
+def scatter(**properties: Any) -> Spec:
+    """A trace like Plotly's `Scatter`."""
+    return update({"type": "scatter"}, properties)
+
+
+def bar(**properties: Any) -> Spec:
+    """A trace like Plotly's `Bar`."""
+    return update({"type": "bar"}, properties)
+
+
+def update(target: Spec, properties: Mapping[str, Any]) -> Spec:
+    """Merges the properties into `target`, and returns it. Columns of a table become arrays."""
+    for name, value in properties.items():
+        if "_" in name and name not in _WITH_UNDERSCORE:
+            name, _, inner = name.partition("_")
+            value = {inner: value}
+        if value is None:
+            target.pop(name, None)
+        elif isinstance(value, dict):
+            update(target.setdefault(name, {}), value)
+        else:
+            target[name] = value.to_numpy() if isinstance(value, pd.Series | pd.DataFrame | pd.Index) else value
+    return target
+
+
+def axis_name(letter: str, number: int) -> str:
+    """``x`` for the first x axis, ``x2`` for the second."""
+    return f"{letter}{number if number > 1 else ''}"
+
+
+def axis_key(name: str) -> str:
+    """The key of an axis in the layout: ``xaxis2`` for ``x2``."""
+    return f"{name[0]}axis{name[1:]}"
