@@ -117,7 +117,9 @@ class Pairing:
         for variant, state in zip(self.table["variant"], self.table["state"], strict=True):
             self._states.setdefault(variant, []).append(state)
         self._allowed: set[tuple[object, ...]] = set()
-        self._cells: dict[tuple[object, ...], _Paired] = {}
+        design = repr(catalogue.reference), *self._all.columns
+        self._cells: dict[tuple[object, ...], _Paired] = pool.cached((_Paired, *design), dict)
+        self._found: dict[tuple[object, ...], Differences] = {}
         self._settled: dict[str, str] = {}
 
     def differences(self, comparison: Comparison, may_differ: Collection[str]) -> Differences:
@@ -128,7 +130,13 @@ class Pairing:
         sides = self._labels(comparison)
         labels = [label for side in sides for label in side]
         paired = self._paired(labels, comparison.at, tuple(may_differ))
-        if absent := _absent(labels, paired.ended):
+        asked = comparison.measured, comparison.budget, comparison.roles, len(comparison.of), repr(comparison.at)
+        if asked not in self._found:  # claims share tests
+            self._found[asked] = self._differences(comparison, paired, sides)
+        return self._found[asked]
+
+    def _differences(self, comparison: Comparison, paired: _Paired, sides: Sides) -> Differences:
+        if absent := _absent([*sides[0], *sides[1]], paired.ended):
             begun = sorted(set(absent) & set(self._rows) - set(self._states))
             missing = no_run_of(absent, place(comparison.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
             accounts = self._accounts(comparison, paired, set())

@@ -14,6 +14,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.untrained import MARK
 from minrl.analysis.statistics.estimators import area_under_curve
 from minrl.analysis.statistics.means import Array
+from minrl.analysis.statistics.spline import Spline
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
@@ -51,7 +52,8 @@ class Budget:
         if self._spent.empty:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._curves: dict[str, dict[str, Curve]] = {}
-        self._splines: dict[tuple[str, str], Callable[[Array], Array]] = {}
+        self._splines: dict[tuple[str, str], Spline] = {}
+        self._amounts: dict[tuple[object, ...], float] = {}
         self._stopped = {*histories.stopped.index[histories.stopped.to_numpy(dtype=bool)]}
 
     def difference(self, endpoint: Endpoint, of: Units, against: Units) -> Array:
@@ -96,22 +98,31 @@ class Budget:
             runs = [*first, *second]
             start, end = self._span(endpoint, runs, window) or (0.0, 0.0)
             for run in (each for each in runs if not each.endswith(MARK)):
-                cost = np.append(0.0, self._curve(endpoint, run)[0])
-                if (np.diff(cost)[(cost[:-1] < end) & (cost[1:] > start)] > WIDEST * end).any():
+                after = self._curve(endpoint, run)[0]
+                before = np.concatenate([[0.0], after])[:-1]
+                if ((after - before > WIDEST * end) & (before < end) & (after > start)).any():
                     spent = self._spent[run].dropna()
                     found[run] = float(np.interp(end, np.append(0.0, spent), np.append(0.0, spent.index)))
         return found
 
     def _span(self, endpoint: Endpoint, runs: Sequence[str], window: Window | None) -> tuple[float, float] | None:
         """The amounts at which the window of these runs starts and ends; None if one of them has no value there."""
-        curves = [self._curve(endpoint, run) for run in runs]
-        if not all(len(cost) for cost, _ in curves):
+        asked = endpoint.key, endpoint.is_share, *runs
+        if asked not in self._amounts:
+            self._amounts[asked] = self._amount(endpoint, runs)
+        amount = self._amounts[asked]
+        if not amount > 0:
             return None
-        amount = np.min([self._limit(endpoint, run, cost) for run, (cost, _) in zip(runs, curves, strict=True)])
-        if np.isinf(amount):  # all have stopped
-            amount = max(cost[-1] for cost, _ in curves)
         start, end = window or WINDOWS[endpoint.measure]
-        return (start * amount, end * amount) if amount > 0 else None  # it may also be NaN
+        return start * amount, end * amount
+
+    def _amount(self, endpoint: Endpoint, runs: Sequence[str]) -> float:
+        """The largest amount at which all of these runs have a value; NaN if there is none."""
+        costs = [self._curve(endpoint, run)[0] for run in runs]
+        if not all(map(len, costs)):
+            return float("nan")
+        amount = float(np.min([self._limit(endpoint, run, cost) for run, cost in zip(runs, costs, strict=True)]))
+        return max(cost[-1] for cost in costs) if np.isinf(amount) else amount  # infinite if all have stopped
 
     def _curve(self, endpoint: Endpoint, run: str) -> Curve:
         if endpoint.key not in self._curves:
@@ -121,12 +132,10 @@ class Budget:
             return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
         return cost, values
 
-    def _spline(self, endpoint: Endpoint, run: str) -> Callable[[Array], Array]:
+    def _spline(self, endpoint: Endpoint, run: str) -> Spline:
         """For a run that has not stopped early."""
-        from scipy.interpolate import CubicSpline  # only here, because importing it takes half a second
-
         if (endpoint.key, run) not in self._splines:
-            self._splines[endpoint.key, run] = CubicSpline(*self._curve(endpoint, run))
+            self._splines[endpoint.key, run] = Spline(*self._curve(endpoint, run))
         return self._splines[endpoint.key, run]
 
     def _ended_early(self, run: str) -> bool:
@@ -144,7 +153,7 @@ class Budget:
 def _gap(curves: Sequence[Curve], first: int, start: float, end: float) -> float:
     """The mean of the `first` curves minus that of the others."""
     values = [_measure(curve, start, end) for curve in curves]
-    return float(np.mean(values[:first]) - np.mean(values[first:]))
+    return sum(values[:first]) / first - sum(values[first:]) / (len(values) - first)
 
 
 def _measure(curve: Curve, start: float, end: float) -> float:

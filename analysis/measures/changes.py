@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import numpy as np
 import pandas as pd
+from scipy.special import gammaln
 
 from minrl.analysis.statistics.holm import holm
 from minrl.analysis.statistics.means import ALPHA, Array
@@ -60,9 +61,16 @@ def _changes(first: pd.DataFrame, second: pd.DataFrame) -> Changes:
 
 def _fisher(correct: Array, size: Array, other_correct: Array, other_size: Array) -> Array:
     """Twice the smaller one-sided p-value of each problem."""
-    from scipy.stats import hypergeom  # only here, because it takes half a second
+    tables, places = np.unique([correct, size, other_correct, other_size], axis=1, return_inverse=True)
+    return np.array([_p_value(*table) for table in tables.T])[places.ravel()]
 
-    table = (size + other_size, correct + other_correct, size)
-    return np.asarray(
-        np.minimum(1.0, 2 * np.minimum(hypergeom.cdf(correct, *table), hypergeom.sf(correct - 1, *table)))
-    )
+
+def _p_value(correct: float, size: float, other_correct: float, other_size: float) -> float:
+    """From the hypergeometric distribution. Importing that of `scipy.stats` would take a tenth of a report."""
+    both = correct + other_correct
+    possible = np.arange(max(0.0, both - other_size), min(size, both) + 1)
+    cells = np.array([possible, size - possible, both - possible, other_size - both + possible])
+    logs = -gammaln(cells + 1).sum(axis=0)
+    weights = np.exp(logs - logs.max())
+    tail = min(weights[possible <= correct].sum(), weights[possible >= correct].sum())
+    return float(min(1.0, 2 * tail / weights.sum()))

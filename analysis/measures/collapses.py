@@ -62,6 +62,9 @@ class Collapses:
     @cached_property
     def found(self) -> dict[str, Collapse]:
         """The collapsed runs by run_id. Runs that have failed count as that instead."""
+        return self._runs.cached((Collapses, self._histories.after_stop), self._find)
+
+    def _find(self) -> dict[str, Collapse]:
         found = {run: collapse for endpoint in reversed(self._scores) for run, collapse in self._below(endpoint)}
         fallen = {run: each for run, each in self.falls.items() if each.is_far}
         found |= {run: Collapse(it.metric, it.peak, it.end, it.step, it.scale) for run, it in fallen.items()}

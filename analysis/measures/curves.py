@@ -54,8 +54,9 @@ def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.D
     if not of_points:
         return pd.DataFrame(columns=COLUMNS)
     told = {name: np.concatenate([each[name] for each in of_points.values()]) for name in COLUMNS[2:]}
-    points = np.repeat([*of_points], [len(each["x"]) for each in of_points.values()])
-    return pd.DataFrame({"point": points.astype(object), "key": key, **told})
+    points = pd.array([*of_points], dtype="str").repeat([len(each["x"]) for each in of_points.values()])
+    names = pd.array([key], dtype="str").repeat(len(points))
+    return pd.DataFrame({"point": points, "key": names, **told}, copy=False)
 
 
 def run_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
@@ -94,11 +95,11 @@ def _runs_by_point(runs: Runs) -> dict[str, list[str]]:
 
 def _tables(runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, window: int) -> Iterator[_Table]:
     """The work that does not depend on the group is done once for all runs."""
-    wide = by_step(runs, key)
+    wide = _smoothed(runs, key, window)
     spent = _spent(runs, x, wide)
-    steps, run_ids, values = wide.index.to_numpy(), wide.columns.to_numpy(), _running_means(wide.to_numpy(), window)
+    steps, run_ids, values = wide.index.to_numpy(), wide.columns.to_numpy(), wide.to_numpy()
     places = {run_id: place for place, run_id in enumerate(run_ids)}
-    costs = None if spent is None else by_cost(pd.DataFrame(values, wide.index, wide.columns), spent)
+    costs = None if spent is None else by_cost(wide, spent)
     for group in groups:
         theirs = sorted(places[run_id] for run_id in group if run_id in places)
         if costs is None:
@@ -107,6 +108,17 @@ def _tables(runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, w
             yield _Table(steps[logged], run_ids[theirs], own[logged])
         else:
             yield _on_grid({run_id: costs[run_id] for run_id in run_ids[theirs]})
+
+
+def _smoothed(runs: Runs, key: str, window: int) -> pd.DataFrame:
+    """`by_step` with running means. The latest result is kept, because a report needs it for each x in turn."""
+    latest: dict[tuple[str, int], pd.DataFrame] = runs.cached(_smoothed, dict)
+    if (found := latest.get((key, window))) is None:
+        wide = by_step(runs, key)
+        found = pd.DataFrame(_running_means(wide.to_numpy(), window), wide.index, wide.columns, copy=False)
+        latest.clear()
+        latest[key, window] = found
+    return found
 
 
 def _spent(runs: Runs, x: XAxis, wide: pd.DataFrame) -> pd.DataFrame | None:

@@ -17,7 +17,7 @@ TUNED = "_tuned"  # `minrl tune` appends it to the name of a sweep
 
 def is_tuning(runs: Runs) -> bool:
     """Whether any of the runs was trained to choose settings."""
-    return SETTING in runs.runs and bool(runs.runs[SETTING].eq(True).any())
+    return runs.cached(is_tuning, lambda: SETTING in runs.runs and bool(runs.runs[SETTING].eq(True).any()))
 
 
 def refuse_tuning(runs: Runs) -> None:

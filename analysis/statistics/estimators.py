@@ -18,7 +18,7 @@ def area_under_curve(steps: ArrayLike, values: ArrayLike) -> Array:
     x, y = np.asarray(steps, dtype=np.float64), np.asarray(values, dtype=np.float64)
     if len(x) == 1:
         return y[..., 0]
-    return np.asarray(np.trapezoid(y, x, axis=-1) / (x[-1] - x[0]))
+    return np.asarray(((x[1:] - x[:-1]) * (y[..., 1:] + y[..., :-1]) / 2).sum(axis=-1) / (x[-1] - x[0]))
 
 
 def interquartile_mean(values: ArrayLike) -> float:

@@ -14,14 +14,22 @@ from minrl.trainer.display.no_signal import is_read, is_suspect, no_signal
 
 def logged_warnings(runs: Runs) -> dict[str, list[str]]:
     """The warnings of each run that has any, by run_id."""
+    return dict(runs.cached(logged_warnings, lambda: _warnings(runs)))
+
+
+def _warnings(runs: Runs) -> dict[str, list[str]]:
     read = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_read(key)])]
     newest = read.groupby(["run_id", "key"], observed=True)["value"].last().unstack().to_dict("index")
     suspects = [run_id for run_id, values in newest.items() if is_suspect(_known(values))]
-    table, found = runs.runs.set_index("run_id"), {}
+    suspected = runs.runs[runs.runs["run_id"].isin(suspects)].set_index("run_id").to_dict("index") if suspects else {}
+    found = {}
     for run_id, rows in read[read["run_id"].isin(suspects)].groupby("run_id", observed=True):
-        steps = rows.pivot_table("value", "step", "key", observed=True).to_dict("records")
-        settings = _known(table.loc[[run_id]].to_dict("records")[0])
-        if warnings := no_signal([_known(step) for step in steps], settings, settings.get("state") in keys.ENDED):
+        steps: dict[int, dict[str, float]] = {}
+        logged = rows.loc[rows["value"].notna(), ["step", "key", "value"]]
+        for step, key, value in sorted(logged.to_numpy(dtype=object).tolist()):
+            steps.setdefault(step, {})[key] = value
+        settings = _known(suspected[run_id])
+        if warnings := no_signal([*steps.values()], settings, settings.get("state") in keys.ENDED):
             found[str(run_id)] = warnings
     return found
 

@@ -14,15 +14,15 @@ from minrl.analysis.runs.archive import BUILT_IN
 pytestmark = pytest.mark.long
 
 HEAVY = {"torch", "mlflow", "ray", "scipy.stats", "omegaconf", "hydra", "google.protobuf", "adbc_driver_sqlite"}
-FOR_CURVES = {"scipy.optimize", "scipy.interpolate"}
+HEAVY |= {"scipy.optimize", "scipy.interpolate"}
 FOR_DRAWING = {"plotly.basedatatypes", "kaleido", "starlette"}
 
 
 @pytest.mark.parametrize(
     ("arguments", "unused"),
     [
-        (["compare", "scores.csv", "--against", "grpo"], FOR_CURVES | FOR_DRAWING),
-        (["figures", "scores.csv", "--no-png"], FOR_CURVES),
+        (["compare", "scores.csv", "--against", "grpo"], FOR_DRAWING),
+        (["figures", "scores.csv", "--no-png"], {"kaleido", "starlette"}),
         (["claims", str(BUILT_IN / "real_model.zip")], FOR_DRAWING),
     ],
     ids=["compare", "figures", "claims"],

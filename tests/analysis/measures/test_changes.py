@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import numpy as np
 import pandas as pd
+import pytest
+from scipy.stats import hypergeom
 
-from minrl.analysis.measures.changes import RULE, between_variants, in_training
+from minrl.analysis.measures.changes import RULE, _fisher, between_variants, in_training
 
 
 def evaluations(rng: np.random.Generator, rates: list[np.ndarray], seeds: int, k: int = 4) -> pd.DataFrame:
@@ -44,3 +46,13 @@ def test_runs_that_have_not_reached_the_last_evaluation_are_in_neither() -> None
     table = evaluations(np.random.default_rng(0), [np.zeros(3), np.zeros(3)], seeds=20)
     table.loc[table["seed"] >= 5, "correct"] = 4
     assert in_training(table[(table["step"] == 0) | (table["seed"] < 5)]).worse == ()
+
+
+@pytest.mark.parametrize("most", [1, 8, 640, 20_000])
+def test_the_p_values_are_those_of_scipy(most: int) -> None:
+    rng = np.random.default_rng(most)
+    sizes = rng.integers(1, most + 1, (2, 100))
+    correct = rng.binomial(sizes, rng.choice([0.0, 0.3, 0.31, 1.0], sizes.shape))
+    table = sizes.sum(axis=0), correct.sum(axis=0), sizes[0]
+    expected = np.minimum(1, 2 * np.minimum(hypergeom.cdf(correct[0], *table), hypergeom.sf(correct[0] - 1, *table)))
+    assert _fisher(correct[0], sizes[0], correct[1], sizes[1]) == pytest.approx(expected, rel=1e-6, abs=1e-200)

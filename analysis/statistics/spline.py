@@ -1,0 +1,50 @@
+"""A cubic spline, as `scipy.interpolate.CubicSpline` makes it, whose import would take a sixth of `minrl claims`."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from minrl.analysis.statistics.means import Array
+
+
+class Spline:
+    """Goes through at least three points with increasing `x`. The two pieces at each end are one cubic (not-a-knot)."""
+
+    def __init__(self, x: Array, y: Array) -> None:
+        widths = np.diff(x)
+        secants = np.diff(y) / widths
+        slopes = _slopes(widths, secants)
+        bend = (slopes[:-1] + slopes[1:] - 2 * secants) / widths
+        self._x = x
+        self._pieces = np.array([bend / widths, (secants - slopes[:-1]) / widths - bend, slopes[:-1], y[:-1]])
+
+    def __call__(self, at: Array) -> Array:
+        piece = np.searchsorted(self._x[1:-1], at, side="right")
+        (cubic, square, linear, constant), offset = self._pieces[:, piece], at - self._x[piece]
+        return np.asarray(((cubic * offset + square) * offset + linear) * offset + constant)
+
+
+def _slopes(widths: Array, secants: Array) -> Array:
+    """The slope at each point. The equations are tridiagonal, so one pass eliminates and one substitutes."""
+    if len(widths) == 2:  # a parabola
+        middle = (widths[1] * secants[0] + widths[0] * secants[1]) / widths.sum()
+        return np.array([2 * secants[0] - middle, middle, 2 * secants[1] - middle])
+    below = [0.0, *widths[1:], widths[-1] + widths[-2]]
+    diagonal = [widths[1], *(2 * (widths[:-1] + widths[1:])), widths[-2]]
+    above = [widths[0] + widths[1], *widths[:-1]]
+    inner = 3 * (widths[1:] * secants[:-1] + widths[:-1] * secants[1:])
+    found = [_at_end(widths, secants), *inner, _at_end(widths[::-1], secants[::-1])]
+    for row in range(1, len(found)):
+        factor = below[row] / diagonal[row - 1]
+        diagonal[row] -= factor * above[row - 1]
+        found[row] -= factor * found[row - 1]
+    found[-1] /= diagonal[-1]
+    for row in reversed(range(len(found) - 1)):
+        found[row] = (found[row] - above[row] * found[row + 1]) / diagonal[row]
+    return np.array(found)
+
+
+def _at_end(widths: Array, secants: Array) -> float:
+    """The right side of the equation that makes the first two pieces one cubic."""
+    both = widths[0] + widths[1]
+    return float(((widths[0] + 2 * both) * widths[1] * secants[0] + widths[0] ** 2 * secants[1]) / both)
