@@ -95,10 +95,14 @@ class Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""
         self.check(variants)
         chosen = list(variants)
+        runs, metrics = (
+            (table if {*chosen} >= {*self.variants} else table[table["variant"].isin(chosen)]).reset_index(drop=True)
+            for table in (self.runs, self.metrics)
+        )
         return replace(
             self,
-            runs=self.runs[self.runs["variant"].isin(chosen)].reset_index(drop=True),
-            metrics=self.metrics[self.metrics["variant"].isin(chosen)].reset_index(drop=True),
+            runs=runs,
+            metrics=metrics,
             known_missing=tuple(trial for trial in self.missing if trial["variant"] in chosen),
         )
 

@@ -15,8 +15,6 @@ import pandas as pd
 import plotly.graph_objects as go
 
 from minrl.analysis.baselines import save_baseline
-from minrl.analysis.claims.reading import find_claims, load_claims
-from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.beside import beside, beside_frame, everyone
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
 from minrl.analysis.compare.gate import Gate, only_other
@@ -27,13 +25,10 @@ from minrl.analysis.figures.metrics import metric_panels
 from minrl.analysis.figures.needs import Figure
 from minrl.analysis.figures.printing import check_width
 from minrl.analysis.figures.style import is_built_in
-from minrl.analysis.judging.judge import scope_named, verdicts_on
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.x_axis import XAxis, budget_named
 from minrl.analysis.opening import Sources
 from minrl.analysis.report.figures import FORMATS, draw, folders_of, write
-from minrl.analysis.report.files import verdict_frame
-from minrl.analysis.report.page import fragment
 from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.archive import ENDING
 from minrl.analysis.runs.archiving import write_archive
@@ -54,6 +49,7 @@ from minrl.core.values import few, plural
 from minrl.trainer.config import defaults
 
 if TYPE_CHECKING:
+    from minrl.analysis.claims.verdicts import ClaimVerdict
     from minrl.analysis.publication.publication import Publication
 
 log = logging.getLogger(__name__)
@@ -358,6 +354,8 @@ class Study:
 
         Raises `ConfigError` for an unknown claim, and for runs that differ in more settings than a claim names.
         """
+        from minrl.analysis.report.files import verdict_frame  # as in `_judged`
+
         return verdict_frame(self._judged(ids, claims, accept_differences, budget, about, confirm, unpaired))
 
     def claims(
@@ -367,6 +365,8 @@ class Study:
 
         `claims` and `budget` are as in `verdicts`. Raises `ConfigError` like `verdicts`.
         """
+        from minrl.analysis.report.page import fragment  # as in `_judged`
+
         return Html(fragment(self._judged(ids, claims, budget=budget)))
 
     def samples(
@@ -507,6 +507,10 @@ class Study:
         unpaired: bool = False,
     ) -> list[ClaimVerdict]:
         """The verdicts on these claims, corrected for all claims of their question, even if only some are requested."""
+        # Imported here, because `minrl compare` and `minrl figures` start faster without them.
+        from minrl.analysis.claims.reading import find_claims, load_claims
+        from minrl.analysis.judging.judge import scope_named, verdicts_on
+
         sweeps = [source.sweep for source in self._sources]
         catalogue = load_claims(find_claims(claims, sweeps)).at_budget(budget_named(budget))
         asked = catalogue, accept_differences, scope_named(about), None if confirm is None else tuple(confirm), unpaired

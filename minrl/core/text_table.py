@@ -8,7 +8,7 @@ from __future__ import annotations
 import csv
 import io
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -90,11 +90,7 @@ class TextTable:
 
     def csv(self) -> str:
         """CSV that is safe to open in any spreadsheet. It has neither title nor styles."""
-        file = io.StringIO()
-        writer = csv.writer(file, lineterminator="\n")
-        for line in self._lines():
-            writer.writerow([_for_csv(cell) if isinstance(cell, (str, Styled, tuple)) else cell for cell in line])
-        return file.getvalue()
+        return _csv(map(_for_csv, line) for line in self._lines())
 
     def _lines(self) -> list[Sequence[Cell]]:
         """The head and the rows, all of one length."""
@@ -109,17 +105,27 @@ class TextTable:
 def to_csv(frame: pd.DataFrame) -> str:
     """`TextTable.csv` of a data frame, without its index. Missing values are empty."""
     columns = (_cells(column) for _, column in frame.items())
-    return TextTable([*frame.columns], [*zip(*columns, strict=True)]).csv()
+    return _csv([map(_for_csv, frame.columns), *zip(*columns, strict=True)])
 
 
-def _cells(column: pd.Series[Any]) -> list[Cell]:
+def _cells(column: pd.Series[Any]) -> list[object]:
     # Python's numbers are faster to write, but would show more digits of a float32.
-    values = column.array if str(column.dtype).lower() in ("float16", "float32") else column.tolist()
-    return ["" if is_missing else value for value, is_missing in zip(values, column.isna().tolist(), strict=True)]
+    values = list(column.array) if str(column.dtype).lower() in ("float16", "float32") else column.tolist()
+    for place in column.isna().to_numpy().nonzero()[0]:
+        values[place] = ""
+    return values if column.dtype.kind in "biuf" else [*map(_for_csv, values)]
 
 
-def _for_csv(cell: str | Styled | tuple[str | Styled, ...]) -> object:
-    return for_spreadsheet(cell if isinstance(cell, str) else "".join(part.text for part in _parts(cell)))
+def _csv(lines: Iterable[Iterable[object]]) -> str:
+    file = io.StringIO()
+    csv.writer(file, lineterminator="\n").writerows(lines)
+    return file.getvalue()
+
+
+def _for_csv(cell: object) -> object:
+    if isinstance(cell, (Styled, tuple)):
+        cell = "".join(part.text for part in _parts(cell))
+    return for_spreadsheet(cell)
 
 
 def _parts(cell: Cell) -> list[Styled]:
