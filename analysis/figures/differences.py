@@ -218,9 +218,9 @@ def _table(
 
 def _add_point(figure: Grid, table: pd.DataFrame, point: str, look: Look, markers: bool, row: int, column: int) -> None:
     """Draws the mean with its band, or single pairs."""
-    means = table[table["seed"].isna()]
-    add_curves(figure, means, {point: look}, row, column, markers)
-    for (base, seed), pair in table.groupby(["base", "seed"]):
+    is_mean = table["seed"].isna()
+    add_curves(figure, table[is_mean], {point: look}, row, column, markers)
+    for (base, seed), pair in () if is_mean.all() else table.groupby(["base", "seed"]):
         figure.add_trace(
             scatter(
                 x=pair["x"],

@@ -19,6 +19,7 @@ from minrl.analysis.figures.panels import (
     SMOOTHING,
     Panel,
     curve_line,
+    curves_by_point,
     drawn_looks,
     kl_panel,
     names_of_levels,
@@ -108,7 +109,7 @@ def _add_lines(
     second_axis: bool,
     markers: bool = False,
 ) -> None:
+    parts = curves_by_point(data)
     for point, look in drawn.items():
-        part = data[data["point"] == point]
-        if not part.empty:
-            figure.add_trace(curve_line(part, look, point, dash, markers), 1, column, secondary_y=second_axis)
+        if point in parts:
+            figure.add_trace(curve_line(parts[point], look, point, dash, markers), 1, column, secondary_y=second_axis)

@@ -6,12 +6,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
+import numpy as np
 import pandas as pd
 
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.grid import Grid, Spec, scatter
-from minrl.analysis.figures.ranges import axis_range, by_point, ends_of, mark_beyond
+from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
 from minrl.analysis.figures.style import Look, looks
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
 from minrl.analysis.measures.curves import curves
@@ -22,10 +23,12 @@ from minrl.analysis.measures.metric_words import imported_names
 from minrl.analysis.measures.outcomes import held_out_keys
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 from minrl.core.escapes import for_figure
 
 SHARE = "share correct"
+Curve = Mapping[str, Array]  # x, mean, low, high and seeds [steps]
 
 
 @dataclass(frozen=True)
@@ -192,10 +195,10 @@ def add_curves(
 
     Bands are drawn first, so that they do not cover lines.
     """
-    found = by_point(data)
+    found = curves_by_point(data)
     parts = {point: found[point] for point in drawn if point in found}
     for point, part in parts.items() if len(parts) <= BANDED else ():
-        banded = part.dropna(subset=["low"])
+        banded = {name: values[~np.isnan(part["low"])] for name, values in part.items()}
         if (banded["seeds"] > 1).any():
             figure.add_trace(
                 _band(banded, drawn[point].faint(0.16 if len(parts) <= BANDED / 2 else 0.07), point), row, column
@@ -204,12 +207,19 @@ def add_curves(
         figure.add_trace(curve_line(part, drawn[point], point, drawn[point].dash, markers), row, column)
 
 
-def curve_line(part: pd.DataFrame, look: Look, point: str, dash: str, markers: bool = False) -> Spec:
+def curves_by_point(data: pd.DataFrame) -> dict[str, Curve]:
+    """The curve of each point in a table from `curves`. Arrays are much faster to select from than a data frame."""
+    points = data["point"].to_numpy()
+    columns = {name: data[name].to_numpy(dtype=float) for name in ("x", "mean", "low", "high", "seeds")}
+    return {str(it): {name: values[points == it] for name, values in columns.items()} for it in dict.fromkeys(points)}
+
+
+def curve_line(part: Curve, look: Look, point: str, dash: str, markers: bool = False) -> Spec:
     """The mean over seeds of one point. Hovering shows the ends of the band and the number of seeds."""
     return scatter(
         x=part["x"],
         y=part["mean"],
-        customdata=part[["low", "high", "seeds"]],
+        customdata=np.column_stack([part["low"], part["high"], part["seeds"]]),
         mode="lines+markers" if markers else "lines",
         line={"color": look.colour, "dash": dash, "width": 1.9},
         marker={"size": 6, "symbol": look.symbol},
@@ -221,10 +231,10 @@ def curve_line(part: pd.DataFrame, look: Look, point: str, dash: str, markers: b
     )
 
 
-def _band(part: pd.DataFrame, colour: str, point: str) -> Spec:
+def _band(part: Curve, colour: str, point: str) -> Spec:
     return scatter(
-        x=[*part["x"], *part["x"][::-1]],
-        y=[*part["high"], *part["low"][::-1]],
+        x=np.concatenate([part["x"], part["x"][::-1]]),
+        y=np.concatenate([part["high"], part["low"][::-1]]),
         fill="toself",
         fillcolor=colour,
         mode="lines",

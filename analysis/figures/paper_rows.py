@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import pandas as pd
 
 from minrl.analysis.figures.grid import Grid, update
-from minrl.analysis.figures.panels import curve_line
+from minrl.analysis.figures.panels import curve_line, curves_by_point
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.curves import COLUMNS
 from minrl.analysis.paper import ARXIV, LLAMA, QWEN, digitised_curves
@@ -41,8 +41,9 @@ def add_paper_curves(
     figure: Grid, data: pd.DataFrame, row: int, column: int, dash: str | None = None, **axis: bool
 ) -> None:
     """Draws thin lines with markers at the digitised points, in the colours of the variants."""
-    for point, look in looks(sorted(set(data["point"]))).items():
-        line = curve_line(data[data["point"] == point], look, point, dash or look.dash, markers=True)
+    parts = curves_by_point(data)
+    for point, look in looks(sorted(parts)).items():
+        line = curve_line(parts[point], look, point, dash or look.dash, markers=True)
         update(line, {"line_width": 1.4, "marker_size": 3.5, "hovertemplate": "%{y:.4g} (paper)"})
         figure.add_trace(line, row, column, **axis)
 

@@ -52,7 +52,7 @@ def printed(drawing: Drawing, width: str) -> tuple[list[Spec], list[str]]:
             notes.append("too wide for a column, so in the width of a page")
         parts = sheet.parts()
     if len(parts) > 1:
-        notes.append("too tall for one page, so continued in NAME_part2")
+        notes.append("too tall for one page, so continued in further files (_part2, ...)")
     if any(part["layout"]["height"] > medium.height for part in parts):
         notes.append("taller than a page; choose fewer variants with --variants")
     return parts, notes
@@ -149,7 +149,7 @@ class _Sheet:
     def _titles(self, band: _Band, is_first: bool) -> list[str]:
         """In a figure with a row for each variant, each part has the titles of the columns."""
         titles = self.titles * is_first if self.has_names else [panel.title for panel in band.panels]
-        return [_broken(title, band.width + 2 * min(band.before, band.after), bold=True) for title in titles]
+        return [_broken(title, band.width + 2 * min(band.before, _GAP), bold=True) for title in titles]
 
     def _x_titles(self, band: _Band, is_last: bool) -> list[str]:
         is_shown = is_last or band.is_last or bool(band.labels)

@@ -13,7 +13,7 @@ from minrl.analysis.figures.canvas import add_note
 from minrl.analysis.figures.grid import Grid, Spec, scatter
 from minrl.analysis.figures.style import Look
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.means import LEAST, Array
 
 Ends = tuple[float, float]
 
@@ -61,7 +61,7 @@ def within(ends: Ends | None, table: pd.DataFrame) -> Ends | None:
     """
     if ends is None:
         return None
-    values = table[["mean", "low", "high"]].to_numpy(dtype=float)
+    values = _reach(table)
     values = values[~np.isnan(values)]
     inside = values[(values >= ends[0]) & (values <= ends[1])]
     if not len(inside) or np.ptp(values) < WORTH * np.ptp(inside):
@@ -70,6 +70,11 @@ def within(ends: Ends | None, table: pd.DataFrame) -> Ends | None:
     means = table["mean"].where(table["seeds"] >= LEAST).groupby(table["point"]).agg(["min", "max"]).dropna()
     near = means[(high - means["min"] <= MEANS * (high - low)) & (means["max"] - low <= MEANS * (high - low))]
     return min([low, *near["min"]]), max([high, *near["max"]])
+
+
+def _reach(table: pd.DataFrame) -> Array:
+    """Mean, low and high [rows, 3]."""
+    return np.column_stack([table[name].to_numpy(dtype=float) for name in ("mean", "low", "high")])
 
 
 def axis_range(ends: Ends, from_zero: bool = False) -> list[float]:
@@ -95,9 +100,9 @@ def mark_beyond(
     the y axis.
     """
     inside = 0.02 * (shown[1] - shown[0])  # half the size of an arrow
-    reach = table[["mean", "low", "high"]].astype(float)
-    beyond = table[((reach < shown[0]) | (reach > shown[1])).any(axis=1)]
-    parts = by_point(beyond)
+    reach = _reach(table)
+    is_beyond = ((reach < shown[0]) | (reach > shown[1])).any(axis=1)
+    parts = by_point(table[is_beyond]) if is_beyond.any() else {}
     for point, look in drawn.items():
         if (part := parts.get(point)) is None:
             continue

@@ -111,7 +111,9 @@ class _Sheet:
         self.rows = found.panels[0].rows
         room = medium.width * (0.27 if self.is_wide else 0.36)
         self.names = _names([row.name for row in self.rows], room, self.font)
-        self.marks = [wrapped(row.mark, room, self.font) for row in self.rows]
+        self.marks = [
+            [it for part in row.mark.split(", ") for it in wrapped(part, room, self.font)] for row in self.rows
+        ]
         widest = max(text_width(line, self.font) for lines in (*self.names, *self.marks) for line in lines)
         self.edge, self.right = (3, 3) if medium.is_print else (14, 38)  # a screen has the mode bar on the right
         self.left = self.edge + widest + _GAP * self.font
@@ -292,16 +294,24 @@ def _scale(panel: Panel, width: float, font: float) -> Spec:
     room = (max(values) - min(values)) * max(0.04, font / width) or abs(values[0]) / 10 or 1.0
     low, high = min(values) - room, max(values) + room
     power = 10.0 ** math.floor(math.log10(high - low) - 1)
-    for step in (power * each for each in (1, 2, 5, 10, 20, 50, 100)):
+    found: Spec = {}
+    for step in (power * each for each in (1, 2, 5, 10, 20, 50)):
         ticks = [step * at for at in range(math.ceil(low / step), math.floor(high / step) + 1)]
-        decimals = max(0, -math.floor(math.log10(step) + 1e-9))
-        digits = math.ceil(math.log10(max(-low, high, step) / step))
-        form = f".{decimals}f" if 1e-3 <= max(-low, high) < 1e7 else f".{digits}e"
-        texts = [f"{tick:{form}}".replace("-", "\N{MINUS SIGN}") for tick in ticks]
-        needed = max((text_width(text, font) for text in texts), default=0) + max(0.7 * font, width / 20)
+        if len(ticks) < 2:  # the outer ticks of the previous step have enough space
+            found = {name: [each[0], each[-1]] for name, each in found.items()}
+            break
+        found = {"tickvals": ticks, "ticktext": _written(ticks, step)}
+        needed = max(text_width(text, font) for text in found["ticktext"]) + max(0.7 * font, width / 20)
         if needed <= width * step / (high - low):
             break
-    return {"range": [low, high], "tickvals": ticks, "ticktext": texts, "fixedrange": True}
+    return {"range": [low, high], "fixedrange": True, **found}
+
+
+def _written(ticks: Sequence[float], step: float) -> list[str]:
+    """All with the digits that their distance needs."""
+    largest, decimals = max(map(abs, ticks)), max(0, -math.floor(math.log10(step) + 1e-9))
+    form = f".{decimals}f" if 1e-3 <= largest < 1e7 else f".{math.ceil(math.log10(largest / step))}e"
+    return [f"{tick:{form}}".replace("-", "\N{MINUS SIGN}") for tick in ticks]
 
 
 def _starred(row: Row) -> str:

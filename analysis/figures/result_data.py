@@ -35,6 +35,10 @@ _SYMBOLS = {
     "failed": "cross: failed run, at its last values",
     "unused": "open circle: run that the difference does not use",
 }
+_SPREADS = {
+    "(repeats": "Repeats: 95% of the repeats of one variant differ by less than this",
+    "(problems": "Problems: half of the 95% interval over problems, for these two models",
+}
 
 
 @dataclass(frozen=True)
@@ -241,8 +245,9 @@ def _key(panels: Sequence[Panel], against: str) -> str:
     if any(row.effect is not None for row in rows):
         is_tested = any(row.p is not None for row in rows)
         found.append(f"Numbers: difference from {against}" + ", with its 95% interval" * is_tested)
-    if any(row.side for row in rows):
-        found.append("Star and colour: significant after correction for all comparisons (Holm, 5%)")
+    found += [words for start, words in _SPREADS.items() if any(row.interval.startswith(start) for row in rows)]
+    if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
+        found.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")
     return ". ".join(found)
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from minrl.analysis.figures import SUMMARIES
 from minrl.analysis.figures.canvas import text_width, wrapped
+from minrl.analysis.figures.printing import printed
 from minrl.analysis.figures.result import result
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
@@ -68,6 +69,14 @@ def test_the_axis_has_different_ticks_for_any_values(values: tuple[float, float]
     axis = result(imported({"a": {"loss": values[0]}, "b": {"loss": values[1]}})).figure.layout.xaxis
     assert axis.range[0] < min(values) <= max(values) < axis.range[1]
     assert len({*axis.ticktext}) == len(axis.ticktext) >= 2
+
+
+def test_a_narrow_panel_has_two_ticks() -> None:
+    scores = {name: dict.fromkeys("abcdef", value) for name, value in (("a_name_" * 9, 11.8), ("grpo", 17.1))}
+    [part], _ = printed(result(imported(scores, benchmarks={key: key for key in "abcdef"})), "column")
+    ticks = [axis["tickvals"] for key, axis in part["layout"].items() if key.startswith("xaxis") and "tickvals" in axis]
+    assert len(ticks) == 7
+    assert min(map(len, ticks)) == 2
 
 
 def test_there_is_none_before_a_run_has_finished(planted: Planted) -> None:
