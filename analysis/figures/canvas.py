@@ -113,7 +113,7 @@ def sheet(
     letters = int((WIDTH - left - right - _RIGHT) / columns / (_BOLD * (14 if columns < 4 else 12.5)))
     shown = [each if "<br>" in each else "<br>".join(textwrap.wrap(each, letters)) for each in titles]
     inner = rows * panel_height + row_gap * (rows - 1)
-    usual = {"column_widths": [1] * columns, "horizontal_spacing": 0.075 if columns < 4 else 0.03}
+    usual: Spec = {"column_widths": [1] * columns, "horizontal_spacing": 0.075 if columns < 4 else 0.03}
     figure = Grid(layout=base_layout(13))
     figure.add_panels(rows, vertical_spacing=row_gap / inner, **(usual | grid))
     figure.update_layout(
@@ -235,7 +235,8 @@ def add_note(figure: Grid, note: str) -> None:
 
 def inner_height(figure: Grid) -> int:
     """The pixels from the top of the first panel to the bottom of the last."""
-    return round(figure.layout["height"] - figure.layout["margin"]["t"] - figure.layout["margin"]["b"])
+    margin = figure.layout["margin"]
+    return round(float(figure.layout["height"] - margin["t"] - margin["b"]))
 
 
 def finish_x(figure: Grid, data: pd.DataFrame, panels: int, columns: int, title: str) -> None:

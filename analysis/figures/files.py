@@ -72,7 +72,7 @@ def _images(
 ) -> dict[str, Image]:
     """The images of a drawing by their file names. A PNG file is always laid out for a screen."""
     on_paper = [each for each in pictures if each != "png" and isinstance(width, str)]
-    scale = width / drawing.grid.layout["width"] if isinstance(width, int) else SCALE
+    scale = SCALE if width is None or isinstance(width, str) else width / drawing.grid.layout["width"]
     found = {f"{name}.{it}": Image(drawing.grid.spec, it, scale) for it in pictures if it not in on_paper}
     parts, notes = printed(drawing, str(width)) if on_paper else ([], [])
     for number, part in enumerate(parts, start=1):

@@ -102,7 +102,7 @@ def mark_beyond(
     inside = 0.02 * (shown[1] - shown[0])  # half the size of an arrow
     reach = _reach(table)
     is_beyond = ((reach < shown[0]) | (reach > shown[1])).any(axis=1)
-    parts = by_point(table[is_beyond]) if is_beyond.any() else {}
+    parts = by_point(table.iloc[np.flatnonzero(is_beyond)]) if is_beyond.any() else {}
     for point, look in drawn.items():
         if (part := parts.get(point)) is None:
             continue

@@ -235,7 +235,7 @@ def _names(names: Sequence[str], room: float, font: float) -> list[list[str]]:
 def _guides(panel: Panel, middles: Sequence[float], ends: Sequence[float], height: float) -> list[Spec]:
     """A faint line along each row, and a dotted one at the baseline's mean."""
     along = {"x": [*ends, None] * len(middles), "y": [y for middle in middles for y in (middle, middle, None)]}
-    found = [along | {"line": {"color": "#F2F2F2", "width": 1}}]
+    found: list[Spec] = [along | {"line": {"color": "#F2F2F2", "width": 1}}]
     dotted = {"y": [0, height], "line": {"color": FAINT_INK, "width": 1, "dash": "dot"}}
     found += [dotted | {"x": [row.mean] * 2} for row in panel.rows if row.is_baseline and row.mean is not None]
     return [trace | {"type": "scatter", "mode": "lines", "hoverinfo": "skip", "name": "guides"} for trace in found]

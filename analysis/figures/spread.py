@@ -9,7 +9,7 @@ import pandas as pd
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import by_variant, when_ended
-from minrl.analysis.figures.grid import scatter
+from minrl.analysis.figures.grid import Spec, scatter
 from minrl.analysis.figures.panels import Panel, compared, drawn_looks, held_out
 from minrl.analysis.figures.ranges import by_point
 from minrl.analysis.measures.curves import run_curves
@@ -40,7 +40,7 @@ def seed_spread(runs: Runs, x: XAxis) -> Drawing:
     )
     data = spreads(runs, panels, x)
     for place, panel in enumerate(panels):
-        cell = {"row": place // 2 + 1, "col": place % 2 + 1}
+        cell: Spec = {"row": place // 2 + 1, "col": place % 2 + 1}
         for point, part in by_point(data[data["key"] == panel.key]).items():
             if (look := drawn.get(point)) is not None:
                 line = scatter(

@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
+import plotly.graph_objects as go
 import pytest
 
 from minrl.analysis.figures import FIGURES, SUMMARIES, draw_all
@@ -48,6 +49,7 @@ def test_every_trace_is_printed_once_within_the_size_of_a_page(planted: Planted)
         traces = [trace for part in parts for trace in part["data"] if trace.get("showlegend") is False]
         assert len(traces) == sum(trace.showlegend is False for trace in drawing.figure.data), drawing.name
         for part in parts:
+            go.Figure(part)  # raises for an unknown property or value
             assert part["layout"]["height"] <= MEDIA[width].height
             assert part["layout"]["width"] == MEDIA[width].width or "too wide" in notes[0]
 
