@@ -22,12 +22,12 @@ COMPARED = 2  # number of panels in each of the first two sections that have dif
 def overview(shown: Session) -> dict[str, Any]:
     """What the page needs before it draws anything.
 
-    title; of (models and tasks); caption; version; running (whether any run is); points: id, variant, name, colour,
-    dash, runs.
+    title; of (models and tasks); caption; version; running (whether any run is); finished (the number of runs).
+    points: id, variant, name, colour, dash, runs.
     sections, health: title, panels. A panel has metric, title, unit, markers and zero. others: metrics without a panel.
     compared: the panels that have differences.
     x: id, label. against: the default baseline. too_few: a sentence if no variant has enough runs for an interval.
-    single: whether each variant is one imported run. without: views that have nothing to show.
+    single: whether each variant is one imported run. without: parts of views that have nothing to show.
     """
     seen = shown.seen()
     runs = seen_runs(seen)
@@ -43,6 +43,7 @@ def overview(shown: Session) -> dict[str, Any]:
         "caption": caption(runs, band=False),
         "version": seen.version,
         "running": bool((runs.runs["state"] == "running").any()),
+        "finished": int((runs.runs["state"] == "done").sum()),
         "points": [
             {
                 **{"id": point, "variant": str(variant_of[point])},

@@ -43,7 +43,8 @@ PROVISIONAL = "In brackets: the newest evaluation of variants without a finished
 def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
     """The headline of every variant before and after training, and its difference from `against` in `column`.
 
-    title, variants, head, rows (text), note. `against` comes first, then the others, largest difference first.
+    title, variants, head, rows (text), note, method (the note without the signs of the table). `against` comes first,
+    then the others, largest difference first.
     """
     comparisons = seen.comparisons
     runs, ranked = comparisons.runs, column.ranked if column else ()
@@ -72,11 +73,13 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     head = ["variant", *["before"] * has_before, "value" if is_final else "after" if ended else "late"]
     head += [f"minus {names[against]}"] if ranked else []
     notes = [PROVISIONAL] if any(line[1 + has_before].startswith("(") for line in lines) else []
-    if column and any(each.difference.is_tested for each in ranked):
-        notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
     notes += method_lines([each.difference for each in ranked], names)
     notes += filter(None, [not_excluded([each.difference for each in ranked])])
-    return {"title": title, "variants": [*variants], "head": head, "rows": lines, "note": " ".join(notes)}
+    method = " ".join(notes)
+    if column and any(each.difference.is_tested for each in ranked):
+        notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
+    texts = {"title": title, "note": " ".join(notes), "method": method}
+    return {**texts, "variants": [*variants], "head": head, "rows": lines}
 
 
 def _before_and_newest(runs: Runs, key: str) -> tuple[Mapping[str, float], Mapping[str, float]]:

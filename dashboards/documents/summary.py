@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
 from functools import lru_cache
 from typing import Any
 
 from minrl.analysis.compare.beside import Column, beside, beside_rows, marks, not_shown, note, run_notes
 from minrl.analysis.compare.dependence import caveat
 from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, sentences
+from minrl.analysis.figures.result_data import result_of
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
@@ -34,8 +36,10 @@ TESTED = ("supported", "contradicted", "no relevant difference", "does not fully
 
 
 def summary(shown: Session) -> dict[str, Any]:
-    """answer: title, head, rows (text, one per variant), note, and next (command, what; None if nothing is left to do).
+    """result: the data of the picture, as in `result_of`.
 
+    answer: the table of `result.rows` with the state of each variant, and next (command, what; None if nothing is left
+    to do).
     findings: sentences, of which the first one belongs to the answer. mind: warnings.
     verdicts: statement, verdict and sentence of each tested claim.
     beside: every variant minus the baseline. results: held-out accuracy at the end, by set. Both have head, rows (text)
@@ -49,8 +53,8 @@ def summary(shown: Session) -> dict[str, Any]:
     marked = marks(_columns(seen)[:1]) if ranked else {}
     rows = zip(answer["variants"], answer["rows"], strict=True)
     lines = [[*row, with_mark(state.get(variant, ""), marked.get(variant, ""))] for variant, row in rows]
-    told = {"title": answer["title"], "head": [*answer["head"], "state"], "rows": lines, "note": answer["note"]}
-    return {**found, "answer": {**told, "next": next_step(seen, shown, ranked)}}
+    table = {**answer, "head": [*answer["head"], "state"], "rows": lines}
+    return {**found, "answer": {**table, "next": next_step(seen, shown, ranked)}}
 
 
 @lru_cache(maxsize=1)  # the first view of finished sweeps, and the slowest document
@@ -62,12 +66,14 @@ def _of(seen: Snapshot) -> dict[str, Any]:
         mind, tested = [*mind, f"Claims could not be tested: {_first_line(error)}"], []
     columns = _columns(seen)
     names = {variant: variant for variant in seen.comparisons.variants} | _names(seen.runs)
-    mind += [f"{line[:1].upper()}{line[1:]}." for line in run_notes(columns)]
+    result = result_of(seen.comparisons, seen_against(seen))
+    mind += dict.fromkeys(f"{line[:1].upper()}{line[1:].rstrip('.')}." for line in (*run_notes(columns), *result.notes))
     if not columns and len(seen.comparisons.variants) > 1:
         mind.append(f"Variants could not be compared: {_compared(seen)[1]}.")
     if columns and (at_tokens := caveat(seen.comparisons, seen_against(seen), names)):
         mind.insert(0, at_tokens)
     return {
+        "result": asdict(result),
         "answer": answer_rows(seen, columns[0] if columns else None, seen_against(seen), names),
         "findings": [*_findings(columns, names, tested)],
         "mind": mind,
@@ -124,7 +130,7 @@ def _beside(seen: Snapshot, names: Mapping[str, str]) -> dict[str, Any] | None:
     others = not_shown(seen.comparisons, [column.endpoint for column in columns], hint)
     title = f"Every variant {head[0]}" + ("" if seen.runs.has_one_step else ", late in training")
     text = " ".join(filter(None, (note(columns), others)))
-    return {"title": title, "head": head, "rows": rows, "note": text, "marked": bool(marks(columns))}
+    return {"title": title, "head": head, "rows": rows, "note": text, "others": others, "marked": bool(marks(columns))}
 
 
 def _names(runs: Runs) -> dict[str, str]:

@@ -27,18 +27,14 @@ let turn = Promise.resolve();
  * Charts are drawn one by one, so that each appears before the next one starts. */
 export function draw(place, traces, layout, label) {
   const margin = traces.some((trace) => trace.read) ? { ...frame().margin, t: 36 } : frame().margin; // room for the reading
-  return drawFigure(place, traces, { ...frame(), margin, ...layout, ...axes(layout) }, label);
-}
-
-/** Draws a figure whose layout is complete, with its own legend and colours. */
-export function drawFigure(place, traces, layout, label) {
-  const drawn = turn.then(() => drawNow(place, traces, layout, label));
+  const drawn = turn.then(() => drawNow(place, traces, { ...frame(), margin, ...layout, ...axes(layout) }, label));
   turn = drawn.catch(() => {}).then(() => new Promise((resolve) => setTimeout(resolve)));
   return drawn;
 }
 
 async function drawNow(place, traces, layout, label) {
   const { react } = await plotly();
+  if (!place.isConnected) return; // another view has opened
   place.setAttribute("role", "group"); // makes its buttons accessible
   place.setAttribute("aria-label", label);
   await react(place, traces, layout, CONFIG);
@@ -70,11 +66,19 @@ const colours = new Map();
 const probe = document.createElement("i");
 document.getElementById("said").append(probe);
 
-const DARK = { "#000000": "ink", "#332288": "indigo", "#882255": "wine" };
+const THEMED = { "#000000": "ink", "#222222": "ink", "#666666": "faint", "#e6e6e6": "line", white: "paper", "#332288": "indigo", "#882255": "wine" };
 
-/** A variant's colour. The darkest ones are replaced in dark mode, where they would be invisible. */
+/** A colour of a figure on white, for the page's mode. The darkest ones would be invisible in dark mode. */
+export function themed(given) {
+  const [, red, green, blue, opacity] = given.match(/^rgba\((\d+),(\d+),(\d+),(.*)\)$/) ?? [];
+  const solid = opacity ? `#${[red, green, blue].map((each) => Number(each).toString(16).padStart(2, "0")).join("")}` : given.toLowerCase();
+  if (!THEMED[solid]) return given;
+  return opacity ? colour(THEMED[solid]).replace("rgb(", "rgba(").replace(")", `, ${opacity})`) : colour(THEMED[solid]);
+}
+
+/** A variant's colour. */
 export function inkOf(point) {
-  return DARK[point.colour] ? colour(DARK[point.colour]) : point.colour;
+  return themed(point.colour);
 }
 
 /** Escapes text for Plotly, which interprets some tags. */
@@ -104,17 +108,12 @@ function axes(layout) {
 }
 
 const MOST_BANDS = 16; // more would take long to draw
-const TOGETHER = 2; // more bands in one chart would merge into a grey area
+const TOGETHER = 2; // more bands are fainter, and hard to tell apart
 
-/** Whether a chart shows only the band of the variant that the user points at. */
-export function crowded(variants) {
-  return variants > TOGETHER;
-}
-
-/** How to see the bands, if a chart does not show all of them. */
+/** How to see a single band, as the end of a sentence; "" if they are easy to see. */
 export function howToSeeBands(variants) {
-  if (variants > MOST_BANDS) return `bands are shown for up to ${MOST_BANDS} variants`;
-  return crowded(variants) ? "point at a variant in the list to see its band" : "";
+  if (variants > MOST_BANDS) return `, and are shown for up to ${MOST_BANDS} variants: hide some in the list`;
+  return variants > TOGETHER ? ". Point at a variant in the list to highlight it" : "";
 }
 
 /** Limits an axis to 0 to 1, because Plotly would draw a single accuracy from -1 to 1. */
@@ -127,7 +126,7 @@ export const SHARES = { clipmin: 0, clipmax: 1 };
 export function curveTraces(lines, points, { markers = false, unit = "", along = "step", paired = false, alone = false } = {}) {
   const shown = lines.map((line) => [line, points.get(line.point)]).filter(([, point]) => point);
   const banded = points.size > MOST_BANDS ? [] : shown.filter(([line]) => line.low && line.seeds.some((count) => count > 1));
-  const bands = banded.map(([line, point]) => band(line, point));
+  const bands = banded.map(([line, point]) => band(line, point, banded.length));
   const means = ([line, point]) => mean(line, point, markers, along, unit, alone ? null : paired ? ofPairs : ofSeeds);
   return [...bands, ...shown.map((each) => (each[0].low ? means(each) : single(...each, along)))];
 }
@@ -173,7 +172,7 @@ function mean(line, point, markers, along, unit, told) {
   };
 }
 
-function band(line, point) {
+function band(line, point, bands) {
   const there = line.x.map((_, at) => at).filter((at) => line.low[at] !== null && line.high[at] !== null);
   const back = [...there].reverse();
   return {
@@ -182,7 +181,7 @@ function band(line, point) {
     y: [...there.map((at) => line.high[at]), ...back.map((at) => line.low[at])],
     fill: "toself",
     fillcolor: inkOf(point),
-    opacity: 0.18,
+    opacity: Math.min(0.2, 0.26 / Math.sqrt(bands)),
     mode: "none",
     hoverinfo: "skip",
   };

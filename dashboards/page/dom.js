@@ -1,6 +1,7 @@
 /** Creates elements. Text is never interpreted as HTML anywhere on the page. */
 
 import { Problem } from "./documents.js";
+import { set } from "./state.js";
 
 /**
  * An element with these properties and children. `class`, `for`, `role` and names with a hyphen are set as attributes.
@@ -75,6 +76,16 @@ export function duration(seconds) {
 export function prose(sentence) {
   const part = (text, at) => (at % 2 ? h("span", {}, h("code", {}, text), copyButton("copy", () => text)) : text);
   return h("span", {}, sentence.split("`").map(part));
+}
+
+/** A command on its own line, which can be copied. */
+export function command(text) {
+  return h("p", { class: "command" }, h("code", {}, text), copyButton("copy", () => text));
+}
+
+/** A link to a view or to a part of one, which keeps the other settings of the address. */
+export function viewLink(view, text) {
+  return h("a", { href: `#view=${view}`, "data-view": view, onclick: (event) => { event.preventDefault(); set({ view }); } }, text);
 }
 
 /** Copies text and confirms it. */

@@ -1,88 +1,92 @@
-/** Controls the page: the open view, the shown variants, and updates while runs continue. */
+/** Controls the page: the open view, and updates while runs continue. */
 
 import { again, exported, isNew } from "./documents.js";
-import { h, notShown } from "./dom.js";
-import { onChange, set, state } from "./state.js";
-import * as board from "./views/board.js";
-import * as claims from "./views/claims.js";
-import * as curves from "./views/curves.js";
-import * as differences from "./views/differences.js";
-import * as figures from "./views/figures.js";
-import * as health from "./views/health.js";
-import * as history from "./views/history.js";
-import * as samples from "./views/samples.js";
-import * as settings from "./views/settings.js";
-import * as solved from "./views/solved.js";
-import * as summary from "./views/summary.js";
+import { h, notShown, viewLink } from "./dom.js";
+import { onChange, state } from "./state.js";
+import { VIEWS, partsOf, viewOf } from "./views.js";
 
-const VIEWS = { board, summary, differences, curves, samples, solved, claims, figures, health, settings, ...(exported ? {} : { history }) };
 const EVERY_MS = 1000; // while trials run and the page is visible
 
-let usual = "board"; // the view that opens first; the summary after all trials have ended
-let open = null; // the view's name
-let update = async () => {}; // updates the view
+const main = document.getElementById("view");
+let usual = "runs"; // the view that opens first; the result as soon as a run has finished
+let without = []; // parts that have no data
+let open = { parts: [] };
 
 async function show() {
-  const name = state().view in VIEWS ? state().view : usual;
-  if (name === open) return settle(update);
-  open = name;
-  for (const link of document.querySelectorAll("#views a")) {
-    link.toggleAttribute("aria-current", link.dataset.view === name);
-  }
-  const view = VIEWS[name];
-  const place = document.getElementById("view");
-  const inner = h("div", { class: name });
-  place.replaceChildren(h("h2", {}, view.question), inner);
-  await settle(async () => {
-    update = await view.show(inner);
-    await update();
-  });
+  const asked = viewOf(state().view) ? state().view : usual;
+  if (asked === open.asked) return update(open.parts);
+  const view = viewOf(asked);
+  const withData = partsOf(view, without, asked);
+  const names = withData.length ? withData : partsOf(view, []).slice(0, 1);
+  const isOpen = names.join() === open.parts.map((part) => part.name).join();
+  const now = { asked, parts: isOpen ? open.parts : build(view, names) };
+  open = now;
+  const target = now.parts.slice(1).find((part) => part.name === asked);
+  if (target) await Promise.all(now.parts.map(fill)); // the parts above it determine where it is
+  if (open !== now) return;
+  if (target) target.place.firstChild.scrollIntoView();
+  else scrollTo(0, 0);
+  await update(now.parts);
 }
 
-/** Runs a part of a view. Errors are shown in its place. */
-async function settle(part) {
-  const place = document.getElementById("view");
-  place.ariaBusy = "true";
+/** Puts empty parts on the page, and links to all but the first into the navigation. */
+function build(view, names) {
+  for (const link of document.querySelectorAll("#views a")) link.ariaCurrent = link.dataset.view === view ? "page" : null;
+  const parts = names.map((name) => {
+    const { question, show: start } = VIEWS[view].parts[name];
+    const inner = h("div", {});
+    return { name, place: h("section", { class: `part ${name}` }, h("h2", {}, question), inner), update: start(inner) };
+  });
+  main.replaceChildren(...parts.map((part) => part.place));
+  const links = names.slice(1).map((name) => viewLink(name, VIEWS[view].parts[name].title));
+  document.getElementById("parts").replaceChildren(...(links.length ? ["Below:", ...links] : []));
+  return parts;
+}
+
+async function update(parts) {
+  main.ariaBusy = "true";
+  for (const part of parts) await fill(part); // one by one, so that the top of the page comes first
+  main.ariaBusy = "false";
+  main.dataset.ready = String(Number(main.dataset.ready ?? 0) + 1);
+}
+
+/** Updates a part. Errors are shown in its place. */
+async function fill({ place, update: updatePart }) {
+  if (!place.isConnected) return;
+  const problem = await updatePart().then(() => null, notShown);
   place.querySelector(":scope > .problem")?.remove();
-  try {
-    await part();
-  } catch (error) {
-    place.append(notShown(error));
-  }
-  place.ariaBusy = "false";
-  place.dataset.ready = String(Number(place.dataset.ready ?? 0) + 1);
+  if (problem) place.append(problem);
 }
 
 async function head() {
   try {
-    const told = await again("overview");
-    document.title = `${told.title} · minrl`;
-    document.getElementById("title").textContent = told.title;
-    document.getElementById("of").textContent = told.of;
-    document.getElementById("caption").textContent = told.caption;
-    return told;
+    const overview = await again("overview");
+    document.title = `${overview.title} · minrl`;
+    for (const id of ["title", "of", "caption"]) document.getElementById(id).textContent = overview[id];
+    return overview;
   } catch {
     return null; // nothing has been logged yet, which the board reports
   }
 }
 
 async function follow() {
-  const told = document.hidden ? null : await head();
-  const fresh = told !== null && isNew(told.version);
-  if (fresh || (open === "board" && !document.hidden)) await settle(update); // a trial can end without new metrics
-  setTimeout(follow, EVERY_MS * (told !== null && !told.running ? 5 : 1));
+  const overview = document.hidden ? null : await head();
+  const board = open.parts.filter((part) => part.name === "board");
+  if (overview !== null && isNew(overview.version)) await update(open.parts.filter((part) => part.name !== "history"));
+  else if (board.length && !document.hidden) await update(board); // a trial can end without new metrics
+  setTimeout(follow, EVERY_MS * (overview !== null && !overview.running ? 5 : 1));
 }
 
-document.getElementById("views").append(
-  ...Object.entries(VIEWS).map(([name, view]) =>
-    h("a", { href: `#view=${name}`, "data-view": name, onclick: (event) => { event.preventDefault(); set({ view: name }); } }, view.title),
-  ),
-);
-onChange(show);
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => location.reload()); // charts contain colours
 const first = await head();
 if (first) isNew(first.version);
-if (first && !first.running) usual = "summary";
-for (const name of first?.without ?? []) document.querySelector(`#views a[data-view="${name}"]`).hidden = true;
+if (first && (first.finished || !first.running)) usual = "result";
+without = first?.without ?? [];
+const offered = Object.keys(VIEWS).filter((view) => partsOf(view, without).length);
+document.getElementById("views").append(...offered.map((view) => viewLink(view, VIEWS[view].title)));
+onChange(show);
+document.getElementById("parts").addEventListener("click", ({ target }) => {
+  open.parts.find((part) => part.name === target.dataset.view)?.place.firstChild.scrollIntoView(); // also if the address stays
+});
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => location.reload()); // charts contain colours
 await show();
 if (!exported) setTimeout(follow, EVERY_MS);

@@ -1,8 +1,9 @@
-/** Sections of panels with one curve per variant, and the choice of their x axis. All views with curves use this. */
+/** Sections of panels with one curve per variant, and their controls. All views with curves use this. */
 
 import { SHARES, howToSeeBands, curveTraces, draw, plotly } from "./chart.js";
 import { get, offers } from "./documents.js";
 import { choice, copyButton, h } from "./dom.js";
+import { holds } from "./hits.js";
 import { legend, shownPoints } from "./points.js";
 import { refill } from "./refill.js";
 import { whenSeen } from "./sight.js";
@@ -11,89 +12,114 @@ import { set, state } from "./state.js";
 const NONE = [];
 const SMOOTHING = [["", "none"], ["5", "over 5 steps"], ["15", "over 15 steps"]];
 
-/** Fills `place` with the sections that `chosen` selects from the overview. Returns a function that updates them. */
-export function panels(place, chosen) {
-  const controls = h("div", { class: "controls" });
+/**
+ * Returns a function that draws sections into `place`, or updates them.
+ * `options` returns the x axis, smoothing, and whether to show single runs and a logarithmic axis.
+ */
+export function panels(place, options = state) {
+  const shelf = h("div", {});
   const drawn = new Map(); // metric -> its figure, reused so that charts do not flicker
-  const [one, charts] = [shelf(drawn), shelf(drawn)];
-  place.append(controls, one.place, charts.place);
+  let held;
+  place.append(shelf);
   plotly();
-  return async function update() {
-    const [told, points] = await Promise.all([get("overview"), shownPoints()]);
-    refill(controls, ...(await options(told, points)));
-    const all = [...one.hold(further(told), told), ...charts.hold(chosen(told), told)];
-    const draws = (panel) => () => drawPanel(drawn.get(panel.metric), panel, points, told);
+  return async function update(sections) {
+    const [overview, points] = await Promise.all([get("overview"), shownPoints()]);
+    const all = sections.flatMap((section) => section.panels);
+    const wanted = all.map((panel) => panel.metric).join("|");
+    // Only if the sections have changed, because moving charts is slower than drawing them.
+    if (wanted !== held) shelf.replaceChildren(...sections.map((section) => sectionOf(section, drawn, overview, options)));
+    held = wanted;
+    const draws = (panel) => () => drawPanel(drawn.get(panel.metric), panel, points, overview, options(panel));
     await Promise.all(all.map((panel) => whenSeen(drawn.get(panel.metric).chart, draws(panel))));
   };
 }
 
-/** A place for sections. It changes only if the sections do, because moving charts is slower than drawing them. */
-function shelf(drawn) {
-  const place = h("div", {});
-  let held;
-  const hold = (sections, told) => {
-    const panels = sections.flatMap((section) => section.panels);
-    const wanted = panels.map((panel) => panel.metric).join("|");
-    if (wanted !== held) place.replaceChildren(...sections.map((section) => sectionOf(section, drawn, told)));
-    held = wanted;
-    return panels;
+/** Fills `place` with the curves of the two main metrics. Returns a function that updates them. */
+export function learningCurves(place) {
+  const [list, note] = [h("div", { class: "controls" }), h("p", { class: "key faint" })];
+  const heading = h("h3", {}, "Learning curves");
+  place.append(heading, list);
+  const update = panels(place, () => ({}));
+  place.append(note);
+  return async function updateCurves() {
+    const [overview, points] = await Promise.all([get("overview"), shownPoints()]);
+    const main = overview.sections[0]?.panels.slice(0, 2) ?? [];
+    place.hidden = !main.length;
+    note.textContent = aboutBands(overview, points);
+    refill(list, await legend());
+    await update([{ panels: main }]);
   };
-  return { place, hold };
 }
 
-function sectionOf({ title, panels }, drawn, told) {
-  const figures = panels.map((panel) => figureOf(panel, drawn, told));
-  return h("section", {}, h("h3", {}, title), h("div", { class: "panels" }, figures));
+/** The text of the search for metrics. Links of earlier versions name one metric as `more`. */
+export function searched() {
+  return state().metrics ?? state().more ?? "";
 }
 
-async function options(told, points) {
-  const { x = "step", window = "", runs = "", log = "", more = "" } = state();
+/** The sections with those panels whose metric or title contains the search, or one of its alternatives (`kl|entropy`). */
+export function matching(sections) {
+  const words = searched().split("|").map((word) => word.trim()).filter(Boolean);
+  const matches = (panel) => !words.length || words.some((word) => holds(panel.metric, word) || holds(panel.title, word));
+  return sections.map((section) => ({ ...section, panels: section.panels.filter(matches) })).filter((section) => section.panels.length);
+}
+
+/** The legend, the search for metrics, and the options of all curves. */
+export async function controls(overview) {
+  const { x = "step", window = "", runs = "", log = "" } = state();
   const flag = (label, name, value) =>
     h("label", {}, h("input", { type: "checkbox", checked: Boolean(value), onchange: (event) => set({ [name]: event.target.checked ? "1" : "" }) }), ` ${label}`);
-  const metric = told.sections.flatMap((section) => section.panels).find((panel) => !panel.markers)?.metric;
+  const main = overview.sections.flatMap((section) => section.panels);
+  const metric = main.find((panel) => !panel.markers)?.metric;
+  const all = [...main.map((panel) => panel.metric), ...overview.others];
+  const search = h("input", { type: "search", value: searched(), placeholder: "kl|entropy", oninput: (event) => set({ metrics: event.target.value, more: "" }) });
+  search.setAttribute("list", "metrics");
   return [
     await legend(),
-    choice("x axis", told.x.filter((axis) => axis.id === "step" || offers("curves", { metric, x: axis.id })).map((axis) => [axis.id, axis.label]), x, (value) => set({ x: value === "step" ? "" : value })),
+    h("label", {}, `search ${all.length} metrics `, search),
+    h("datalist", { id: "metrics" }, all.map((value) => h("option", { value }))),
+    choice("x axis", overview.x.filter((axis) => axis.id === "step" || offers("curves", { metric, x: axis.id })).map((axis) => [axis.id, axis.label]), x, (value) => set({ x: value === "step" ? "" : value })),
     choice("smoothing", SMOOTHING.filter(([steps]) => offers("curves", { metric, window: steps })), window, (value) => set({ window: value })),
-    !told.single && offers("seeds", { metric }) ? flag("single runs", "runs", runs) : null,
+    !overview.single && offers("seeds", { metric }) ? flag("single runs", "runs", runs) : null,
     flag("logarithmic", "log", log),
-    choice("add a metric", [["", "none"], ...told.others.map((key) => [key, key])], more, (value) => set({ more: value })),
-    told.single ? null : h("span", { class: "faint" }, ["Bands range from the lowest to the highest run", howToSeeBands(points.size)].filter(Boolean).join("; ")),
+    h("small", {}, aboutBands(overview, await shownPoints())),
   ];
 }
 
-function further(told) {
-  const { more } = state();
-  if (!told.others.includes(more)) return [];
-  return [{ title: "One more", panels: [{ metric: more, title: more, unit: "", markers: false, zero: false }] }];
+function aboutBands(overview, points) {
+  return overview.single ? "" : `Lines are means. Bands range from the lowest to the highest run${howToSeeBands(points.size)}.`;
 }
 
-function figureOf(panel, drawn, told) {
+function sectionOf({ title, panels: shown }, drawn, overview, options) {
+  const figures = shown.map((panel) => figureOf(panel, drawn, overview, options));
+  return h("section", {}, title ? h("h3", {}, title) : null, h("div", { class: "panels" }, figures));
+}
+
+function figureOf(panel, drawn, overview, options) {
   if (!drawn.has(panel.metric)) {
-    const chart = h("div", { class: "chart" });
-    const { x = "step" } = state();
-    const python = () => `open_study(${JSON.stringify(told.title)}).curves(${JSON.stringify(panel.metric)}, x=${JSON.stringify(x)})`;
-    const heading = h("figcaption", {}, h("b", {}, panel.title), panel.unit ? ` ${panel.unit}` : "", copyButton("Python", python));
-    drawn.set(panel.metric, { chart, figure: h("figure", {}, heading, chart) });
+    const [chart, note] = [h("div", { class: "chart" }), h("span", {})];
+    const python = () => `open_study(${JSON.stringify(overview.title)}).curves(${JSON.stringify(panel.metric)}, x=${JSON.stringify(options(panel).x ?? "step")})`;
+    const heading = h("figcaption", {}, h("b", { title: panel.metric }, panel.title), panel.unit ? ` ${panel.unit}` : "", note, copyButton("Python", python));
+    drawn.set(panel.metric, { chart, note, figure: h("figure", {}, heading, chart) });
   }
   return drawn.get(panel.metric).figure;
 }
 
-async function drawPanel(place, panel, points, told) {
-  const { x, window, runs, log } = state();
-  const asked = { metric: panel.metric, x, window: panel.markers ? undefined : window };
+async function drawPanel(place, panel, points, overview, { x, window, runs, log }) {
+  const wanted = { metric: panel.metric, x, window: panel.markers ? undefined : window };
+  const asked = offers("curves", wanted) ? wanted : { metric: panel.metric }; // a report has all options for the main metrics only
+  place.note.textContent = asked === wanted ? "" : "(by step, not smoothed)";
   const single = runs && offers("seeds", asked) ? (await get("seeds", asked)).lines : NONE;
   const { lines } = await get("curves", asked);
   const shown = [lines, single, log, [...points.keys()].join("|")];
   if (place.shown?.every((each, at) => each === shown[at])) return; // a setting of another panel has changed
-  const along = told.x.find((axis) => axis.id === (x ?? "step")).label;
+  const along = overview.x.find((axis) => axis.id === (asked.x ?? "step")).label;
   const bounds = panel.unit.startsWith("share") && !log ? { autorangeoptions: SHARES } : {};
   const layout = {
     xaxis: { title: { text: along }, autorangeoptions: { clipmin: 0 } },
     yaxis: { type: log ? "log" : "linear", rangemode: panel.zero ? "tozero" : "normal", ...bounds },
   };
-  const means = runs ? lines.map((line) => ({ ...line, low: line.low.map(() => null) })) : lines;
-  const traces = [...curveTraces(single, points, { along }), ...curveTraces(means, points, { ...panel, along, alone: told.single })];
+  const means = single.length ? lines.map((line) => ({ ...line, low: line.low.map(() => null) })) : lines;
+  const traces = [...curveTraces(single, points, { along }), ...curveTraces(means, points, { ...panel, along, alone: overview.single })];
   await draw(place.chart, traces, layout, `${panel.title} of ${points.size} variants`);
   place.shown = shown;
 }

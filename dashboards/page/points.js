@@ -1,6 +1,6 @@
 /** The list of variants, which also selects the variants that all views show. */
 
-import { crowded, inkOf, markOf } from "./chart.js";
+import { inkOf, markOf } from "./chart.js";
 import { get } from "./documents.js";
 import { h } from "./dom.js";
 import { list, onChange, set } from "./state.js";
@@ -10,13 +10,13 @@ const veil = new CSSStyleSheet();
 document.adoptedStyleSheets.push(veil);
 onChange(() => veil.replaceSync(list("without").map((id) => `[class*=" trace${markOf(id)}"] { display: none; }`).join("\n")));
 
-/** Shows the band of the variant that the user points at, and fades the others. */
+/** Highlights the variant that the user points at, and fades the others. */
 const spot = new CSSStyleSheet();
 document.adoptedStyleSheets.push(spot);
-function pointAt(id, variants) {
+function pointAt(id) {
   const own = `[class*=" trace${markOf(id)}`;
-  const focused = id === null ? "" : `${own}band"] { visibility: visible; } .trace:not(${own}"]) { opacity: .25 !important; }`;
-  spot.replaceSync(`${crowded(variants) ? '[class*="__band"] { visibility: hidden; }' : ""} ${focused}`);
+  const others = `.scatterlayer:has([class*="__"]) .trace:not(${own}"])`;
+  spot.replaceSync(id === null ? "" : `${others} { opacity: .2 !important; } ${others}[class*="__band"] { opacity: 0 !important; } ${own}band"] { opacity: .3 !important; }`);
 }
 
 /** The ids of the shown variants. */
@@ -31,8 +31,8 @@ export async function legend() {
   const { points } = await get("overview");
   const hidden = new Set(list("without"));
   const hide = (ids) => set({ without: ids.join("|") });
-  const point = (id) => () => pointAt(id, points.length - hidden.size);
-  point(null)();
+  const point = (id) => () => pointAt(id);
+  pointAt(null);
   const turn = (id, shown) => hide([...list("without").filter((each) => each !== id), ...(shown ? [] : [id])]);
   return h(
     "fieldset",
@@ -62,14 +62,26 @@ export async function legend() {
   );
 }
 
-/** A short sample of the variant's line. */
+const DASHES = { solid: "", dash: "6 3", dot: "2 2", dashdot: "6 2 2 2", longdash: "10 3", longdashdot: "10 2 2 2" };
+const SYMBOLS = {
+  circle: "M9 5a4 4 0 1 0 8 0a4 4 0 1 0-8 0",
+  diamond: "M8 5l5-5 5 5-5 5z",
+  square: "M9 1h8v8h-8z",
+  "triangle-up": "M8 9l5-9 5 9z",
+  cross: "M11.5 0h3v3.5h3.5v3h-3.5v3.5h-3v-3.5h-3.5v-3h3.5z",
+  x: "M8 2l2-2 3 3 3-3 2 2-3 3 3 3-2 2-3-3-3 3-2-2 3-3z",
+};
+
+/** A short sample of a variant's line, with its `symbol` if it has one. An `area` has only the symbol. */
 export function sample(point) {
-  const dashes = { solid: "", dash: "6 3", dot: "2 2", dashdot: "6 2 2 2", longdash: "10 3", longdashdot: "10 2 2 2" };
-  const svg = document.createElementNS("http://www.w3.org/2000/svg", "svg");
-  for (const [name, value] of Object.entries({ width: 26, height: 8, "aria-hidden": "true" })) svg.setAttribute(name, value);
-  const line = document.createElementNS("http://www.w3.org/2000/svg", "line");
-  const told = { x1: 0, x2: 26, y1: 4, y2: 4, stroke: inkOf(point), "stroke-width": 2.5, "stroke-dasharray": dashes[point.dash] };
-  for (const [name, value] of Object.entries(told)) line.setAttribute(name, value);
-  svg.append(line);
-  return svg;
+  const line = svg("line", { x1: 0, x2: 26, y1: 5, y2: 5, stroke: inkOf(point), "stroke-width": 2.5, "stroke-dasharray": DASHES[point.dash] });
+  const symbol = point.symbol ? [svg("path", { d: SYMBOLS[point.symbol] ?? SYMBOLS.circle, fill: inkOf(point) })] : [];
+  return svg("svg", { width: 26, height: 10, "aria-hidden": "true" }, ...(point.area ? [] : [line]), ...symbol);
+}
+
+function svg(tag, attributes, ...children) {
+  const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
+  made.append(...children);
+  return made;
 }

@@ -10,7 +10,7 @@ export const question = "How far are the trials, and is something wrong?";
 const COLUMN = 140; // pixels for a seed, and for the names
 const NAMED = 2; // trials with the same problem
 
-export async function show(place) {
+export function show(place) {
   return async function update() {
     const told = await again("board");
     refill(

@@ -1,7 +1,7 @@
-/** Claims with their current verdicts. */
+/** Claims with their current verdicts: a table, the commands that would decide more, and the evidence in sentences. */
 
 import { get } from "../documents.js";
-import { chance, choice, h, prose, signed, table } from "../dom.js";
+import { chance, choice, command, h, prose, signed, table } from "../dom.js";
 import { refill } from "../refill.js";
 import { set, state } from "../state.js";
 
@@ -9,8 +9,9 @@ export const title = "Claims";
 export const question = "Which claims of papers do these runs support?";
 
 const DECIDED = ["supported", "contradicted", "no relevant difference", "does not fully hold"];
+const NOTE = "The numbers are those of the test that decides the claim. Its interval is not corrected for the number of tests; p and the verdict are.";
 
-export async function show(place) {
+export function show(place) {
   return async function update() {
     const { files } = await get("claims");
     const asked = files.includes(state().claims) ? state().claims : "";
@@ -23,17 +24,41 @@ export async function show(place) {
     refill(
       place,
       h("div", { class: "controls" }, pick),
-      tested.length ? table(head, tested.map(line), [3, 4, 5]) : h("p", {}, "These runs test none of the claims."),
+      tested.length
+        ? [table(head, tested.map(line), [2, 3, 4, 5]), h("p", { class: "key faint" }, NOTE), ...nextSteps(tested), h("h3", {}, "Evidence"), h("dl", {}, tested.flatMap(evidence))]
+        : h("p", {}, "These runs test none of the claims."),
       untested.length
-        ? h("details", {}, h("summary", {}, `${untested.length} claims that these runs do not test`), h("ul", {}, untested.map((row) => h("li", {}, row.statement))))
+        ? h("details", {}, h("summary", {}, `${untested.length} claims that these runs do not test`), h("dl", {}, untested.flatMap((row) => [h("dt", {}, named(row)), h("dd", {}, prose(row.sentence))])))
         : "",
     );
   };
 }
 
+const named = (row) => `${row.claim}. ${row.statement}`;
+
 function line(row) {
   const badge = h("span", { class: `verdict ${row.verdict.replaceAll(" ", "-")}` }, row.shown);
   const interval = row.low === null ? "–" : `${signed(row.low)} to ${signed(row.high)}`;
-  const said = h("div", {}, prose(row.sentence.replace(row.next_step, "")), row.next_step ? h("div", { class: "faint" }, prose(row.next_step)) : "");
-  return [`${row.claim}. ${row.statement}`, badge, said, interval, chance(row.low === null ? null : row.p), String(row.n)];
+  const claim = h("div", {}, named(row), h("small", {}, row.comparison));
+  return [claim, badge, signed(row.effect), interval, chance(row.low === null ? null : row.p), String(row.n)];
+}
+
+/** The end of a claim's next step, from the first sentence with a command; "" if it has no command. */
+function advice({ next_step: text }) {
+  const at = text.indexOf("`");
+  return at < 0 ? "" : text.slice(text.lastIndexOf(". ", at) + 1).trim();
+}
+
+/** Each command once, although several claims may need it. */
+function nextSteps(rows) {
+  const steps = [...Map.groupBy(rows.filter(advice), advice)].map(([text, claims]) => {
+    const parts = text.replace(/\.$/, "").split("`").map((part, at) => (at % 2 ? command(part) : h("p", {}, part.replace(/^, /, ""))));
+    return h("div", { class: "step" }, h("small", {}, `For claim${claims.length > 1 ? "s" : ""} ${claims.map((row) => row.claim).join(", ")}`), parts);
+  });
+  return steps.length ? [h("h3", {}, "Next step"), ...steps] : [];
+}
+
+function evidence(row) {
+  const chances = row.next_step.replace(advice(row), "");
+  return [h("dt", {}, named(row)), h("dd", {}, prose(row.sentence.replace(row.next_step, "")), h("span", { class: "faint" }, ` ${chances}`))];
 }

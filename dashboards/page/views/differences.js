@@ -13,22 +13,22 @@ export const question = "Is a variant better than the baseline, and since when?"
 
 const SMOOTH = "5"; // steps
 
-export async function show(place) {
+export function show(place) {
   const charts = h("div", {});
   const pair = h("section", {});
   place.append(charts, pair);
-  const draw = differences(charts, 4);
+  const draw = differences(charts);
   return async function update() {
     await Promise.all([draw(), beside(pair)]);
   };
 }
 
-/** Draws differences of the `most` important metrics in `place`. Returns a function that updates them. */
-export function differences(place, most) {
+/** Draws differences of the main metrics in `place`. Returns a function that updates them. */
+function differences(place) {
   const controls = h("div", { class: "controls" });
-  const said = h("p", {});
+  const said = h("p", { class: "key faint" });
   const charts = h("div", { class: "panels large" });
-  place.append(controls, said, charts);
+  place.append(controls, charts, said);
   plotly();
   const drawn = new Map();
   return async function update() {
@@ -42,16 +42,16 @@ export function differences(place, most) {
     const references = variants.filter((each) => each === told.against || offers("differences", { metric, against: each, window: told.sections[0].panels[0].markers ? undefined : SMOOTH }));
     const pick = choice("minus", references.map((each) => [each, each]), against, (value) => set({ against: value }));
     refill(controls, await legend(), pick);
-    const provisional = told.running ? " Provisional: runs are going on." : "";
+    const provisional = told.running ? " Provisional: runs are in progress." : "";
     said.textContent = told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, points)}.${provisional}`;
-    const panels = told.compared.slice(0, most);
+    const panels = told.compared;
     for (const panel of panels) {
       if (!drawn.has(panel.metric)) {
         const chart = h("div", { class: "chart" });
         drawn.set(panel.metric, { chart, figure: h("figure", {}, h("figcaption", {}, h("b", {}, panel.title), ` ${panel.unit}`), chart) });
       }
     }
-    charts.replaceChildren(...panels.map((panel) => drawn.get(panel.metric).figure));
+    if (charts.children.length !== panels.length) charts.replaceChildren(...panels.map((panel) => drawn.get(panel.metric).figure));
     const draws = (chart, panel) => whenSeen(chart, () => drawPanel(chart, panel, points, told, against));
     await Promise.all(panels.map((panel) => draws(drawn.get(panel.metric).chart, panel)));
   };
@@ -60,8 +60,7 @@ export function differences(place, most) {
 /** Explains the bands, or why there are none. */
 function reading(told, shown) {
   if (told.too_few) return told.too_few;
-  const none = howToSeeBands(shown.size);
-  return `Bands are 95% intervals at each step by itself, over the runs that have reached it${none && `; ${none}`}`;
+  return `Bands are 95% intervals at each step by itself, over the runs that have reached it${howToSeeBands(shown.size)}`;
 }
 
 /** Compares one variant with the baseline in numbers, for details on a curve. */
@@ -111,6 +110,6 @@ async function drawPanel(chart, panel, points, told, against) {
   const { lines } = await get("differences", asked);
   const zero = { zeroline: true, zerolinecolor: colour("faint"), zerolinewidth: 1 };
   const along = "training step";
-  const layout = { height: 320, xaxis: { title: { text: along }, autorangeoptions: { clipmin: 0 } }, yaxis: { ...zero, rangemode: "tozero" } };
+  const layout = { xaxis: { title: { text: along }, autorangeoptions: { clipmin: 0 } }, yaxis: { ...zero, rangemode: "tozero" } };
   await draw(chart, curveTraces(lines, points, { ...panel, along, paired: true, alone: told.single }), layout, `${panel.title} minus that of ${against}`);
 }

@@ -7,7 +7,7 @@ import { refill } from "../refill.js";
 export const title = "History";
 export const question = "Which sweeps were run before, and with what result?";
 
-export async function show(place) {
+export function show(place) {
   return async function update() {
     const { sweeps } = await again("history");
     refill(

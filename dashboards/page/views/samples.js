@@ -24,10 +24,24 @@ const FILTERS = {
   cut: ["cut off", any((each) => each.finish === "length")],
   unparsable: ["without an answer", any((each) => each.verdict === "unparsable")],
 };
+const mean = (groups) => groups.reduce((sum, group) => sum + share(group), 0) / groups.length;
+const gap = (groups) => Math.max(...groups.map(share)) - Math.min(...groups.map(share));
+const longest = (groups) => Math.max(...groups.flatMap((group) => group.responses.map((each) => each.text.length)));
+const ORDERS = {
+  recorded: ["as recorded", () => 0],
+  hardest: ["hardest first", mean],
+  apart: ["largest gap between variants", (groups) => -gap(groups)],
+  longest: ["longest response", (groups) => -longest(groups)],
+};
+const VERDICTS = {
+  all: ["all", () => true],
+  correct: ["correct", (each) => each.verdict === "correct"],
+  incorrect: ["not correct", (each) => each.verdict !== "correct"],
+};
 const SIGNS = { correct: "✓", wrong: "✗" };
 const SHADES = { entropy: "entropy", logprob: "log-probability", moved: "how far from the base", none: "nothing" };
 
-export async function show(place) {
+export function show(place) {
   const controls = h("div", { class: "controls" });
   const problems = h("div", { class: "problems", role: "listbox", "aria-label": "problems", tabIndex: 0 });
   const group = h("div", { class: "group" });
@@ -41,12 +55,14 @@ export async function show(place) {
   }
   let opened;
   return async function update() {
-    const { step, seed, filter = "all", search = "", problem } = state();
+    const { step, seed, filter = "all", search = "", problem, order } = state();
+    const [, rank] = ORDERS[order] ?? ORDERS.recorded;
     const [told, points] = await Promise.all([get("samples", { step, seed }), shownPoints()]);
     refill(controls, ...(await options(told)));
     const found = told.problems
       .map((each) => ({ ...each, groups: [...points.keys()].flatMap((id) => each.groups.filter((one) => one.point === id)) }))
-      .filter((each) => each.groups.length && (FILTERS[filter] ?? FILTERS.all)[1](each.groups) && texts(each).some((text) => holds(text, search)));
+      .filter((each) => each.groups.length && (FILTERS[filter] ?? FILTERS.all)[1](each.groups) && texts(each).some((text) => holds(text, search)))
+      .sort((one, other) => rank(one.groups) - rank(other.groups));
     counted.textContent = howMany(found.length, told, search);
     const telling = () => found.find((each) => FILTERS.apart[1](each.groups)) ?? found.find((each) => FILTERS.mixed[1](each.groups));
     const chosen = found.find((each) => each.id === problem) ?? telling() ?? found[0];
@@ -65,7 +81,8 @@ function howMany(listed, { problems, heldout }, search) {
 }
 
 async function options(told) {
-  const { filter = "all", search = "", shade = "entropy" } = state();
+  const { filter = "all", search = "", shade = "entropy", order = "recorded", verdict = "all" } = state();
+  const labels = (choices) => Object.entries(choices).map(([name, [label]]) => [name, label]);
   const at = told.steps.indexOf(told.step);
   const slider = h("input", {
     name: "step", type: "range", min: 0, max: told.steps.length - 1, value: at, "aria-valuetext": `step ${told.step}`,
@@ -76,7 +93,9 @@ async function options(told) {
     await legend(),
     h("label", {}, `step ${told.step} `, slider),
     choice("seed", told.seeds.map((seed) => [String(seed), String(seed)]), String(told.seed), (value) => set({ seed: value })),
-    choice("show", Object.entries(FILTERS).map(([name, [label]]) => [name, label]), filter, (value) => set({ filter: value === "all" ? "" : value })),
+    choice("show", labels(FILTERS), filter, (value) => set({ filter: value === "all" ? "" : value })),
+    choice("sort", labels(ORDERS), order, (value) => set({ order: value === "recorded" ? "" : value })),
+    choice("responses", labels(VERDICTS), verdict, (value) => set({ verdict: value === "all" ? "" : value })),
     choice("colour by", Object.entries(SHADES), shade, (value) => set({ shade: value })),
     h("label", {}, "search ", typed),
   ];
@@ -150,9 +169,10 @@ function shown(problem, points) {
 }
 
 function column(group, point) {
+  const [, wanted] = VERDICTS[state().verdict] ?? VERDICTS.all;
   const before = group.before === null ? "" : `, base ${Math.round(100 * group.before)}%`;
   const told = `${right(group)} of ${group.responses.length} correct${before}`;
-  return h("section", {}, h("h3", {}, sample(point), ` ${point.name}`), h("p", { class: "faint" }, told), h("div", {}, group.responses.map(response)));
+  return h("section", {}, h("h3", {}, sample(point), ` ${point.name}`), h("p", { class: "faint" }, told), h("div", {}, group.responses.filter(wanted).map(response)));
 }
 
 function response(each) {

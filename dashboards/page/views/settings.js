@@ -7,7 +7,7 @@ import { refill } from "../refill.js";
 export const title = "Settings";
 export const question = "What differs between variants, and how can I repeat the sweep?";
 
-export async function show(place) {
+export function show(place) {
   return async function update() {
     const told = await get("settings");
     refill(

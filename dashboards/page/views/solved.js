@@ -4,17 +4,21 @@ import { colour, draw, plain } from "../chart.js";
 import { get, offers } from "../documents.js";
 import { choice, h } from "../dom.js";
 import { refill } from "../refill.js";
+import { whenSeen } from "../sight.js";
 import { set, state } from "../state.js";
 
 export const title = "Problems";
 export const question = "Which problems were learned, and which forgotten?";
 
-export async function show(place) {
+const ROW = 14; // pixels, enough for a label
+const LETTERS = 22; // of a label; the pointer shows all
+
+export function show(place) {
   const controls = h("div", { class: "controls" });
   const answer = h("div", {});
   const chart = h("div", { class: "chart" });
   const lists = h("div", { class: "columns" });
-  place.append(controls, answer, chart, lists);
+  place.append(controls, answer, lists, h("div", { class: "map", tabIndex: 0, role: "region", "aria-label": "problems by step" }, chart));
   return async function update() {
     const { points } = await get("overview");
     const known = (id, other) => (points.some((point) => point.id === id) ? id : other);
@@ -35,7 +39,7 @@ export async function show(place) {
     ];
     refill(answer, ...inWords(mine.problems, changed, note));
     refill(lists, ...changed.map(listOf));
-    await drawMap(chart, mine, points.find((point) => point.id === of).name);
+    await whenSeen(chart, () => drawMap(chart, mine, points.find((point) => point.id === of).name));
   };
 }
 
@@ -47,18 +51,19 @@ async function drawMap(chart, { steps, problems }, name) {
     y: sorted.map((problem) => plain(problem.id)),
     z: sorted.map((problem) => problem.shares),
     ...{ zmin: 0, zmax: 1, colorscale: [[0, colour("wrong")], [0.5, colour("mixed")], [1, colour("right")]] },
-    colorbar: { title: { text: "share correct" }, thickness: 12 },
+    colorbar: { title: { text: "share correct", side: "right" }, thickness: 12, lenmode: "pixels", len: 200, y: 1, yanchor: "top" },
     hovertemplate: "%{y}<br>step %{x}: %{z:.0%} correct<extra></extra>",
   };
   const layout = {
-    height: Math.min(900, Math.max(260, 9 * sorted.length)),
-    margin: { l: 110, r: 10, t: 8, b: 40 },
-    xaxis: { type: "category", title: { text: "training step" } },
-    yaxis: { type: "category", autorange: "reversed", automargin: true },
+    height: Math.max(260, 56 + ROW * sorted.length),
+    margin: { l: 40, r: 10, t: 48, b: 8 },
+    xaxis: { type: "category", side: "top", title: { text: "training step" } },
+    yaxis: { type: "category", autorange: "reversed", automargin: true, tickfont: { size: 11 }, tickvals: trace.y, ticktext: sorted.map(label) },
   };
   await draw(chart, [trace], layout, `Share of correct responses to each of ${sorted.length} problems, ${name}`);
 }
 
+const label = ({ id }) => plain(id.length > LETTERS ? `…${id.slice(1 - LETTERS)}` : id);
 const last = (problem) => problem.shares.at(-1) ?? 0;
 const first = (problem) => problem.shares[0] ?? 0;
 

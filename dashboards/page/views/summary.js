@@ -1,58 +1,86 @@
-/** The main result at a glance, then the numbers behind it. */
+/** The result: its picture, the finding as a sentence, learning curves and the next step. Then other metrics in numbers. */
 
 import { get } from "../documents.js";
-import { copyButton, h, prose, table } from "../dom.js";
+import { command, h, prose, table, viewLink } from "../dom.js";
+import { learningCurves } from "../panels.js";
+import { picture } from "../picture.js";
 import { refill } from "../refill.js";
-import { differences } from "./differences.js";
 
 export const title = "Summary";
 export const question = "Which variant is better?";
 
-export async function show(place) {
-  const words = h("div", {});
-  const charts = h("section", {});
-  const rest = h("section", {});
-  place.append(words, charts, rest);
-  const draw = differences(charts, 2);
+export function show(place) {
+  const [top, curves, rest] = [h("div", {}), h("section", {}), h("section", {})];
+  place.append(top, curves, rest);
+  const drawCurves = learningCurves(curves);
   return async function update() {
-    const told = await get("summary");
-    const [finding, ...others] = told.findings;
+    const [summary, { running }] = await Promise.all([get("summary"), get("overview")]);
+    const { answer, result, mind, findings: [finding, ...others] } = summary;
+    const [first, ...benchmarks] = result.panels;
+    const isDrawn = first !== undefined && answer.variants.every((label) => first.rows.some((row) => row.label === label));
     refill(
-      words,
-      ...answer(told.answer, finding),
-      ...(told.results?.first ? numbers(told.results) : []),
-      told.mind.length ? h("div", { class: "concern" }, h("h3", {}, "Keep in mind"), h("ul", {}, told.mind.map((each) => h("li", {}, prose(each))))) : "",
+      top,
+      running ? h("p", { class: "faint" }, "Runs are in progress, so this result is provisional. ", viewLink("runs", "See their progress")) : "",
+      first ? picture(first, result.against_name, isDrawn ? fromAnswer(answer) : undefined) : "",
+      finding ? h("p", { class: "finding" }, prose(finding)) : "",
+      h("p", { class: "key faint" }, [first && result.key, ...(isDrawn ? [shared(answer), answer.method] : [])].filter(Boolean).map(sentence).join(" ")),
+      mind.length ? h("div", { class: "concern" }, h("h3", {}, "Keep in mind"), h("ul", {}, mind.map((each) => h("li", {}, prose(each))))) : "",
+      benchmarks.length ? h("div", { class: "pictures" }, benchmarks.map((panel) => picture(panel, result.against_name))) : "",
     );
-    await draw();
     refill(
       rest,
-      others.length ? h("ul", { class: "findings" }, others.map((each) => h("li", {}, prose(each)))) : "",
-      ...(told.verdicts.length ? verdicts(told.verdicts) : []),
-      ...numbers(told.beside),
-      ...(told.results?.first ? [] : numbers(told.results)),
+      ...nextStep(answer.next),
+      ...(isDrawn ? [] : numbers({ ...answer, marked: true })),
+      ...(summary.results?.first ? numbers(summary.results) : []),
+      ...otherMetrics(summary.beside, others, isDrawn),
+      ...(summary.results?.first ? [] : numbers(summary.results)),
     );
+    await drawCurves();
   };
 }
 
-/** The table, the finding as a sentence, and the next command. */
-function answer({ title: of, head, rows, note, next }, finding) {
-  const numeric = head.map((_, at) => at).slice(1, -1);
+const sentence = (text) => (text.endsWith(".") ? text : `${text}.`);
+
+/** The value of a column if all variants have the same; otherwise undefined. */
+function common({ head, rows }, column) {
+  const values = new Set(rows.map((row) => row[head.indexOf(column)]));
+  return values.size === 1 ? [...values][0] : undefined;
+}
+
+/** What all variants share: their value before training, and the state of their runs. */
+function shared(answer) {
+  const [before, state] = [common(answer, "before"), common(answer, "state")];
+  return [/\d/.test(before) && `Before training: ${before}.`, state && `Each variant: ${state}.`].filter(Boolean).join(" ");
+}
+
+/** For a row of the picture: its mean, which may be provisional, and what it does not share with the others. */
+function fromAnswer(answer) {
+  const hasBefore = answer.head[1] === "before";
+  return (row) => {
+    const cells = answer.rows[answer.variants.indexOf(row.label)];
+    if (!cells) return { mean: row.mean_text, remark: row.mark };
+    const before = hasBefore && common(answer, "before") === undefined && `before: ${cells[1]}`;
+    const state = common(answer, "state") === undefined ? cells.at(-1) : row.mark;
+    return { mean: row.mean === null ? cells[hasBefore ? 2 : 1] : row.mean_text, remark: [state, before].filter(Boolean).join("; ") };
+  };
+}
+
+function nextStep(next) {
+  return next ? [h("h3", {}, "Next step"), h("p", { class: "next" }, `This command ${next.what}:`), command(next.command)] : [];
+}
+
+/** The table of all endpoints, unless the picture has its only column, and the findings other than the main one. */
+function otherMetrics(beside, findings, isDrawn) {
+  const repeats = isDrawn && beside !== null && beside.head.length - beside.marked <= 2;
+  const item = (each) => h("li", {}, prose(each), each.startsWith("Claims") ? [" ", viewLink("claims", "See the claims")] : []);
   return [
-    h("p", { class: "of" }, of),
-    h("div", { class: "answer" }, table(head, rows, numeric)),
-    finding ? h("p", { class: "finding" }, prose(finding)) : "",
-    next ? h("p", { class: "next" }, "Next: ", h("code", {}, next.command), copyButton("copy", () => next.command), h("span", { class: "faint" }, ` ${next.what}`)) : "",
-    note ? h("p", { class: "faint" }, note) : "",
+    ...(repeats ? [beside.others ? h("p", { class: "faint" }, prose(beside.others)) : ""] : numbers(beside)),
+    findings.length ? h("ul", { class: "findings" }, findings.map(item)) : "",
   ];
 }
 
 function numbers(found) {
   if (!found) return [];
   const numeric = found.head.map((_, at) => at).slice(1, found.marked ? -1 : undefined);
-  return [h("h3", {}, found.title), table(found.head, found.rows, numeric), h("p", { class: "faint" }, found.note)];
-}
-
-function verdicts(found) {
-  const badge = (each) => h("span", { class: `verdict ${each.verdict.replaceAll(" ", "-")}` }, each.shown);
-  return [h("ul", { class: "strip" }, found.map((each) => h("li", { title: each.sentence }, badge(each), ` ${each.statement}`)))];
+  return [h("h3", {}, found.title), table(found.head, found.rows, numeric), h("p", { class: "key faint" }, found.note)];
 }
