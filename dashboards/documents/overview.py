@@ -23,7 +23,7 @@ def overview(shown: Session) -> dict[str, Any]:
     """What the page needs before it draws anything.
 
     title; of (models and tasks); caption; version; running (whether any run is); finished (the number of runs).
-    points: id, variant, name, colour, dash, runs.
+    steps: the number of logged steps. points: id, variant, name, colour, dash, runs.
     sections, health: title, panels. A panel has metric, title, unit, markers and zero. others: metrics without a panel.
     compared: the panels that have differences.
     x: id, label. against: the default baseline. too_few: a sentence if no variant has enough runs for an interval.
@@ -44,6 +44,7 @@ def overview(shown: Session) -> dict[str, Any]:
         "version": seen.version,
         "running": bool((runs.runs["state"] == "running").any()),
         "finished": int((runs.runs["state"] == "done").sum()),
+        "steps": int(runs.metrics["step"].nunique()),
         "points": [
             {
                 **{"id": point, "variant": str(variant_of[point])},

@@ -10,6 +10,8 @@ import { whenSeen } from "./sight.js";
 import { set, state } from "./state.js";
 
 const NONE = [];
+const SMOOTH = "5"; // steps, for the learning curves of the result
+const LONG = 40; // logged steps; shorter curves are not smoothed there
 const SMOOTHING = [["", "none"], ["5", "over 5 steps"], ["15", "over 15 steps"]];
 
 /**
@@ -37,15 +39,17 @@ export function panels(place, options = state) {
 /** Fills `place` with the curves of the two main metrics. Returns a function that updates them. */
 export function learningCurves(place) {
   const [list, note] = [h("div", { class: "controls" }), h("p", { class: "key faint" })];
-  const heading = h("h3", {}, "Learning curves");
-  place.append(heading, list);
-  const update = panels(place, () => ({}));
+  let smoothed = [];
+  const isSmoothed = (metric) => smoothed.some((panel) => panel.metric === metric);
+  place.append(h("h3", {}, "Learning curves"), list);
+  const update = panels(place, ({ metric }) => ({ window: isSmoothed(metric) ? SMOOTH : undefined }));
   place.append(note);
   return async function updateCurves() {
     const [overview, points] = await Promise.all([get("overview"), shownPoints()]);
     const main = overview.sections[0]?.panels.slice(0, 2) ?? [];
     place.hidden = !main.length;
-    note.textContent = aboutBands(overview, points);
+    smoothed = main.filter(({ metric, markers }) => !markers && overview.steps >= LONG && offers("curves", { metric, window: SMOOTH }));
+    note.textContent = [aboutBands(overview, points), ...smoothed.map((panel) => `${panel.title} is smoothed over ${SMOOTH} steps.`)].join(" ").trim();
     refill(list, await legend());
     await update([{ panels: main }]);
   };

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 
-const TICKS = 6; // at most
+const TICKS = 7; // at most
 const NEAR = 2.2; // percent of the axis; dots that are closer move up or down
 const LANES = [0, -1, 1];
 
@@ -19,7 +19,7 @@ export function picture(panel, baseline, more = (row) => ({ mean: row.mean_text,
   return h(
     "figure",
     { class: "picture" },
-    h("figcaption", {}, h("b", {}, panel.title), panel.unit),
+    h("figcaption", {}, h("b", {}, panel.title.replace(/^[a-z](?=[a-z-]* )/, (letter) => letter.toUpperCase())), panel.unit),
     h(
       "div",
       { class: "rows" },

@@ -25,7 +25,7 @@ def dashboard_command(
             help="Sources as in `minrl compare`; default: the newest sweep.",
         ),
     ] = None,
-    export: Annotated[Path | None, typer.Option(metavar="FILE.html", help="Write the page to a file instead.")] = None,
+    export: Annotated[Path | None, typer.Option(hidden=True)] = None,
     port: Annotated[
         int | None, typer.Option(min=1, max=65535, help="Port; default: 8800 or the next free one.")
     ] = None,
@@ -36,13 +36,12 @@ def dashboard_command(
 ) -> None:
     """Show sweeps in the browser, during and after training.
 
-    [bold]minrl dashboard[/]                              the newest sweep
-    [bold]minrl dashboard quickstart[/]                   one sweep, or several together
-    [bold]minrl dashboard single[/]                       trials of `minrl train`
-    [bold]minrl dashboard runs.zip --export page.html[/]  write a file to share or keep
+    [bold]minrl dashboard[/]          the newest sweep
+    [bold]minrl dashboard demo[/]     one sweep, or several together
+    [bold]minrl dashboard single[/]   trials of `minrl train`
 
     Open the printed address. Only this machine can open it. Ctrl-C stops the
-    dashboard, not the training.
+    dashboard, not the training. `minrl report` writes the same page to a file.
     """
     import uvicorn
 

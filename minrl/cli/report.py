@@ -42,7 +42,7 @@ def report_command(
 ) -> None:
     """Write the dashboard of one or more sweeps as one HTML file.
 
-    [bold]minrl report paper_ablation[/]
+    [bold]minrl report demo[/]
     [bold]minrl report results/[/]
     [bold]minrl report paper_ablation positive_only --out both.html[/]
 

@@ -49,7 +49,7 @@ def ui_command(
     """Open a sweep in MLflow's own interface.
 
     [bold]minrl ui[/]               the newest sweep
-    [bold]minrl ui quickstart[/]    another one
+    [bold]minrl ui demo[/]          another one
     [bold]minrl ui --port 8000[/]
 
     Prints the address. Only this machine can open it. Ctrl-C stops the server.
@@ -113,7 +113,7 @@ def _check_store(uri: str) -> None:
         return
     if not file.is_file():
         raise ConfigError(
-            f"there is no MLflow store at {file}: run `minrl sweep quickstart` first, "
+            f"there is no MLflow store at {file}: run `minrl sweep demo` first, "
             "or name another with --runs-dir or --tracking-uri"
         )
     if os.access(file, os.W_OK) and os.access(file.parent, os.W_OK):

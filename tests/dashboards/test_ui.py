@@ -128,7 +128,7 @@ def test_a_sweep_that_the_store_does_not_have_is_named_with_what_sends_it(store_
 def test_a_missing_store_is_named_with_what_to_run_first(tmp_path: Path) -> None:
     result = CliRunner().invoke(_app(), ["--runs-dir", str(tmp_path / "none")])
     assert isinstance(result.exception, ConfigError)
-    assert "minrl sweep quickstart" in str(result.exception)
+    assert "minrl sweep demo" in str(result.exception)
     assert not (tmp_path / "none").exists()
 
 

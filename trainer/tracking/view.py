@@ -47,7 +47,8 @@ def sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
 
 def page_of(experiment: str, sweep: str | None) -> str:
     view = {"viewStateShareKey": keys.accepted(sweep)} if sweep else {}
-    return f"#/experiments/{experiment}/runs?{urlencode({**view, 'compareRunsMode': 'CHART'})}"
+    mode = {"compareRunsMode": "CHART", "workflowType": "machine_learning"}  # MLflow's default is its mode for GenAI
+    return f"#/experiments/{experiment}/runs?{urlencode({**view, **mode})}"
 
 
 def save_view(client: MlflowClient, experiment: str, sweep: str) -> int:
@@ -104,7 +105,7 @@ def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
             *(f"metrics.`{key}`" for key in charts),
         ],
         "isAccordionReordered": True,  # otherwise sections are sorted by name
-        "compareRunSections": [{"uuid": _SECTION, "name": "by variant", "display": True, "isReordered": True}],
+        "compareRunSections": [_section(_SECTION, "by variant")],
         "compareRunCharts": [_chart(key) for key in charts],
     }
 
@@ -120,6 +121,11 @@ def _swept(trials: Sequence[Run]) -> list[str]:
     """The parameters in which the trials differ, without seeds."""
     names = sorted({name for run in trials for name in run.data.params}.difference(_NO_SETTINGS))
     return [name for name in names if len({run.data.params.get(name) for run in trials}) > 1][:MOST_COLUMNS]
+
+
+def _section(uuid: str, name: str) -> dict[str, Any]:
+    """MLflow's default of three charts in a row cuts their titles to a few letters."""
+    return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": 1, "cardHeight": 360}
 
 
 def _chart(key: str) -> dict[str, Any]:

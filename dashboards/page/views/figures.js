@@ -24,7 +24,8 @@ export function show(place) {
     const hidden = points.map((point) => point.id).filter((id) => !shown.has(id));
     if (drawn?.found === found && drawn.hidden === hidden.join("|")) return;
     const { meta } = found.layout;
-    const { entries, charts: parts } = split({ ...found, data: found.data.filter((trace) => !hidden.includes(trace.legendgroup)) });
+    const { entries, charts: parts } = split({ ...found, data: found.data.filter((trace) => !hidden.includes(trace.legendgroup)) }, innerWidth > 700 ? 42 : 26);
+    charts.classList.toggle("large", parts.some((part) => part.layout.yaxis.type === "category"));
     const legend = entries.map((entry) => h("span", {}, sample(entry), asText(entry.name)));
     refill(heading, h("h3", {}, meta.title), h("p", {}, meta.finding), h("p", { class: "entries" }, legend));
     caption.textContent = meta.caption;

@@ -11,13 +11,13 @@ export const title = "Problems";
 export const question = "Which problems were learned, and which forgotten?";
 
 const ROW = 14; // pixels, enough for a label
-const LETTERS = 22; // of a label; the pointer shows all
+const LETTER = 12; // pixels of the chart's width for each letter of a label; the pointer shows all of it
 
 export function show(place) {
   const controls = h("div", { class: "controls" });
   const answer = h("div", {});
   const chart = h("div", { class: "chart" });
-  const lists = h("div", { class: "columns" });
+  const lists = h("div", { class: "lists" });
   place.append(controls, answer, lists, h("div", { class: "map", tabIndex: 0, role: "region", "aria-label": "problems by step" }, chart));
   return async function update() {
     const { points } = await get("overview");
@@ -58,12 +58,16 @@ async function drawMap(chart, { steps, problems }, name) {
     height: Math.max(260, 56 + ROW * sorted.length),
     margin: { l: 40, r: 10, t: 48, b: 8 },
     xaxis: { type: "category", side: "top", title: { text: "training step" } },
-    yaxis: { type: "category", autorange: "reversed", automargin: true, tickfont: { size: 11 }, tickvals: trace.y, ticktext: sorted.map(label) },
+    yaxis: { type: "category", autorange: "reversed", automargin: true, tickfont: { size: 11 }, tickvals: trace.y, ticktext: sorted.map(({ id }) => plain(shortened(id, Math.floor(chart.clientWidth / LETTER)))) },
   };
   await draw(chart, [trace], layout, `Share of correct responses to each of ${sorted.length} problems, ${name}`);
 }
 
-const label = ({ id }) => plain(id.length > LETTERS ? `…${id.slice(1 - LETTERS)}` : id);
+/** Keeps the end, too, because ids often differ only there. */
+function shortened(text, letters) {
+  return text.length > letters ? `${text.slice(0, letters - 7)}…${text.slice(-6)}` : text;
+}
+
 const last = (problem) => problem.shares.at(-1) ?? 0;
 const first = (problem) => problem.shares[0] ?? 0;
 
@@ -78,5 +82,5 @@ function inWords(problems, changed, note) {
 
 function listOf({ title, problems }) {
   const list = h("ul", { class: "names" }, problems.map((id) => h("li", {}, id)));
-  return h("section", {}, h("h3", {}, title), problems.length ? list : h("p", { class: "faint" }, "None."));
+  return problems.length ? h("details", {}, h("summary", {}, `${title}: ${problems.length}`), list) : "";
 }
