@@ -101,7 +101,7 @@ def test_the_board_fills(page: Page) -> None:
 
 def test_a_curve_grows_within_three_looks_after_a_step(page: Page, sweep: Sweep) -> None:
     """Counted, not timed: a look takes a second, and longer only where the machine has other work."""
-    page.get_by_role("link", name="Curves").click()
+    page.get_by_role("link", name="Training", exact=True).click()
     page.wait_for_selector(".chart .scatterlayer")
     last = "Math.max(...[...document.querySelectorAll('.chart')][1].data.flatMap((trace) => trace.x))"
     for _ in range(2):
@@ -111,7 +111,7 @@ def test_a_curve_grows_within_three_looks_after_a_step(page: Page, sweep: Sweep)
 
 
 def test_a_group_opens_and_its_tokens_are_shaded(page: Page) -> None:
-    page.get_by_role("link", name="Samples").click()
+    page.get_by_role("link", name="Responses", exact=True).click()
     second = page.locator(".problems > div").nth(1)
     second.click()
     page.wait_for_selector(".problems > div:nth-child(2)[aria-selected=true]")
@@ -123,7 +123,7 @@ def test_a_group_opens_and_its_tokens_are_shaded(page: Page) -> None:
 
 def test_what_somebody_is_at_outlives_new_steps(page: Page, sweep: Sweep) -> None:
     """The response that keys go through, half a word that is searched for once it is whole, a list that was opened."""
-    page.get_by_role("link", name="Samples").click()
+    page.get_by_role("link", name="Responses", exact=True).click()
     page.wait_for_selector(".problems > div")
     page.locator("pre.tokens").first.focus()
     _look_at_new_steps(page, sweep)
@@ -134,7 +134,7 @@ def test_what_somebody_is_at_outlives_new_steps(page: Page, sweep: Sweep) -> Non
     page.keyboard.type("*")
     page.keyboard.press("Enter")
     until(page, "new URLSearchParams(location.hash.slice(1)).get('search') === '3 *'")
-    page.get_by_role("link", name="Claims").click()
+    page.get_by_role("link", name="Claims", exact=True).click()
     page.locator(".claims summary").click()
     _look_at_new_steps(page, sweep)
     assert page.evaluate("document.querySelector('.claims details').open")
@@ -177,7 +177,7 @@ def test_problems_have_a_map(page: Page) -> None:
 
 def test_a_trial_that_was_killed_is_told_of(page: Page, sweep: Sweep) -> None:
     """As it is seen from outside: the status names a process, which runs and is killed."""
-    page.get_by_role("link", name="Board").click()
+    page.get_by_role("link", name="Runs", exact=True).click()
     status = sweep.first().status()
     assert status is not None
     with Popen(["sleep", "600"]) as process:
@@ -190,7 +190,7 @@ def test_a_trial_that_was_killed_is_told_of(page: Page, sweep: Sweep) -> None:
 
 def test_text_never_becomes_markup(page: Page) -> None:
     """What a model wrote, and what a label says, as a document has it."""
-    page.get_by_role("link", name="Samples").click()
+    page.get_by_role("link", name="Responses", exact=True).click()
     page.wait_for_selector(".problems > div")
 
     def odd(route: Route) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -25,9 +26,14 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.long
 
-VIEWS = ("board", "summary", "differences", "curves", "samples", "solved", "claims", "health", "figures", "settings")
-SERVED = (*VIEWS, "history")  # of other sweeps an exported page knows nothing
-WITHOUT = ("samples", "solved")  # of which an archive has none
+VIEWS = ("result", "training", "responses", "claims", "runs")
+WITHOUT = ("responses",)  # of which an archive has none
+PARTS = {  # which were views of their own in earlier versions
+    **dict.fromkeys(("summary", "differences", "figures"), "Result"),
+    **dict.fromkeys(("curves", "health"), "Training"),
+    **dict.fromkeys(("samples", "solved"), "Responses"),
+    **dict.fromkeys(("board", "settings", "history"), "Runs"),
+}
 LARGEST = 15_000_000  # bytes of a page of all shipped runs of a sweep
 
 
@@ -68,9 +74,10 @@ def test_an_exported_page_shows_everything_without_a_network(browser: Browser, f
         for view in VIEWS:
             problem = look_at(page, file.as_uri(), view)
             assert (problem is not None) == (view in WITHOUT), problem
-        look_at(page, file.as_uri(), "curves&x=trained_tokens&window=15&runs=1&more=actor/lr")
-        look_at(page, file.as_uri(), "differences&against=reinforce")
-        assert page.query_selector(".problem") is None
+        options = "x=trained_tokens&window=15&runs=1"
+        for link in (f"curves&{options}&more=actor/lr", "differences&against=reinforce", f"health&{options}"):
+            assert look_at(page, file.as_uri(), link) is None
+        assert page.get_by_text("(by step, not smoothed)").first.is_visible()
         assert [url for url in asked if not url.startswith(("file:", "data:", "blob:", "about:"))] == []
 
 
@@ -80,7 +87,7 @@ def test_every_view_of_a_server_can_be_read(browser: Browser, served: str) -> No
     with opened(browser) as page:
         asked: list[str] = []
         page.on("request", lambda request: asked.append(request.url))
-        for view in SERVED:
+        for view in VIEWS:
             problem = look_at(page, served, view)
             assert (problem is not None) == (view in WITHOUT), problem
             assert _serious(axe, page) == [], view
@@ -90,7 +97,7 @@ def test_every_view_of_a_server_can_be_read(browser: Browser, served: str) -> No
 def test_a_telephone_has_nothing_beside_the_page_and_in_the_dark_it_can_be_read(browser: Browser, served: str) -> None:
     axe = Axe()
     with opened(browser, color_scheme="dark") as page:
-        for view in SERVED:
+        for view in VIEWS:
             page.set_viewport_size({"width": 390, "height": 800})
             look_at(page, served, view)
             assert page.evaluate("document.documentElement.scrollWidth") <= 390, view
@@ -101,7 +108,64 @@ def test_a_telephone_has_nothing_beside_the_page_and_in_the_dark_it_can_be_read(
 def test_a_figure_shows_the_names_of_its_variants(browser: Browser, served: str) -> None:
     with opened(browser) as page:
         look_at(page, served, "figures&figure=frontier")
-        assert "GRPO" in page.locator(".paper .legendtext").all_text_contents()
+        assert "GRPO" in page.locator(".figures .entries span").all_text_contents()
+
+
+def test_links_of_earlier_versions_open_their_part(browser: Browser, served: str) -> None:
+    with opened(browser, viewport={"width": 1280, "height": 600}) as page:
+        for part, view in PARTS.items():
+            look_at(page, served, part)
+            heading = page.locator(f".part.{part} > h2").bounding_box()
+            assert heading is not None
+            assert -1 <= heading["y"] < 500, part
+            assert page.locator("#views [aria-current]").all_text_contents() == [view] * (view != "Responses")
+        look_at(page, served, "curves&more=actor/lr")
+        assert page.locator("figcaption b:visible").all_text_contents() == ["actor/lr"]
+
+
+def test_the_page_opens_on_the_picture_with_curves_whose_bands_are_visible(browser: Browser, served: str) -> None:
+    with opened(browser, viewport={"width": 1280, "height": 1000}) as page:
+        look_at(page, served, "")
+        assert page.locator("#view :is(figure, table)").first.get_attribute("class") == "picture"
+        dots = page.locator(".picture .variant").evaluate_all(
+            "all => all.map(it => it.querySelectorAll('.dot').length)"
+        )
+        assert dots == [5] * 7
+        tops = [_top(page, f".summary {each}") for each in (".picture", ".finding", ".chart", ".command", "table")]
+        assert tops == sorted(tops)
+        bands = page.locator(".summary .chart").first.locator("[class*='__band']")
+        styles = bands.evaluate_all("all => all.map(it => getComputedStyle(it)).map(it => [it.visibility, it.opacity])")
+        assert [(visibility, float(opacity) > 0.05) for visibility, opacity in styles] == [("visible", True)] * 7
+        assert page.locator(".summary table", has_text="late held-out accuracy").count() == 1
+
+
+def _top(page: Page, selector: str) -> float:
+    return float(page.locator(selector).first.evaluate("it => it.getBoundingClientRect().top"))
+
+
+def test_effects_fit_a_phone_and_are_dark_in_dark_mode(browser: Browser, served: str) -> None:
+    with opened(browser, color_scheme="dark", viewport={"width": 390, "height": 800}) as page:
+        for name in ("effects", "frontier", "group_composition"):
+            assert look_at(page, served, f"figures&figure={name}") is None
+            boxes = page.locator(".figures :is(.main-svg, .ytick)").evaluate_all(
+                "all => all.map(it => it.getBoundingClientRect().toJSON())"
+            )
+            assert 0 <= min(box["left"] for box in boxes) < max(box["right"] for box in boxes) <= 390, name
+            chart = page.locator(".figures .chart").first
+            assert chart.evaluate("it => it.layout.paper_bgcolor") == "rgba(0,0,0,0)"
+            assert chart.evaluate("it => getComputedStyle(it).backgroundColor") == "rgba(0, 0, 0, 0)"
+            assert not re.search("#000000|#222222", chart.evaluate("it => JSON.stringify([it.data, it.layout])"))
+
+
+def test_the_search_finds_metrics_with_and_without_a_panel(browser: Browser, served: str) -> None:
+    with opened(browser) as page:
+        look_at(page, served, "training")
+        titles = page.locator("figcaption b").all_text_contents()
+        assert len(titles) == len(set(titles))
+        page.get_by_placeholder("kl|entropy").press_sequentially("gradient|actor/lr")
+        page.get_by_text("2 metrics match “gradient|actor/lr”.").wait_for()
+        until(page, "document.querySelectorAll('.chart .scatterlayer').length === 2")
+        assert page.locator("figcaption b").all_text_contents() == ["actor/lr", "Gradient norm"]
 
 
 def _serious(axe: Axe, page: Page) -> list[tuple[str, str]]:
@@ -123,9 +187,10 @@ def test_a_variant_that_is_hidden_is_hidden_everywhere_and_the_address_says_so(b
         assert at_once <= before - among  # in all of them, though none has been drawn anew
         until(page, f"{drawn} === 12")
         assert "without=grpo" in page.url
+        page.get_by_role("link", name="Result").click()
         page.get_by_role("link", name="Differences").click()
         page.wait_for_selector(".differences .chart .scatterlayer")
-        assert not page.get_by_label("GRPO", exact=True).is_checked()
+        assert not page.locator(".differences").get_by_label("GRPO", exact=True).is_checked()
 
 
 def test_a_double_click_shows_a_variant_alone_and_a_button_all_again(browser: Browser, served: str) -> None:
@@ -148,12 +213,12 @@ def test_the_keyboard_alone_reaches_a_view_and_its_controls(browser: Browser, se
             page.keyboard.press("Tab")
             name = page.evaluate("document.activeElement.textContent.slice(0, 30)")
             reached.append(name)
-            if name == "Curves":
+            if name == "Training":
                 page.keyboard.press("Enter")
                 page.wait_for_selector(".curves .chart .scatterlayer")
             if page.evaluate("document.activeElement.tagName") == "SELECT":
                 break
-        assert reached[:4] == ["Board", "Summary", "Differences", "Curves"]
+        assert reached[:4] == ["Result", "Training", "Claims", "Runs"]
         page.keyboard.press("ArrowDown")
         until(page, "location.hash.includes('x=generated_tokens')")
         page.keyboard.press("ArrowDown")  # the control is still the one that keys go to

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -10,7 +11,7 @@ import pytest
 from benchmarks.copied_store import fill_store
 from benchmarks.copies import write_sweep
 from minrl.dashboards.documents.session import Session
-from tests.dashboards.browsing import look_at, opened
+from tests.dashboards.browsing import look_at, opened, until
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
@@ -31,6 +32,14 @@ def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, bro
         page.get_by_text("1 of 8 problems contain “3 + 17”.").wait_for()  # "3 + 1" already leaves one problem
         assert (field.input_value(), page.locator("mark").first.text_content()) == ("3 + 17", "3 + 17")
         assert page.locator(".problems [role=option]").count() == 1
+        assert page.locator(".response").count() == 8
+        page.get_by_label("responses").select_option("correct")
+        until(page, "document.querySelectorAll('.response').length === 2")
+        assert page.locator(".response.correct").count() == 2
+        page.get_by_role("link", name="Problems").click()
+        until(page, "document.querySelectorAll('.solved .ytick').length === 96")  # a label for every row
+        rows = page.locator(".solved .ytick").evaluate_all("all => all.map(it => it.getBoundingClientRect().toJSON())")
+        assert all(upper["bottom"] <= lower["top"] for upper, lower in pairwise(rows))
 
 
 def test_a_phone_shows_every_seed_and_every_variant(tmp_path: Path, browser: Browser, serve: Serve) -> None:

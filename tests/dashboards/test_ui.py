@@ -114,7 +114,11 @@ def test_a_browser_opens_at_the_sweeps_curves_by_variant(store_uri: str, tmp_pat
         page.wait_for_selector("text=by variant")
         page.wait_for_selector(".js-plotly-plot")
         text = page.inner_text("body")
+        cut = page.locator("h4").evaluate_all("all => all.filter(it => it.scrollWidth > it.clientWidth).length")
+        columns = page.locator(".js-plotly-plot").evaluate_all("all => all.map(it => it.getBoundingClientRect().x)")
         page.close()
+    assert "Models\n" in text  # only in the side bar of the mode for model training
+    assert (cut, len(set(columns))) == (0, 1)
     assert "Group: grpo\n2\n" in text
     assert text.index("by variant\n") < text.index(f"grpo ({keys.REWARD_ACCURACY})") < text.index("\nactor\n")
 

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 PAGE = 100  # runs that MLflow's pages load at once
 MOST_COLUMNS = 12  # of settings; a table cannot show more
+LONGEST_STATE = 4600  # characters; older MLflow servers allow 5000 in the tag, which also has a name and dates
 _SECTION = "by-variant"
 _NO_SETTINGS = ("seed", keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS)  # follow from the seed, or are hashes
 
@@ -62,7 +63,7 @@ def save_view(client: MlflowClient, experiment: str, sweep: str) -> int:
         return 0
     _repair_tags(client, trials)
     tag = keys.TAG_VIEW + keys.accepted(sweep)
-    state = json.dumps(_state(sweep, trials))
+    state = _with_sections(_state(sweep, trials), trials)
     before = json.loads(client.get_experiment(experiment).tags.get(tag, "{}"))
     if before.get("state") != state:
         now = round(time.time() * 1000)
@@ -123,9 +124,22 @@ def _swept(trials: Sequence[Run]) -> list[str]:
     return [name for name in names if len({run.data.params.get(name) for run in trials}) > 1][:MOST_COLUMNS]
 
 
+def _with_sections(state: dict[str, Any], trials: Sequence[Run]) -> str:
+    """The state as JSON, with as many of the sections that MLflow would create as its tag has room for."""
+    names = sorted({key.rpartition("/")[0] for run in trials for key in run.data.metrics} - {""})
+    text = json.dumps(state, separators=(",", ":"))
+    for number, name in enumerate(names):
+        state = {**state, "compareRunSections": [*state["compareRunSections"], _section(str(number), name)]}
+        longer = json.dumps(state, separators=(",", ":"))
+        if len(json.dumps(longer)) > LONGEST_STATE:
+            break
+        text = longer
+    return text
+
+
 def _section(uuid: str, name: str) -> dict[str, Any]:
     """MLflow's default of three charts in a row cuts their titles to a few letters."""
-    return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": 1, "cardHeight": 360}
+    return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": 1}
 
 
 def _chart(key: str) -> dict[str, Any]:

@@ -28,11 +28,16 @@ def test_a_sweeps_page_shows_its_runs_by_variant_and_begins_with_what_is_measure
 ) -> None:
     mirror_sweep(Tracking(store_uri), "demo", [ended(seed=0), ended(seed=1)])
     page, trials = sweep_page(store_uri, "demo")
-    assert (page, trials) == ("#/experiments/1/runs?viewStateShareKey=demo&compareRunsMode=CHART", 2)
+    assert (page, trials) == (
+        "#/experiments/1/runs?viewStateShareKey=demo&compareRunsMode=CHART&workflowType=machine_learning",
+        2,
+    )
     state = _view(store_uri)["state"]
     assert state["groupBy"]["groupByKeys"] == [{"mode": "tag", "groupByData": "variant"}]
     charts = [chart["metricKey"] for chart in state["compareRunCharts"]]
     assert charts == ["val/all/average_at_4", "reward/accuracy", "rollout/entropy", "rollout/kl_k3"]
+    sections = {section["name"]: section["columns"] for section in state["compareRunSections"]}
+    assert (sections["by variant"], sections["reward"]) == (1, 1)
     found = MlflowClient(store_uri).search_runs(["1"], state["searchFilter"], order_by=[f"{state['orderByKey']} ASC"])
     assert [run.data.tags[keys.TAG_SEED] for run in found] == ["0", "1"]
     assert {run.data.tags[keys.TAG_POINT] for run in found} == {"grpo"}
@@ -56,8 +61,14 @@ def test_runs_of_an_earlier_version_are_shown_and_those_that_no_longer_count_are
 
 def test_a_view_is_written_once_and_none_for_what_the_store_does_not_have(store_uri: str, ended: EndedTrial) -> None:
     mirror_sweep(Tracking(store_uri), "demo", [ended()])
-    assert sweep_page(store_uri, "other") == ("#/experiments/1/runs?compareRunsMode=CHART", 0)
-    assert sweep_page(store_uri, None) == ("#/experiments/1/runs?compareRunsMode=CHART", 0)
+    assert sweep_page(store_uri, "other") == (
+        "#/experiments/1/runs?compareRunsMode=CHART&workflowType=machine_learning",
+        0,
+    )
+    assert sweep_page(store_uri, None) == (
+        "#/experiments/1/runs?compareRunsMode=CHART&workflowType=machine_learning",
+        0,
+    )
     sweep_page(store_uri, "demo")
     before = _view(store_uri)
     sweep_page(store_uri, "demo")
