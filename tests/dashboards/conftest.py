@@ -47,6 +47,8 @@ def _serve(shown: Session) -> Iterator[str]:
         server = uvicorn.Server(uvicorn.Config(application(shown), log_level="error"))
         thread = threading.Thread(target=server.run, args=([listening],))
         thread.start()
-        yield f"http://{HOST}:{listening.getsockname()[1]}/"
-        server.should_exit = True
-        thread.join()
+        try:
+            yield f"http://{HOST}:{listening.getsockname()[1]}/"
+        finally:  # otherwise a failed test would keep the process alive
+            server.should_exit = True
+            thread.join()
