@@ -17,10 +17,9 @@ from plotly.offline import get_plotlyjs
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.terminal import followed, progress_bar
-from minrl.dashboards.documents import answer
+from minrl.dashboards.documents import PAGE, answer, as_json
 from minrl.dashboards.documents.figure import OFFERED
 from minrl.dashboards.documents.session import Session
-from minrl.dashboards.server import PAGE, as_json
 
 POLICY = (
     "default-src 'none'; script-src 'unsafe-inline' data:; style-src 'unsafe-inline'; img-src data: blob:; "
@@ -116,7 +115,7 @@ def _packed(shown: Session, name: str, asked: dict[str, str | None]) -> str:
         found = answer(shown, name, {key: value for key, value in asked.items() if value})
     except ConfigError as error:
         found = {"problem": str(error)}
-    return base64.b64encode(gzip.compress(as_json(found).encode(), mtime=0)).decode()
+    return base64.b64encode(gzip.compress(as_json(found).encode(), compresslevel=4, mtime=0)).decode()
 
 
 def _page(documents: dict[str, str]) -> str:

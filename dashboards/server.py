@@ -5,7 +5,6 @@ Starlette, anyio and uvicorn are installed with MLflow. A page in the background
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Callable, Mapping
 from functools import lru_cache
@@ -24,10 +23,9 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents import answer
+from minrl.dashboards.documents import PAGE, answer, as_json
 from minrl.dashboards.documents.session import Session
 
-PAGE = Path(__file__).parent / "page"
 PLOTLY = Path(plotly.__file__).parent / "package_data" / "plotly.min.js"
 HOSTS = ["127.0.0.1", "localhost", "[::1]"]  # with other names, web pages from elsewhere could read this one
 # Nothing is loaded from other servers, and text is never executed. Plotly needs inline styles, and images as data.
@@ -82,10 +80,6 @@ def application(shown: Session) -> Starlette:
             Middleware(GZipMiddleware, minimum_size=2000, compresslevel=3),
         ],
     )
-
-
-def as_json(found: Any) -> str:
-    return json.dumps(found, allow_nan=False, separators=(",", ":"))
 
 
 def _file(path: Path, headers: Mapping[str, str] | None = None) -> Callable[[Request], Response]:

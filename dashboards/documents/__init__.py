@@ -7,7 +7,9 @@ an exported page contains them. Name and parameters form the address: ``curves?m
 from __future__ import annotations
 
 import inspect
+import json
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError, nearest
@@ -25,6 +27,7 @@ from minrl.dashboards.documents.solved import changes, solved
 from minrl.dashboards.documents.summary import summary
 
 Document = dict[str, Any]
+PAGE = Path(__file__).parents[1] / "page"  # the files of the page that shows the documents
 
 DOCUMENTS: Mapping[str, Callable[..., Document]] = {
     document.__name__: document
@@ -48,3 +51,7 @@ def answer(shown: Session, name: str, asked: Mapping[str, str]) -> Document:
         if default is inspect.Parameter.empty and key not in asked:
             raise ConfigError(f"the document {name} needs {key}")
     return document(shown, **asked)
+
+
+def as_json(found: Any) -> str:
+    return json.dumps(found, allow_nan=False, separators=(",", ":"))

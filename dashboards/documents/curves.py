@@ -10,14 +10,14 @@ import pandas as pd
 
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.curves import curves as mean_curves
-from minrl.analysis.measures.curves import run_curves
+from minrl.analysis.measures.curves import seed_tables
 from minrl.analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, bases
 from minrl.core.errors import ConfigError, nearest
 from minrl.dashboards.documents.overview import seen_runs
-from minrl.dashboards.documents.plain import numbers, thinned, whole
+from minrl.dashboards.documents.plain import rounded, thinned, whole
 from minrl.dashboards.documents.session import Session
 
 Lines = list[dict[str, Any]]
@@ -35,15 +35,18 @@ def seeds(shown: Session, metric: str, x: str = "step", window: str = "1") -> di
     """lines: point, seed, base (None if there is only one base model); x, mean (lists), for each single run."""
     runs = seen_runs(shown.seen())
     axis = _asked(runs, metric, x)
-    table = run_curves(runs, metric, axis, whole(window, "window", 1))
-    several = len(bases(runs)) > 1
-    columns = ["run_id", "seed", *([BASE_SEED] if several else [])]
-    told = {row["run_id"]: row for row in runs.runs[columns].to_dict("records")}
+    run_ids = runs.runs["run_id"].tolist()
+    seed_of = dict(zip(run_ids, runs.runs["seed"].tolist(), strict=True))
+    base_of = dict(zip(run_ids, runs.runs[BASE_SEED].tolist(), strict=True)) if len(bases(runs)) > 1 else {}
     lines: Lines = []
-    for run_id, part in table.groupby("run_id", sort=False):
-        part, run = part.iloc[thinned(part["value"])], told[run_id]
-        named = {"point": str(part["point"].iloc[0]), "seed": run["seed"], "base": run.get(BASE_SEED)}
-        lines.append({**named, "x": numbers(part["x"]), "mean": numbers(part["value"])})
+    for point, table in seed_tables(runs, metric, axis, whole(window, "window", 1)):
+        values = table.to_numpy(float).T
+        steps, written = rounded(table.index), rounded(values)
+        for run_id, own, text in zip(table.columns, values, written, strict=True):
+            logged = np.flatnonzero(~np.isnan(own))
+            if len(kept := logged[thinned(own[logged])]):
+                named = {"point": point, "seed": seed_of[run_id], "base": base_of.get(run_id)}
+                lines.append({**named, "x": steps[kept].tolist(), "mean": text[kept].tolist()})
     return {"lines": lines}
 
 
@@ -71,10 +74,12 @@ def _asked(runs: Runs, metric: str, x: str) -> XAxis:
 
 
 def _lines(table: pd.DataFrame, columns: Sequence[str] = BAND) -> Lines:
-    told = {name: numbers(table[name]) for name in columns}
-    means, parts = table["mean"].to_numpy(), table.groupby("point", sort=False).indices
-    kept = {str(point): np.asarray(at)[thinned(means[at])].tolist() for point, at in parts.items()}
-    return [
-        {"point": str(point), **{name: [values[at] for at in kept[str(point)]] for name, values in told.items()}}
-        for point in pd.unique(table["point"])
-    ]
+    values = table[[*columns]].to_numpy(float).T
+    written, means = rounded(values), values[columns.index("mean")]
+    codes, points = pd.factorize(table["point"])
+    lines: Lines = []
+    for code, point in enumerate(points):
+        own = np.flatnonzero(codes == code)
+        kept = written[:, own[thinned(means[own])]].tolist()
+        lines.append({"point": str(point), **dict(zip(columns, kept, strict=True))})
+    return lines

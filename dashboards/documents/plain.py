@@ -14,6 +14,12 @@ EXACT = (-22, 22)  # powers of ten that a float holds exactly
 
 
 def numbers(values: ArrayLike) -> list[float | None]:
+    """`rounded` as a list."""
+    found: list[float | None] = rounded(values).tolist()
+    return found
+
+
+def rounded(values: ArrayLike) -> npt.NDArray[np.object_]:
     """Rounds to six digits, which is more than a chart can show. None for missing or infinite values, 0 below 1e-22."""
     given = np.asarray(values, dtype=float)
     finite = np.isfinite(given)
@@ -22,11 +28,10 @@ def numbers(values: ArrayLike) -> list[float | None]:
         # A whole number divided or multiplied by an exact power of ten gives exactly the float that its decimal text
         # would.
         power = 10.0 ** np.abs(places)
-        rounded = np.where(places < 0, np.round(given / power) * power, np.round(given * power) / power)
-    plain = rounded.astype(object)
+        near = np.where(places < 0, np.round(given / power) * power, np.round(given * power) / power)
+    plain = near.astype(object)
     plain[~finite] = None
-    found: list[float | None] = plain.tolist()
-    return found
+    return plain
 
 
 def thinned(values: ArrayLike) -> npt.NDArray[np.intp]:

@@ -130,7 +130,8 @@ def _beside(seen: Snapshot, names: Mapping[str, str]) -> dict[str, Any] | None:
     others = not_shown(seen.comparisons, [column.endpoint for column in columns], hint)
     title = f"Every variant {head[0]}" + ("" if seen.runs.has_one_step else ", late in training")
     text = " ".join(filter(None, (note(columns), others)))
-    return {"title": title, "head": head, "rows": rows, "note": text, "others": others, "marked": bool(marks(columns))}
+    table = {"title": title, "head": head, "rows": rows, "note": text, "marked": bool(marks(columns))}
+    return {**table, "endpoints": [column.endpoint for column in columns], "others": others}
 
 
 def _names(runs: Runs) -> dict[str, str]:

@@ -31,6 +31,17 @@ def look_at(page: Page, address: str, view: str) -> str | None:
     """Opens a view and waits until it is drawn; returns what it says that it cannot show."""
     page.goto("about:blank")
     page.goto(f"{address}#view={view}")
+    return _problem(page)
+
+
+def follow(page: Page, address: str, view: str) -> str | None:
+    """As `look_at`, on a page that is already open, which is faster."""
+    page.evaluate("delete document.getElementById('view').dataset.ready")
+    page.goto(f"{address}#view={view}")
+    return _problem(page)
+
+
+def _problem(page: Page) -> str | None:
     page.wait_for_selector("#view[data-ready]")
     problem = page.query_selector(".problem")
     return None if problem is None else problem.text_content()

@@ -16,7 +16,7 @@ from minrl.dashboards.documents.session import Session
 from minrl.sweeps.plan import describe, expand, write_plan
 from minrl.sweeps.progress.history import add_note
 from minrl.sweeps.spec import SweepSpec
-from tests.dashboards.browsing import look_at, opened, until
+from tests.dashboards.browsing import follow, look_at, opened, until
 from tests.in_process import run_minrl
 
 if TYPE_CHECKING:
@@ -113,22 +113,24 @@ def test_a_figure_shows_the_names_of_its_variants(browser: Browser, served: str)
 
 def test_links_of_earlier_versions_open_their_part(browser: Browser, served: str) -> None:
     with opened(browser, viewport={"width": 1280, "height": 600}) as page:
+        look_at(page, served, "curves&more=actor/lr")
+        assert page.locator("figcaption b:visible").all_text_contents() == ["actor/lr"]
         for part, view in PARTS.items():
-            look_at(page, served, part)
+            (look_at if part == "differences" else follow)(page, served, part)
             heading = page.locator(f".part.{part} > h2").bounding_box()
             assert heading is not None
             assert -1 <= heading["y"] < 500, part
             assert page.locator("#views [aria-current]").all_text_contents() == [view] * (view != "Responses")
-        look_at(page, served, "curves&more=actor/lr")
-        assert page.locator("figcaption b:visible").all_text_contents() == ["actor/lr"]
 
 
 def test_the_page_opens_on_the_picture_with_curves_whose_bands_are_visible(browser: Browser, served: str) -> None:
     with opened(browser, viewport={"width": 1280, "height": 1000}) as page:
         look_at(page, served, "")
         assert page.locator("#view :is(figure, table)").first.get_attribute("class") == "picture"
-        dots = page.locator(".picture .variant").evaluate_all(
-            "all => all.map(it => it.querySelectorAll('.dot').length)"
+        dots = (
+            page.locator(".picture")
+            .first.locator(".variant")
+            .evaluate_all("all => all.map(it => it.querySelectorAll('.dot').length)")
         )
         assert dots == [5] * 7
         tops = [_top(page, f".summary {each}") for each in (".picture", ".finding", ".chart", ".command", "table")]
@@ -146,7 +148,7 @@ def _top(page: Page, selector: str) -> float:
 def test_effects_fit_a_phone_and_are_dark_in_dark_mode(browser: Browser, served: str) -> None:
     with opened(browser, color_scheme="dark", viewport={"width": 390, "height": 800}) as page:
         for name in ("effects", "frontier", "group_composition"):
-            assert look_at(page, served, f"figures&figure={name}") is None
+            assert (look_at if name == "effects" else follow)(page, served, f"figures&figure={name}") is None
             boxes = page.locator(".figures :is(.main-svg, .ytick)").evaluate_all(
                 "all => all.map(it => it.getBoundingClientRect().toJSON())"
             )
@@ -164,7 +166,7 @@ def test_the_search_finds_metrics_with_and_without_a_panel(browser: Browser, ser
         assert len(titles) == len(set(titles))
         page.get_by_placeholder("kl|entropy").press_sequentially("gradient|actor/lr")
         page.get_by_text("2 metrics match “gradient|actor/lr”.").wait_for()
-        until(page, "document.querySelectorAll('.chart .scatterlayer').length === 2")
+        until(page, "document.querySelectorAll('.chart').length === 2")
         assert page.locator("figcaption b").all_text_contents() == ["actor/lr", "Gradient norm"]
 
 

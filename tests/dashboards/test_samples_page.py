@@ -33,7 +33,7 @@ def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, bro
         assert (field.input_value(), page.locator("mark").first.text_content()) == ("3 + 17", "3 + 17")
         assert page.locator(".problems [role=option]").count() == 1
         assert page.locator(".response").count() == 8
-        page.get_by_label("responses").select_option("correct")
+        page.get_by_role("combobox", name="responses").select_option("correct")
         until(page, "document.querySelectorAll('.response').length === 2")
         assert page.locator(".response.correct").count() == 2
         page.get_by_role("link", name="Problems").click()

@@ -25,14 +25,14 @@ export function show(place) {
       finding ? h("p", { class: "finding" }, prose(finding)) : "",
       h("p", { class: "key faint" }, [first && result.key, ...(isDrawn ? [shared(answer), answer.method] : [])].filter(Boolean).map(sentence).join(" ")),
       mind.length ? h("div", { class: "concern" }, h("h3", {}, "Keep in mind"), h("ul", {}, mind.map((each) => h("li", {}, prose(each))))) : "",
-      benchmarks.length ? h("div", { class: "pictures" }, benchmarks.map((panel) => picture(panel, result.against_name))) : "",
     );
     refill(
       rest,
       ...nextStep(answer.next),
+      benchmarks.length ? h("div", { class: "pictures" }, benchmarks.map((panel) => picture(panel, result.against_name))) : "",
       ...(isDrawn ? [] : numbers({ ...answer, marked: true })),
       ...(summary.results?.first ? numbers(summary.results) : []),
-      ...otherMetrics(summary.beside, others, isDrawn),
+      ...otherMetrics(summary.beside, others, isDrawn ? result.panels : []),
       ...(summary.results?.first ? [] : numbers(summary.results)),
     );
     await drawCurves();
@@ -69,9 +69,9 @@ function nextStep(next) {
   return next ? [h("h3", {}, "Next step"), h("p", { class: "next" }, `This command ${next.what}:`), command(next.command)] : [];
 }
 
-/** The table of all endpoints, unless the picture has its only column, and the findings other than the main one. */
-function otherMetrics(beside, findings, isDrawn) {
-  const repeats = isDrawn && beside !== null && beside.head.length - beside.marked <= 2;
+/** The table of all endpoints, unless the picture has all of them, and the findings other than the main one. */
+function otherMetrics(beside, findings, pictures) {
+  const repeats = beside?.endpoints.every((endpoint) => pictures.some((panel) => panel.endpoint === endpoint));
   const item = (each) => h("li", {}, prose(each), each.startsWith("Claims") ? [" ", viewLink("claims", "See the claims")] : []);
   return [
     ...(repeats ? [beside.others ? h("p", { class: "faint" }, prose(beside.others)) : ""] : numbers(beside)),
