@@ -166,6 +166,7 @@ def test_samples_open_where_variants_disagree(page: Page) -> None:
 
 
 def test_problems_have_a_map(page: Page) -> None:
+    page.get_by_role("link", name="Responses").click()
     page.get_by_role("link", name="Problems").click()
     page.wait_for_selector(".chart .heatmaplayer image")
     shares = page.evaluate("document.querySelector('.chart').data[0].z")
@@ -206,6 +207,7 @@ def test_text_never_becomes_markup(page: Page) -> None:
 
 def test_a_sweep_opens_from_the_history_where_its_notes_are_text(page: Page, sweep: Sweep) -> None:
     add_note(sweep.folder, TAG)
+    page.get_by_role("link", name="Runs", exact=True).click()
     page.get_by_role("link", name="History").click()
     page.wait_for_selector(".history .note")
     assert TAG in page.locator(".history .note").inner_text()
