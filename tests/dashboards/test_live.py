@@ -162,7 +162,7 @@ def test_samples_open_where_variants_disagree(page: Page) -> None:
     page.goto(page.url.partition("#")[0] + "#view=samples")
     page.reload()
     page.wait_for_selector(".problems > div:nth-child(2)[aria-selected=true]")
-    page.unroute("**/documents/samples*")
+    page.unroute_all(behavior="wait")
 
 
 def test_problems_have_a_map(page: Page) -> None:
@@ -202,7 +202,7 @@ def test_text_never_becomes_markup(page: Page) -> None:
     page.wait_for_selector(".problems > div")
     assert page.locator(".group").inner_text().count(TAG) > 1
     assert page.query_selector("#made") is None
-    page.unroute("**/documents/*")
+    page.unroute_all(behavior="wait")
 
 
 def test_a_sweep_opens_from_the_history_where_its_notes_are_text(page: Page, sweep: Sweep) -> None:
