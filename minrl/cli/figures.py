@@ -93,7 +93,7 @@ def figures_command(
 ) -> None:
     """Draw the result and the curves of a sweep as HTML, CSV and PNG.
 
-    [bold]minrl figures quickstart --against reinforce[/]
+    [bold]minrl figures demo --against reinforce[/]
     [bold]minrl figures positive_only --x generated_tokens --variants raftpp,grpo[/]
     [bold]minrl figures results/ --width column[/]
     [bold]minrl figures toy.zip --metric actor/grad_norm[/]
