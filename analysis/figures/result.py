@@ -29,7 +29,7 @@ from minrl.analysis.figures.canvas import (
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.grid import Grid, Spec, axis_key, axis_name
-from minrl.analysis.figures.result_data import Panel, Result, Row, result_of
+from minrl.analysis.figures.result_data import Panel, Result, Row, in_percent, result_of
 from minrl.analysis.figures.style import BLUE, FAINT_INK, GREY, GRID, INK, VERMILLION
 from minrl.analysis.measures.headlines import columns
 from minrl.analysis.runs import Runs
@@ -67,7 +67,7 @@ def result(runs: Runs, against: str | None = None) -> Drawing:
     lines = round(figure.layout["margin"]["t"] / LINE / SCREEN.font)
     figure.update_layout(meta={**vars(Heading(title, found.finding)), "caption": text, "entries": [], "lines": lines})
     set_texts(figure, WIDTH, inner_height(figure))
-    return Drawing("result", figure, _table(found), printed=partial(result_figures, found))
+    return Drawing("result", figure, _table(found), printed=partial(result_figures, in_percent(found)))
 
 
 def result_figures(found: Result, medium: Medium) -> list[Spec]:
@@ -181,10 +181,10 @@ class _Sheet:
         heading = f"minus {self.found.against_name}"
         if self.is_wide:
             heading += " (95%\N{NO-BREAK SPACE}interval)" * any(row.p is not None for row in panel.rows)
-            cells = [[f"{_starred(row)} {row.interval}".strip()] for row in panel.rows]
+            cells = [[_starred(row, row.interval)] for row in panel.rows]
         else:
             cells = [
-                [f"{_starred(row)} {row.margin}"] if row.margin else [*filter(None, (_starred(row), row.interval))]
+                [_starred(row, row.margin)] if row.margin else [*filter(None, (_starred(row), row.interval))]
                 for row in panel.rows
             ]
         room = max((15 if self.is_wide else 8) * self.font, _Column([], cells, True).width(self.font))
@@ -314,8 +314,8 @@ def _written(ticks: Sequence[float], step: float) -> list[str]:
     return [f"{tick:{form}}".replace("-", "\N{MINUS SIGN}") for tick in ticks]
 
 
-def _starred(row: Row) -> str:
-    return row.difference + "*" * bool(row.side)
+def _starred(row: Row, interval: str = "") -> str:
+    return f"{row.difference} {interval}".strip() + "*" * bool(row.side)
 
 
 def _joined(lines: Sequence[str]) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from math import inf, isfinite
 from typing import Literal
 
@@ -20,6 +21,7 @@ from minrl.analysis.figures.findings import finding_of, variant_names
 from minrl.analysis.figures.style import looks, place_of, spaced
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.conditions import FAILED, Condition, conditions, counted
+from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.headlines import columns, headlines
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.runs import Runs, without_seed
@@ -59,6 +61,7 @@ class Row:
     label: the variant; or the point, if the runs allow no differences (only one variant, or `minrl tune`).
     mark: counts the runs that are not complete or not used, as in ``1 diverged, 1 of 10 collapsed``.
     low, high: the 95% interval of `effect`. p: corrected as in `minrl compare`. side: "" unless it is significant.
+    half: half of the width of `interval`, which without a test is that of repeats or over problems.
     difference, interval: as text, ``+0.037`` and ``(0.020 to 0.055)``. margin: a short form of the interval of a test.
     """
 
@@ -77,6 +80,7 @@ class Row:
     difference: str = ""
     interval: str = ""
     margin: str = ""
+    half: float | None = None
 
 
 @dataclass(frozen=True)
@@ -121,6 +125,31 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     notes = run_notes_of([each.difference for ranked in found.values() for each in ranked])
     finding = _unfinished(runs) or (finding_of(comparisons, against) if is_compared and panels else "")
     return Result(against, names[against], tuple(panels), finding, _key(panels, names[against]), tuple(notes))
+
+
+def in_percent(found: Result) -> Result:
+    """The panels of shares in percent, like the table for a paper. The finding and the notes stay as they are."""
+    shares = [it for it in found.panels if it.unit == SHARE and all(abs(row.mean or 0) <= 1 for row in it.rows)]
+    decimals = 1 + any(0 < (row.half or 0) < 0.001 for panel in shares for row in panel.rows)
+    panels = [
+        replace(it, unit="%", rows=tuple(_row_in_percent(row, decimals) for row in it.rows)) if it in shares else it
+        for it in found.panels
+    ]
+    return replace(found, panels=tuple(panels))
+
+
+def _row_in_percent(row: Row, decimals: int) -> Row:
+    def text(value: float | None, sign: str = "") -> str:
+        return "" if value is None else _minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")  # rounds as the share
+
+    texts = {"mean_text": text(row.mean), "difference": text(row.effect, "+") or row.difference}
+    if row.low is not None:
+        texts |= {"interval": f"({text(row.low)} to {text(row.high)})", "margin": f"{PLUS_MINUS} {text(row.half)}"}
+    elif row.interval:
+        texts["interval"] = f"{row.interval.partition(PLUS_MINUS)[0]}{PLUS_MINUS} {text(row.half)})"
+    numbers = {name: it and 100 * it for name in ("mean", "effect", "low", "high", "half") for it in [vars(row)[name]]}
+    dots = tuple(replace(dot, value=100 * dot.value) for dot in row.dots)
+    return Row(**(vars(row) | texts | numbers | {"dots": dots}))
 
 
 def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict[str, list[Ranked]]:
@@ -184,10 +213,11 @@ def _with_difference(row: Row, ranked: Ranked) -> Row:
         return replace(row, mark=found.mark, difference="not compared")
     row = replace(row, mark=found.mark, effect=found.effect, difference=_minus(written(found, found.effect, DIGITS)))
     if not found.is_tested:
-        return replace(row, interval=f"({text})" if (text := spread(found, DIGITS)) else "")
+        reach = (it.high - it.low) / 2 if (it := found.over_problems) else found.repeat_range
+        return replace(row, interval=f"({text})", half=reach) if (text := spread(found, DIGITS)) else row
     low, high, half = (written(found, it, DIGITS, "") for it in (found.low, found.high, (found.high - found.low) / 2))
     side: Side = "" if not ranked.is_clear else "above" if found.effect > 0 else "below"
-    row = replace(row, low=found.low, high=found.high, p=ranked.p, side=side)
+    row = replace(row, low=found.low, high=found.high, p=ranked.p, side=side, half=(found.high - found.low) / 2)
     return replace(row, interval=_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
 
 
