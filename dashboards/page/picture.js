@@ -15,6 +15,7 @@ export function picture(panel, baseline, more = (row) => ({ mean: row.mean_text,
   const axis = axisFor(values);
   const compared = panel.rows.some((row) => row.effect !== null);
   const intervals = panel.rows.some((row) => row.low !== null);
+  const level = panel.rows.find((row) => row.is_baseline)?.mean ?? null;
   const ticks = axis.ticks.map((tick) => h("span", { style: axis.at(tick) }, axis.text(tick)));
   return h(
     "figure",
@@ -26,18 +27,19 @@ export function picture(panel, baseline, more = (row) => ({ mean: row.mean_text,
       h(
         "div",
         { class: "row head" },
-        h("span", { class: "mean" }, "mean"),
+        h("span", { class: "mean" }, panel.rows.some((row) => row.dots.length > 1) ? "mean" : "value"),
         h("span", { class: "difference" }, compared ? `minus ${baseline}${intervals ? " (95% interval)" : ""}` : ""),
       ),
-      panel.rows.map((row) => rowOf(row, axis, more(row))),
+      panel.rows.map((row) => rowOf(row, axis, level, more(row))),
       h("div", { class: "row", "aria-hidden": "true" }, h("div", { class: "axis" }, ticks)),
     ),
   );
 }
 
-function rowOf(row, axis, { mean, remark }) {
+function rowOf(row, axis, level, { mean, remark }) {
   const marks = [
     ...axis.ticks.map((tick) => h("i", { class: "grid", style: axis.at(tick) })),
+    level === null ? null : h("i", { class: "baseline", style: axis.at(level) }),
     ...dots(row.dots, axis),
     row.mean === null || row.dots.length === 1 ? null : h("i", { class: "average", title: `mean: ${row.mean_text}`, style: axis.at(row.mean) }),
   ];

@@ -54,7 +54,7 @@ const alone = (reference) => reference?.replace(/\d+/, "");
 function axis(layout, letter, { domain, anchor, matches, ...own }) {
   const titles = Object.entries(layout).filter(([name]) => name.startsWith(`${letter}axis`)).map(([, each]) => each.title?.text);
   const title = { text: own.title?.text ?? titles.find(Boolean), standoff: 6 };
-  return { ...own, title, showticklabels: true, automargin: true, zeroline: false, gridcolor: colour("line") };
+  return { ...own, title, showticklabels: true, automargin: true, zeroline: false, exponentformat: "power", gridcolor: colour("line") };
 }
 
 /** Breaks a label of Plotly between words. */

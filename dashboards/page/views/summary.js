@@ -9,6 +9,8 @@ import { refill } from "../refill.js";
 export const title = "Summary";
 export const question = "Which variant is better?";
 
+const LONG = 200; // letters of a finding; a longer one is not set in bold
+
 export function show(place) {
   const [top, curves, rest] = [h("div", {}), h("section", {}), h("section", {})];
   place.append(top, curves, rest);
@@ -22,13 +24,14 @@ export function show(place) {
       top,
       running ? h("p", { class: "faint" }, "Runs are in progress, so this result is provisional. ", viewLink("runs", "See their progress")) : "",
       first ? picture(first, result.against_name, isDrawn ? fromAnswer(answer) : undefined) : "",
-      finding ? h("p", { class: "finding" }, prose(finding)) : "",
+      finding ? h("p", { class: finding.length > LONG ? "finding long" : "finding" }, prose(finding)) : "",
       h("p", { class: "key faint" }, [first && result.key, ...(isDrawn ? [shared(answer), answer.method] : [])].filter(Boolean).map(sentence).join(" ")),
       mind.length ? h("div", { class: "concern" }, h("h3", {}, "Keep in mind"), h("ul", {}, mind.map((each) => h("li", {}, prose(each))))) : "",
     );
     refill(
       rest,
       ...nextStep(answer.next),
+      benchmarks.length ? h("h3", {}, summary.results ? "By benchmark" : "By metric") : "",
       benchmarks.length ? h("div", { class: "pictures" }, benchmarks.map((panel) => picture(panel, result.against_name))) : "",
       ...(isDrawn ? [] : numbers({ ...answer, marked: true })),
       ...(summary.results?.first ? numbers(summary.results) : []),
@@ -60,7 +63,7 @@ function fromAnswer(answer) {
     const cells = answer.rows[answer.variants.indexOf(row.label)];
     if (!cells) return { mean: row.mean_text, remark: row.mark };
     const before = hasBefore && common(answer, "before") === undefined && `before: ${cells[1]}`;
-    const state = common(answer, "state") === undefined ? cells.at(-1) : row.mark;
+    const state = common(answer, "state") === undefined ? cells.at(-1).replace(/^\d+ runs? done(, |$)/, "") : row.mark; // the dots count these
     return { mean: row.mean === null ? cells[hasBefore ? 2 : 1] : row.mean_text, remark: [state, before].filter(Boolean).join("; ") };
   };
 }
