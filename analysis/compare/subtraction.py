@@ -70,7 +70,12 @@ class Subtraction:
             table = conditions(histories, endpoint, not at_steps)
             thin = table.index.isin(histories.thin(endpoint) if at_steps else ())
             planned = ~(histories.is_custom.to_numpy() | histories.is_imported.to_numpy())
-            columns = {**dict(table.items()), "thin": thin, "length": histories.length, "is_planned": planned}
+            columns: dict[Any, Any] = {
+                **dict(table.items()),
+                "thin": thin,
+                "length": histories.length,
+                "is_planned": planned,
+            }
             values = zip(table.index.tolist(), *(column.tolist() for column in columns.values()), strict=True)
             return {run: dict(zip(columns, row, strict=True)) for run, *row in values}
 

@@ -129,11 +129,13 @@ def mean_differences(single: pd.DataFrame, looks: tuple[int, ...] = ()) -> pd.Da
     low and high are the 95% interval at this x alone (`paired_interval`), corrected for the planned `looks`
     (`Runs.looks`).
     """
-    tables = [
-        pd.DataFrame({"point": str(point), "key": str(key), **_means(part, Looks(looks))})
-        for (point, key), part in single.groupby(["point", "key"], sort=False)
-    ]
-    return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame(columns=COLUMNS)
+    parts = {names: _means(part, Looks(looks)) for names, part in single.groupby(["point", "key"], sort=False)}
+    if not parts:
+        return pd.DataFrame(columns=COLUMNS)
+    sizes = [len(each["x"]) for each in parts.values()]
+    points, keys = (pd.array([*map(str, names)], dtype="str").repeat(sizes) for names in zip(*parts, strict=True))
+    columns = {name: np.concatenate([each[name] for each in parts.values()]) for name in COLUMNS[2:]}
+    return pd.DataFrame({"point": points, "key": keys, **columns}, copy=False)
 
 
 def _means(part: pd.DataFrame, looks: Looks) -> dict[str, Any]:

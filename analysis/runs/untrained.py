@@ -61,7 +61,8 @@ def _flat(metrics: pd.DataFrame, own: pd.DataFrame) -> pd.DataFrame:
     start = metrics[metrics["step"] == 0].drop(columns="step")
     start = start.assign(run_id=start["run_id"].astype(str) + MARK, key=start["key"].astype(str))
     start = start[start["run_id"].isin(own["run_id"])]
-    steps = metrics[["key", "step"]].drop_duplicates().astype({"key": str})
+    steps = metrics.loc[metrics["key"].isin(start["key"].unique()), ["key", "step"]].drop_duplicates()
+    steps = steps.astype({"key": str})
     points = dict(zip(own["run_id"], own["point"], strict=True))
     return start.merge(steps, on="key").assign(variant=UNTRAINED, point=lambda flat: flat["run_id"].map(points))[
         list(metrics)

@@ -74,7 +74,7 @@ def _asked(runs: Runs, metric: str, x: str) -> XAxis:
 
 
 def _lines(table: pd.DataFrame, columns: Sequence[str] = BAND) -> Lines:
-    values = table[[*columns]].to_numpy(float).T
+    values = np.array([table[name].to_numpy(float) for name in columns])
     written, means = rounded(values), values[columns.index("mean")]
     codes, points = pd.factorize(table["point"])
     lines: Lines = []

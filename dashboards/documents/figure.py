@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from plotly.io import to_json
+
 from minrl.analysis.figures import FIGURES, SUMMARIES, suits
 from minrl.analysis.figures.needs import Figure, Summary
 from minrl.analysis.measures.x_axis import XAxis
@@ -46,5 +48,5 @@ def figure(shown: Session, name: str | None = None) -> dict[str, Any]:
     drawn = FIGURES[name](runs, XAxis.step) if name in FIGURES else SUMMARIES[name](runs)
     if drawn is None:
         raise ConfigError(f"no {name}: {known[name].missing(runs)}")
-    found: dict[str, Any] = json.loads(drawn.figure.to_json())
+    found: dict[str, Any] = json.loads(to_json(drawn.grid.spec, validate=False))  # validation takes longer
     return found
