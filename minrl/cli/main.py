@@ -52,6 +52,7 @@ COMMANDS = {
 }
 # The other commands need the full installation.
 ON_RESULTS = ("status", "figures", "import", "compare", "claims", "literature", "report", "export", "dashboard")
+_SHORT = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
 HELP = ["-h", "--help"]
 
 
@@ -159,8 +160,8 @@ def main() -> None:
         os.environ["HOME"] = "/"  # as container runtimes set it; MLflow raises without one
     from minrl.core.terminal import guarded  # as above
 
-    on_results = len(sys.argv) > 1 and sys.argv[1] in ON_RESULTS
-    with guarded(), _collecting_rarely() if on_results else nullcontext():
+    is_short = len(sys.argv) > 1 and sys.argv[1] in _SHORT
+    with guarded(), _collecting_rarely() if is_short else nullcontext():
         _run()
 
 
@@ -168,7 +169,7 @@ def main() -> None:
 def _collecting_rarely() -> Iterator[None]:
     """Imports make many objects and little garbage. Searching them, and again at the exit, slows a short command."""
     before = gc.get_threshold()
-    gc.set_threshold(100_000)
+    gc.set_threshold(500_000)
     atexit.register(gc.freeze)
     try:
         yield
