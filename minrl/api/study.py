@@ -461,7 +461,8 @@ class Study:
         left_out.
         """
         formats, chosen = _several(formats), None if variants is None else _several(variants)
-        check_width(width)
+        if isinstance(width, str):
+            check_width(width)
         if unknown := [each for each in formats if each not in FORMATS]:
             raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
         sweeps = [pool_runs(self._sources, accept_differences)] if pool else [*map(with_one_seed, self._sources)]

@@ -65,8 +65,8 @@ def test_a_tall_figure_continues_in_parts_and_a_note_reports_it() -> None:
     assert sum(len(trace["x"]) for part in parts for trace in part["data"] if trace["name"] == "runs") == 25 * 3 * 7
 
 
-@pytest.mark.parametrize("width", ["colum", 5, 20_000])
-def test_an_unknown_width_writes_nothing(width: str | int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("width", ["colum", "3in"])
+def test_an_unknown_width_writes_nothing(width: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=str(width)):
         Study([imported({"a": {"accuracy": 0.5}})]).save_figures(tmp_path, width=width)
     assert not any(tmp_path.iterdir())

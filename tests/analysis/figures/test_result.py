@@ -71,6 +71,11 @@ def test_the_axis_has_different_ticks_for_any_values(values: tuple[float, float]
     assert len({*axis.ticktext}) == len(axis.ticktext) >= 2
 
 
+def test_an_accuracy_of_zero_has_no_negative_ticks() -> None:
+    axis = result(imported({"a": {"accuracy": 0.0}, "b": {"accuracy": 0.0}})).figure.layout.xaxis
+    assert min(axis.tickvals) == 0
+
+
 @pytest.mark.parametrize("seeds", [2, 5])
 def test_a_paper_gets_percent_and_the_csv_keeps_shares(planted: Planted, seeds: int) -> None:
     runs = planted(TWO, seeds=range(seeds), noise=0.01)
