@@ -29,7 +29,7 @@ def rounded(values: ArrayLike) -> npt.NDArray[np.object_]:
         # would.
         power = 10.0 ** np.abs(places)
         near = np.where(places < 0, np.round(given / power) * power, np.round(given * power) / power)
-    plain = near.astype(object)
+    plain: npt.NDArray[np.object_] = near.astype(object)
     plain[~finite] = None
     return plain
 
