@@ -294,7 +294,7 @@ def _scale(panel: Panel, width: float, font: float) -> Spec:
     room = (max(values) - min(values)) * max(0.04, font / width) or abs(values[0]) / 10 or 1.0
     low, high = min(values) - room, max(values) + room
     if not any(values):  # such as a benchmark that no run solves
-        low = -room / 10
+        low = -room / 25
     power = 10.0 ** math.floor(math.log10(high - low) - 1)
     found: Spec = {}
     for step in (power * each for each in (1, 2, 5, 10, 20, 50)):
