@@ -97,7 +97,7 @@ def _asked(shown: Session) -> Iterator[tuple[str, dict[str, str | None]]]:
         for other in (None, *(points if len(points) <= PAIRED else baselines)):
             if other != point:
                 yield "changes", {"point": point, "beside": other}
-    for step in _listed(shown, "samples", "steps"):
+    for step in reversed(_listed(shown, "samples", "steps")):  # the last one is still cached
         yield "samples", {"step": str(step)}
 
 

@@ -68,8 +68,8 @@ def _cell(row: TrialRow, shown: Session, said: Sequence[str]) -> Cell:
 
 def _from_runs(runs: Runs) -> dict[str, Any]:
     """For archives, and for stores whose trial folders are elsewhere."""
-    ids = runs.runs["trial_id"].fillna(runs.runs["run_id"])  # imported runs have no trial ids
-    runs = replace(runs, runs=runs.runs.assign(trial_id=ids))
+    if runs.runs["trial_id"].isna().any():  # imported runs have none
+        runs = replace(runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"])))
     said, found = alarms(runs), held_out_keys(runs).get(keys.VAL_ALL)
     chosen = runs.metrics[runs.metrics["key"] == (end_key(runs, found[0], END) if found else keys.REWARD_ACCURACY)]
     last = chosen.groupby("run_id", observed=True)["value"].last()

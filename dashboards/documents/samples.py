@@ -48,7 +48,17 @@ def samples(shown: Session, step: str | None = None, seed: str | None = None) ->
         raise ConfigError(f"no responses are recorded here: {where}")
     chosen = steps[-1] if step is None else whole(step, "step")
     of = seeds[0] if seed is None else whole(seed, "seed")
-    table, before = _table(seen, of, chosen), _solved(_table(seen, of, steps[0]))
+    heldout = seen.runs.runs["heldout"].max()
+    return {
+        **{"steps": steps, "seeds": seeds, "step": chosen, "seed": of},
+        "heldout": None if pd.isna(heldout) else int(heldout),
+        "problems": _problems(seen, of, chosen, steps[0]),
+    }
+
+
+@lru_cache(maxsize=1)  # a report asks for the last step several times
+def _problems(seen: Snapshot, seed: int, step: int, first: int) -> list[dict[str, Any]]:
+    table, before = _table(seen, seed, step), _solved(_table(seen, seed, first))
     problems: dict[str, dict[str, Any]] = {}
     for row in _rounded(table).to_dict("records"):  # one pass, because a data frame for each group takes seconds
         name, point = str(row["problem_id"]), str(row["point"])
@@ -56,13 +66,7 @@ def samples(shown: Session, step: str | None = None, seed: str | None = None) ->
         groups = problems.setdefault(name, asked)["groups"]
         empty: dict[str, Any] = {"point": point, "before": before.get((name, point)), "responses": []}
         groups.setdefault(point, empty)["responses"].append(_response(row))
-    heldout = seen.runs.runs["heldout"].max()
-    told = {"steps": steps, "seeds": seeds, "step": chosen, "seed": of}
-    return {
-        **told,
-        "heldout": None if pd.isna(heldout) else int(heldout),
-        "problems": [{**each, "groups": [*each["groups"].values()]} for each in problems.values()],
-    }
+    return [{**each, "groups": [*each["groups"].values()]} for each in problems.values()]
 
 
 @lru_cache(maxsize=1)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.measures.changes import Changes, between_variants, in_training
+from minrl.analysis.measures.changes import between_variants, in_training
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import point_names
 from minrl.analysis.runs.replicates import BASE_SEED
@@ -37,8 +37,10 @@ def changes(shown: Session, point: str, beside: str | None = None) -> dict[str, 
     The last evaluation is compared with the first one, or with the last one of the point `beside`.
     """
     seen = shown.seen()
-    mine = _recorded(seen, point)
-    found: Changes = in_training(mine) if beside is None else between_variants(mine, _recorded(seen, beside))
+    if beside is None:
+        found = in_training(_recorded(seen, point))
+    else:
+        found = between_variants(_last(seen, point), _last(seen, beside))
     return {"better": [*found.better], "worse": [*found.worse], "note": found.note}
 
 
@@ -50,6 +52,14 @@ def _recorded(seen: Snapshot, point: str) -> pd.DataFrame:
     table = pd.concat([read_solved([part], step="all") for part in parts], ignore_index=True)
     table = table.drop_duplicates(["base", "seed", "step", "problem_id"])
     return table[["base", "seed", "step", "problem_id", "difficulty", "correct", "responses"]]
+
+
+@lru_cache(maxsize=9)
+def _last(seen: Snapshot, point: str) -> pd.DataFrame:
+    """The counts of the last evaluation, summed over runs. A report compares them with those of every other point."""
+    table = _recorded(seen, point)
+    last = table[table["step"] == table["step"].max()]
+    return last.groupby(["step", "problem_id"], sort=False, as_index=False)[["correct", "responses"]].sum()
 
 
 def _of_point(runs: Runs, point: str) -> Runs:

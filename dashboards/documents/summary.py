@@ -11,11 +11,11 @@ from typing import Any
 from minrl.analysis.compare.beside import Column, beside, beside_rows, marks, not_shown, note, run_notes
 from minrl.analysis.compare.dependence import caveat
 from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, sentences
+from minrl.analysis.figures.findings import variant_names
 from minrl.analysis.figures.result_data import result_of
-from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import is_imported
 from minrl.analysis.runs.comparability import differences, has_mixed_code, studied
 from minrl.analysis.runs.completeness import incomplete
 from minrl.analysis.runs.tuning import is_tuning
@@ -65,7 +65,7 @@ def _of(seen: Snapshot) -> dict[str, Any]:
     except ConfigError as error:
         mind, tested = [*mind, f"Claims could not be tested: {_first_line(error)}"], []
     columns = _columns(seen)
-    names = {variant: variant for variant in seen.comparisons.variants} | _names(seen.runs)
+    names = variant_names(seen.comparisons.variants)
     result = result_of(seen.comparisons, seen_against(seen))
     mind += dict.fromkeys(f"{line[:1].upper()}{line[1:].rstrip('.')}." for line in (*run_notes(columns), *result.notes))
     if not columns and len(seen.comparisons.variants) > 1:
@@ -132,13 +132,6 @@ def _beside(seen: Snapshot, names: Mapping[str, str]) -> dict[str, Any] | None:
     text = " ".join(filter(None, (note(columns), others)))
     table = {"title": title, "head": head, "rows": rows, "note": text, "marked": bool(marks(columns))}
     return {**table, "endpoints": [column.endpoint for column in columns], "others": others}
-
-
-def _names(runs: Runs) -> dict[str, str]:
-    """The name of each variant in legends. A variant with several points on an axis keeps its label."""
-    points = runs.runs.groupby("variant")["point"].agg(["first", "nunique"])
-    drawn = looks(runs.points)
-    return {str(label): drawn[first].name if n == 1 else str(label) for label, first, n in points.itertuples()}
 
 
 def _warnings(seen: Snapshot) -> Iterator[str]:

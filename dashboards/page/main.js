@@ -26,7 +26,7 @@ async function show() {
   if (open !== now) return;
   if (target) target.place.firstChild.scrollIntoView();
   else scrollTo(0, 0);
-  await update(now.parts);
+  await update(now.parts, target);
 }
 
 /** Puts empty parts on the page, and links to all but the first into the navigation. */
@@ -43,9 +43,11 @@ function build(view, names) {
   return parts;
 }
 
-async function update(parts) {
+/** `target` is the part that a link has opened. It can reach the top of the window only when it has its content. */
+async function update(parts, target) {
   main.ariaBusy = "true";
   for (const part of parts) await fill(part); // one by one, so that the top of the page comes first
+  if (target?.place.isConnected) target.place.firstChild.scrollIntoView();
   main.ariaBusy = "false";
   main.dataset.ready = String(Number(main.dataset.ready ?? 0) + 1);
 }
