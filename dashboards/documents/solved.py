@@ -59,7 +59,8 @@ def _last(seen: Snapshot, point: str) -> pd.DataFrame:
     """The counts of the last evaluation, summed over runs. A report compares them with those of every other point."""
     table = _recorded(seen, point)
     last = table[table["step"] == table["step"].max()]
-    return last.groupby(["step", "problem_id"], sort=False, as_index=False)[["correct", "responses"]].sum()
+    sums: pd.DataFrame = last.groupby(["step", "problem_id"], sort=False)[["correct", "responses"]].sum()
+    return sums.reset_index()
 
 
 def _of_point(runs: Runs, point: str) -> Runs:
