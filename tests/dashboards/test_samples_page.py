@@ -37,8 +37,8 @@ def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, bro
         until(page, "document.querySelectorAll('.response').length === 2")
         assert page.locator(".response.correct").count() == 2
         page.get_by_role("link", name="Problems").click()
-        until(page, "document.querySelectorAll('.solved .ytick').length === 96")  # a label for every row
-        rows = page.locator(".solved .ytick").evaluate_all("all => all.map(it => it.getBoundingClientRect().toJSON())")
+        until(page, "document.querySelectorAll('.solved g.ytick').length === 96")  # a label for every row
+        rows = page.locator(".solved g.ytick").evaluate_all("all => all.map(it => it.getBoundingClientRect().toJSON())")
         assert all(upper["bottom"] <= lower["top"] for upper, lower in pairwise(rows))
 
 
