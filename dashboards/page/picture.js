@@ -67,7 +67,7 @@ function dots(runs, axis) {
 
 /** An axis that contains all values, with ticks at round numbers. */
 function axisFor(values) {
-  const [least, most] = values.length ? [Math.min(...values), Math.max(...values)] : [0, 1];
+  const [least, most] = values.some(Boolean) ? [Math.min(...values), Math.max(...values)] : [0, 1];
   const margin = 0.04 * (most - least || Math.abs(most) || 1);
   const [low, high] = [least - margin, most + margin];
   const power = 10 ** Math.floor(Math.log10((high - low) / TICKS));
