@@ -278,7 +278,8 @@ class _Trial:
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
             result = evaluate(sampler, parts.engine, parts.task, heldout, seed, self._config, step)
         rollouts = [rollout for group in result.scored for rollout in group.rollouts]
-        check_sync(rollouts, result.scores, self._progress)  # also after the last update; the first call sets the floor
+        # Also after the last update. The first call sets the floor.
+        check_sync(rollouts, result.scores, self._progress, parts.dtype)
         rows = recorded_samples(step, result, self._config, self._tokenizer)
         write_samples(self._record.path / "samples" / f"step_{step}.parquet", rows)
         write_json(self._record.path / "eval" / f"step_{step}.json", result.metrics)

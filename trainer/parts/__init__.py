@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+import torch
+
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines import Engine
 from minrl.trainer.generators import Generator
@@ -22,3 +24,4 @@ class Parts:
     generator: Generator
     engine: Engine
     ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.step.collect` has drawn ahead, by step
+    dtype: torch.dtype = torch.float32  # in which the generator and the engine compute

@@ -49,18 +49,19 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
         raise
     except ValueError as error:
         raise ConfigError(str(error)) from error
-    longest = fitting.longest
+    longest, dtype = fitting.longest, compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
         return _with_deepspeed(config, base, launcher, task, order, device, longest)
     if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
         generator = build_generator(config, base, None, device, longest)
         try:
-            return Parts(config, task, order, generator, _torch_engine(config, base, device))
+            return Parts(config, task, order, generator, _torch_engine(config, base, device), dtype=dtype)
         except BaseException:
             generator.close()
             raise
     engine = _torch_engine(config, base, device)
-    return Parts(config, task, order, build_generator(config, base, engine.policy, device, longest), engine)
+    generator = build_generator(config, base, engine.policy, device, longest)
+    return Parts(config, task, order, generator, engine, dtype=dtype)
 
 
 def _fit(config: TrialConfig, base: Path | str, train: Sequence[Problem], heldout: Sequence[Problem]) -> Fitting:
@@ -104,4 +105,5 @@ def _with_deepspeed(
     seat = Seat(config, base, 0, config.engine.ranks, prompt_tokens)
     controller = Controller(seat, launcher, lambda world: build_member(seat, world))
     generator = alone or RankedGenerator(controller, controller.served.sampler)
-    return Parts(config, task, order, generator, DeepSpeedEngine(config, controller))
+    dtype = compute_dtype(config.engine, device)
+    return Parts(config, task, order, generator, DeepSpeedEngine(config, controller), dtype=dtype)

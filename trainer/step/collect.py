@@ -67,5 +67,5 @@ def _draw(step: int, parts: Parts, progress: TrialProgress, clock: Clock) -> Col
     with clock("score"):  # log-probabilities (and values) of all samples, before any update
         rollouts = [rollout for group in groups for rollout in group.rollouts]
         own = parts.engine.score(rollouts)
-        synced = check_sync(rollouts, own, progress)  # the generator must sample from the trained policy
+        synced = check_sync(rollouts, own, progress, parts.dtype)  # the generator must sample from the trained policy
         return Collected(groups, own, resampled, resampled.scored(own, parts.engine), synced)

@@ -17,6 +17,8 @@ from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Rollout, Scores
 
 TOLERANCE = 1e-4  # nats; two float32 implementations differ by about 1e-6
+# In bfloat16, the base model's first samples can agree to the last bit by chance, so the floor alone is not enough.
+BFLOAT16_TOLERANCE = torch.finfo(torch.bfloat16).eps
 FLOOR_FACTOR = 5.0  # bfloat16 adds rounding, which the untrained base model shows
 FLOOR_LIMIT = 0.1  # more than rounding: vLLM has another model, or computes it differently
 
@@ -25,11 +27,14 @@ class SyncError(RuntimeError):
     """The generator does not sample from the policy that is trained."""
 
 
-def check_sync(rollouts: Sequence[Rollout], scores: Scores, progress: TrialProgress) -> dict[str, float]:
+def check_sync(
+    rollouts: Sequence[Rollout], scores: Scores, progress: TrialProgress, dtype: torch.dtype = torch.float32
+) -> dict[str, float]:
     """Compares both log-probabilities on samples drawn since the last weight transfer and scored before any update.
 
     Returns the sync/* metrics, or nothing for a generator without log-probabilities. The mean difference on the first
-    samples, from the untrained base model, is stored as the floor. Later means must not exceed max(1e-4, 5 floors).
+    samples, from the untrained base model, is stored as the floor. Later means must not exceed max(1e-4, 5 floors),
+    or max(0.008, 5 floors) if the policy computes in the `dtype` bfloat16.
     Raises `SyncError` if they do, and `DivergedError` if the policy's log-probabilities are not finite, which also
     happens with finite weights that are too large.
     """
@@ -47,7 +52,8 @@ def check_sync(rollouts: Sequence[Rollout], scores: Scores, progress: TrialProgr
     first = progress.sync_floor is None
     if progress.sync_floor is None:
         progress.sync_floor = mean
-    bound = FLOOR_LIMIT if first else max(TOLERANCE, FLOOR_FACTOR * progress.sync_floor)
+    tolerance = BFLOAT16_TOLERANCE if dtype is torch.bfloat16 else TOLERANCE
+    bound = FLOOR_LIMIT if first else max(tolerance, FLOOR_FACTOR * progress.sync_floor)
     if not mean <= bound:  # also true for NaN
         raise SyncError(
             f"the generator's log-probabilities differ from the engine's by {mean:.2g} a token (bound {bound:.2g}): "

@@ -49,6 +49,13 @@ def test_the_first_samples_set_the_floor_and_later_ones_keep_it() -> None:
     assert progress.sync_floor == pytest.approx(0.01, rel=1e-4)
 
 
+@pytest.mark.parametrize(("floor", "bound"), [(1e-7, 2**-7), (0.01, 0.05)])
+def test_bfloat16_may_round_even_if_the_first_samples_agreed(floor: float, bound: float) -> None:
+    check_sync(*off_by(0.9 * bound), TrialProgress(sync_floor=floor), torch.bfloat16)
+    with pytest.raises(SyncError):
+        check_sync(*off_by(1.1 * bound), TrialProgress(sync_floor=floor), torch.bfloat16)
+
+
 @pytest.mark.parametrize(("floor", "bound"), [(1e-7, 1e-4), (0.0, 1e-4), (0.01, 0.05)])
 def test_it_fires_above_a_ten_thousandth_or_five_floors(floor: float, bound: float) -> None:
     check_sync(*off_by(0.9 * bound), TrialProgress(sync_floor=floor))
