@@ -86,6 +86,12 @@ class PairedDifference:
         return isfinite(self.low)
 
     @property
+    def half_width(self) -> float:
+        """Half of the interval of the test, or else of that over problems, or else `repeat_range`. Raises nothing."""
+        interval = self if self.is_tested else self.over_problems
+        return self.repeat_range if interval is None else (interval.high - interval.low) / 2
+
+    @property
     def unchecked_p(self) -> float:
         """The p-value of the mean and its interval. It differs from `p` only if there is a `doubt`. Raises nothing."""
         return self.p if self.doubt is None or self.found is None else two_sided(self.found.unchecked)

@@ -213,11 +213,10 @@ def _with_difference(row: Row, ranked: Ranked) -> Row:
         return replace(row, mark=found.mark, difference="not compared")
     row = replace(row, mark=found.mark, effect=found.effect, difference=_minus(written(found, found.effect, DIGITS)))
     if not found.is_tested:
-        reach = (it.high - it.low) / 2 if (it := found.over_problems) else found.repeat_range
-        return replace(row, interval=f"({text})", half=reach) if (text := spread(found, DIGITS)) else row
-    low, high, half = (written(found, it, DIGITS, "") for it in (found.low, found.high, (found.high - found.low) / 2))
+        return replace(row, interval=f"({text})", half=found.half_width) if (text := spread(found, DIGITS)) else row
+    low, high, half = (written(found, it, DIGITS, "") for it in (found.low, found.high, found.half_width))
     side: Side = "" if not ranked.is_clear else "above" if found.effect > 0 else "below"
-    row = replace(row, low=found.low, high=found.high, p=ranked.p, side=side, half=(found.high - found.low) / 2)
+    row = replace(row, low=found.low, high=found.high, p=ranked.p, side=side, half=found.half_width)
     return replace(row, interval=_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
 
 

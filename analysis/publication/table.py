@@ -10,7 +10,7 @@ from string import ascii_lowercase
 
 from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.beside import LATE_NOTE, Column, marks
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
+from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.ranking import SINGLE, TOO_FEW, Ranked, are_single
 from minrl.analysis.measures.benchmarks import MEAN
@@ -116,18 +116,10 @@ def _digits(results: Results) -> list[_Digits]:
         is_share = first.unit == SHARE and largest <= 1
         is_score = column.endpoint in (MEAN, *results.benchmark_names) or is_accuracy(meaning(key))
         is_percent = is_share or (is_score and LARGE <= first.scale <= 100)
-        halves = [_half(each.difference) * (100 if is_share else 1) for each in column.ranked]
+        halves = [each.difference.half_width * (100 if is_share else 1) for each in column.ranked]
         found.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in halves)))
     decimals = 1 + any(is_narrow for *_, is_narrow in found)
     return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in found]
-
-
-def _half(found: PairedDifference) -> float:
-    """Half of the interval, or of what stands in for it; NaN if there is neither."""
-    if found.is_tested:
-        return (found.high - found.low) / 2
-    problems = found.over_problems
-    return found.repeat_range if problems is None else (problems.high - problems.low) / 2
 
 
 def _ranked(column: Column, variant: str) -> Ranked | None:
@@ -144,7 +136,7 @@ def _cell(results: Results, variant: str, column: Column, digits: _Digits, footn
         return Cell(level, spread)
     found = ranked.difference
     mark = "*" if ranked.is_clear else footnotes.letter(_footnote(ranked))
-    return Cell(level, spread, digits(found.effect, "+"), digits(_half(found)), mark)
+    return Cell(level, spread, digits(found.effect, "+"), digits(found.half_width), mark)
 
 
 def _footnote(ranked: Ranked) -> str:
