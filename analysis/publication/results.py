@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 
 import pandas as pd
@@ -12,7 +12,6 @@ from minrl.analysis.compare.beside import Column, beside
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import rankings
-from minrl.analysis.compare.subtraction import Subtraction
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.benchmarks import MEAN, base_variant
 from minrl.analysis.measures.x_axis import XAxis
@@ -20,7 +19,6 @@ from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.slices import averaged_axes
 from minrl.analysis.runs.untrained import UNTRAINED, has_untrained
-from minrl.core import keys
 
 
 @dataclass(frozen=True)
@@ -92,19 +90,12 @@ class Results:
         """By endpoint."""
         return {key: name for name, key in self.comparisons.benchmarks.items()}
 
-    @cached_property
-    def _subtraction(self) -> Subtraction:
-        return Subtraction(self.comparisons.histories)
-
     def values(self, variant: str, column: Column) -> pd.Series[float]:
         """The values of a variant's finished runs at equal steps: one for each base model and seed."""
-        table = self.comparisons.runs.runs.set_index("run_id")
-        own = table[(table["variant"] == variant) & table["state"].isin(keys.ENDED)]
-        measured = replace(self.comparisons.measured(column.endpoint), words="")
-        values = self._subtraction.values(measured).reindex(own.index).dropna()
+        values = self.comparisons.values(variant, column.endpoint).dropna()
         if variant == base_variant(self.comparisons.runs):  # its runs are copies of one evaluation
             return values.drop_duplicates()
-        units = own.loc[values.index]
+        units = self.comparisons.runs.runs.set_index("run_id").loc[values.index]
         return values.groupby([units[name] for name in (BASE_SEED, "seed") if name in units], dropna=False).mean()
 
     @property
