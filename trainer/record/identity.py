@@ -30,7 +30,7 @@ from minrl.trainer.record.task_sources import (
     task_packages,
     task_source_hash,
 )
-from minrl.trainer.tasks import data_parameters, foreign_modules, module_of, one_name
+from minrl.trainer.tasks import base_parameters, data_parameters, foreign_modules, module_of, one_name
 
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
 # list of what they open: many kinds of tokenizers, shards named in an index, code named in a configuration.
@@ -150,6 +150,7 @@ def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
     given = given_hash(config.model)
     module = module_of(config.task.name)
     task = {key: value for key, value in content["task"].items() if key not in REWARD_SETTINGS}
+    task["params"] = base_parameters(config.task.name, task["params"])
     if given is None:
         model = {
             key: value for key, value in content["model"].items() if key not in ("path", *IN_THE_BASE, *ON_THE_BASE)

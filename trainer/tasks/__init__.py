@@ -19,7 +19,7 @@ Some attributes of the class affect the ids of its trials:
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
@@ -171,6 +171,12 @@ def data_parameters(name: str) -> tuple[str, ...]:
         hint = nearest(unknown[0], list(parameters))
         raise ConfigError(f"task.name={name}: its constructor does not take {unknown[0]!r}, which its DATA lists{hint}")
     return tuple(declared)
+
+
+def base_parameters(name: str, params: Mapping[str, Any]) -> dict[str, Any]:
+    """The parameters that a trained base model depends on: all but those that the class lists in `NOT_IN_THE_BASE`."""
+    others = getattr(task_class(name), "NOT_IN_THE_BASE", ())
+    return {key: value for key, value in params.items() if key not in others}
 
 
 def foreign_modules(config: TaskConfig) -> dict[str, Path]:

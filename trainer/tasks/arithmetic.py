@@ -64,15 +64,19 @@ class Level:
 class ArithmeticTask:
     """Generated sums. `levels` maps a level's name to its `Level` (or its fields), and `seed` determines the problems.
 
-    They do not depend on the trial's seed: trials differ only in the order of problems.
+    They do not depend on the trial's seed: trials differ only in the order of problems. `out_of_reach` is the share of
+    the training problems from levels that are not `within_reach`. It changes neither the held-out problems nor the base
+    model. Without it, the levels' shares apply.
     """
 
     levels: Mapping[str, Mapping[str, object] | Level]
     train_problems: int
     heldout_problems: int
     seed: int = 0
+    out_of_reach: float | None = None
 
     heldout_is_mixed: ClassVar[bool] = True
+    NOT_IN_THE_BASE: ClassVar[tuple[str, ...]] = ("out_of_reach",)
 
     def __post_init__(self) -> None:
         for name in ("train_problems", "heldout_problems", "seed"):
@@ -84,10 +88,13 @@ class ArithmeticTask:
             raise ValueError("levels must map names to levels, e.g. levels.sum2.operands=2")
         if not any(level.within_reach and level.share for level in self._levels.values()):
             raise ValueError("no level is within_reach: a base model would have nothing to learn from")
+        check_out_of_reach(self.out_of_reach)
+        if self.out_of_reach and not self._parts(within_reach=False):
+            raise ValueError(f"out_of_reach={self.out_of_reach} needs a level with within_reach=false and a share")
         for split, count in (("train", self.train_problems), ("heldout", self.heldout_problems)):
             if not 0 < count <= MOST_PROBLEMS:
                 raise ValueError(f"{split}_problems={count} must be above 0, and at most {MOST_PROBLEMS:,}")
-            for name, level, wanted in self._shares(count):
+            for name, level, wanted in self._shares(split, count):
                 if wanted > level.at_most(held_out=split == "heldout"):  # searching for them would take forever
                     raise ValueError(_too_few(name, wanted, split))
 
@@ -98,11 +105,19 @@ class ArithmeticTask:
             for name, level in self.levels.items()
         }
 
-    def _shares(self, count: int) -> Iterator[tuple[str, Level, int]]:
+    def _shares(self, split: str, count: int) -> Iterator[tuple[str, Level, int]]:
         """Each level with its name, and its number of problems out of `count`."""
         total = sum(level.share for level in self._levels.values())
         for name, level in self._levels.items():
-            yield name, level, round(count * level.share / total)
+            if split == "train" and self.out_of_reach is not None and level.share:
+                side = 1 - self.out_of_reach if level.within_reach else self.out_of_reach
+                yield name, level, round(count * side * level.share / self._parts(level.within_reach))
+            else:
+                yield name, level, round(count * level.share / total)
+
+    def _parts(self, within_reach: bool) -> float:
+        """The sum of the shares of the levels within reach, or of the others."""
+        return sum(level.share for level in self._levels.values() if level.within_reach == within_reach)
 
     def train(self) -> Sequence[Problem]:
         return self._draw("train", self.train_problems, held_out=False)
@@ -142,7 +157,7 @@ class ArithmeticTask:
     def _draw(self, split: str, count: int, held_out: bool) -> Sequence[Problem]:
         """`count` different problems, divided among the levels, in mixed order."""
         problems: list[Problem] = []
-        for name, level, wanted in self._shares(count):
+        for name, level, wanted in self._shares(split, count):
             rng = random.Random(derive(self.seed, "arithmetic", split, name))
             found: dict[str, Problem] = {}
             for _ in range(200 * wanted):
@@ -156,6 +171,12 @@ class ArithmeticTask:
             problems += found.values()
         random.Random(derive(self.seed, "arithmetic", split)).shuffle(problems)
         return problems
+
+
+def check_out_of_reach(share: object) -> None:
+    """Raises `ValueError` unless `share` is None or a number from 0 to 1."""
+    if share is not None and (isinstance(share, bool) or not isinstance(share, int | float) or not 0 <= share <= 1):
+        raise ValueError(f"out_of_reach={share} must be a share from 0 to 1, such as 0.5")
 
 
 def _too_few(level: str, wanted: int, split: str) -> str:

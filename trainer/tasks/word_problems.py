@@ -22,7 +22,7 @@ from minrl.trainer.answers.canonical import canonical
 from minrl.trainer.answers.last_number import last_number
 from minrl.trainer.answers.thinking import after_thinking
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, is_held_out
+from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, check_out_of_reach, is_held_out
 
 MOST_PROBLEMS = 100_000  # the templates give a few million
 LARGEST_RESULT = 100
@@ -70,7 +70,8 @@ class WordProblemsTask:
     """Word problems about whole numbers up to `largest`. `seed` determines the problems; the trial's seed does not.
 
     Without `final_sentence`, solutions end after their last equation, which saves a third of their tokens.
-    With `most_steps` = 1, all problems need only one operation.
+    With `most_steps` = 1, problems need only one operation, except for the share `out_of_reach` of the training
+    problems, which need two. It changes neither the held-out problems nor the solutions to fine-tune on.
     """
 
     train_problems: int
@@ -79,8 +80,10 @@ class WordProblemsTask:
     seed: int = 0
     final_sentence: bool = True
     most_steps: int = 2
+    out_of_reach: float | None = None
 
     heldout_is_mixed: ClassVar[bool] = True
+    NOT_IN_THE_BASE: ClassVar[tuple[str, ...]] = ("out_of_reach",)
 
     def __post_init__(self) -> None:
         for name, least, most in (
@@ -94,16 +97,23 @@ class WordProblemsTask:
                 raise ValueError(f"{name}={value} must be a whole number from {least} to {most:,}")
         if type(self.final_sentence) is not bool:
             raise ValueError(f"final_sentence={self.final_sentence} must be true or false")
+        check_out_of_reach(self.out_of_reach)
+        if self.out_of_reach and self.most_steps != 1:
+            raise ValueError(f"out_of_reach={self.out_of_reach} adds problems with two operations: set most_steps=1")
 
     def train(self) -> Sequence[Problem]:
-        return self._first("train", self.train_problems, held_out=False)
+        hard = round(self.train_problems * (self.out_of_reach or 0))
+        return [
+            *self._first("train", self.train_problems - hard, held_out=False),
+            *self._first("out of reach", hard, held_out=False, operations=(2,)),
+        ]
 
     def heldout(self) -> Sequence[Problem]:
         return self._first("heldout", self.heldout_problems, held_out=True)
 
     def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
         """Other problems than those of `train` and `heldout`, with their solutions."""
-        trained = {problem.id for problem in self.train()}
+        trained = {problem.id for problem in self._first("train", self.train_problems, held_out=False)}
         for problem, solution in self._problems(seed, held_out=False):
             if problem.id not in trained:
                 yield problem, solution
@@ -120,19 +130,20 @@ class WordProblemsTask:
         found = last_number(after_thinking(response) or "")
         return canonical(found) if found else None
 
-    def _first(self, split: str, count: int, held_out: bool) -> Sequence[Problem]:
+    def _first(self, split: str, count: int, held_out: bool, operations: Sequence[int] = ()) -> Sequence[Problem]:
         """The first `count` different problems."""
         found: dict[str, Problem] = {}
-        for problem, _ in self._problems(derive(self.seed, "word problems", split), held_out):
-            found.setdefault(problem.id, problem)
+        for problem, _ in self._problems(derive(self.seed, "word problems", split), held_out, operations):
             if len(found) == count:
                 break
+            found.setdefault(problem.id, problem)
         return list(found.values())
 
-    def _problems(self, seed: int, held_out: bool) -> Iterator[tuple[Problem, str]]:
-        """An endless stream of problems with their solutions."""
+    def _problems(self, seed: int, held_out: bool, operations: Sequence[int] = ()) -> Iterator[tuple[Problem, str]]:
+        """An endless stream of problems with their solutions. `operations` replaces the range up to `most_steps`."""
         rng = random.Random(seed)
-        templates = [(formula, text) for formula, text in TEMPLATES if _steps(formula) <= self.most_steps]
+        allowed = operations or range(1, self.most_steps + 1)
+        templates = [(formula, text) for formula, text in TEMPLATES if _steps(formula) in allowed]
         while True:
             formula, text = rng.choice(templates)
             numbers, steps = _numbers(rng, formula, self.largest)

@@ -31,7 +31,7 @@ from minrl.trainer.config.choices import (
 )
 from minrl.trainer.config.compose import compose, from_dict, to_dict
 from minrl.trainer.record.environment import environment
-from minrl.trainer.record.identity import base_hash, trial_id
+from minrl.trainer.record.identity import base_hash, ids_of, trial_id
 from minrl.trainer.record.results import code_hash
 
 CONFIG = compose(["algorithm=grpo", "seed=3"])
@@ -144,7 +144,7 @@ def test_the_order_of_overrides_does_not_matter_and_reading_back_keeps_the_id() 
 def test_two_processes_agree_whatever_their_hash_seed() -> None:
     script = (
         "from minrl.trainer.config.compose import compose\n"
-        "from minrl.trainer.record.identity import base_hash, trial_id\n"
+        "from minrl.trainer.record.identity import base_hash, ids_of, trial_id\n"
         "from minrl.trainer.record.results import code_hash\n"
         "c = compose(['algorithm=grpo', 'seed=3']); print(trial_id(c), base_hash(c), code_hash())\n"
         "import sys; assert not {'torch', 'ray', 'mlflow', 'transformers'} & set(sys.modules)"
@@ -167,6 +167,12 @@ def test_a_toy_base_depends_on_model_and_task_alone() -> None:
     assert base_hash(same) == base_hash(CONFIG)
     for override in ("model.base_seed=1", "model=tiny_llama", "model.base.lr=0.1", "task.params.seed=1"):
         assert base_hash(compose([override])) != base_hash(CONFIG)
+
+
+def test_all_shares_out_of_reach_have_one_base_model():
+    harder = ids_of(compose(["task.params.out_of_reach=0.5"]))
+    assert harder.base == base_hash(CONFIG)
+    assert harder.trial != ids_of(CONFIG).trial
 
 
 def test_the_environment_names_what_a_reader_needs_to_repeat_a_run() -> None:

@@ -107,3 +107,26 @@ def test_a_level_without_enough_problems_is_refused() -> None:
     small = {"tiny": {"operands": 1, "low": 1, "high": 9, "share": 1}}
     with pytest.raises(ValueError, match="task level tiny has fewer than 20 train problems"):
         ArithmeticTask(levels=small, train_problems=20, heldout_problems=1).train()
+
+
+@pytest.mark.parametrize(("share", "far"), [(0, (0, 0)), (0.6, (120, 240)), (1, (200, 400))])
+def test_out_of_reach_changes_only_the_training_problems(share, far):
+    params = {**compose([]).task.params, "train_problems": 600}
+    plain, harder = ArithmeticTask(**params), ArithmeticTask(**params, out_of_reach=share)
+    levels = [problem.difficulty for problem in harder.train()]
+    assert (len(levels), levels.count("far2"), levels.count("far3")) == (600, *far)
+    assert levels.count("sum3") == 2 * levels.count("sum2")
+    assert harder.heldout() == plain.heldout()
+    shown = [list(itertools.islice(each.demonstrations(0, 0.5), 100)) for each in (harder, plain)]
+    assert shown[0] == shown[1]
+
+
+@pytest.mark.parametrize("share", [50, -0.1, "half", True, float("nan")])
+def test_out_of_reach_must_be_a_share(share):
+    with pytest.raises(ValueError, match=f"out_of_reach={share}"):
+        ArithmeticTask(LEVELS, 400, 40, out_of_reach=share)
+
+
+def test_out_of_reach_needs_a_level_that_is_out_of_reach():
+    with pytest.raises(ValueError, match="within_reach=false"):
+        ArithmeticTask({"near": LEVELS["near"]}, 400, 40, out_of_reach=0.5)

@@ -97,3 +97,19 @@ def test_impossible_numbers_are_named(wrong: dict[str, int]) -> None:
     (name,) = wrong
     with pytest.raises(ValueError, match=f"{name}={wrong[name]} must be a whole number from"):
         task(**wrong)
+
+
+@pytest.mark.parametrize(("share", "hard"), [(0, 0), (0.55, 330), (1, 600)])
+def test_out_of_reach_changes_only_the_training_problems(share, hard):
+    plain, harder = task(most_steps=1), task(most_steps=1, out_of_reach=share)
+    assert len({problem.id for problem in harder.train()}) == 600
+    assert sum(problem.difficulty == "two_steps" for problem in harder.train()) == hard
+    assert harder.heldout() == plain.heldout()
+    shown = [list(itertools.islice(each.supervision(0), 500)) for each in (harder, plain)]
+    assert shown[0] == shown[1]
+    assert not {problem.id for problem, _ in shown[0]} & {problem.id for problem in harder.train()}
+
+
+def test_problems_with_two_operations_are_not_out_of_reach_if_the_solutions_show_them():
+    with pytest.raises(ValueError, match="most_steps=1"):
+        task(out_of_reach=0.5)
