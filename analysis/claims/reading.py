@@ -34,6 +34,7 @@ from minrl.trainer.config.metrics import unlogged
 CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 # Claims of other papers. Each file has the name of the sweep that creates its runs.
 OTHERS = Path(__file__).with_name("papers")
+STUDIES = Path(__file__).with_name("studies")  # the plans of minrl's own studies, named in the same way
 CLAIM_KEYS = ("statement", "tests", "id", "where", "paper", "question", "sweeps", "may_differ", "beside")
 TEST_KEYS = ("endpoint", "of", "against", "test", "direction", "at", "picture", "name", "margin", "budget")
 SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "questions", "claims")
@@ -45,7 +46,7 @@ def find_claims(given: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     Without `given`, it is the file of the sweep (also if tuned or a confirmation), if there is only one and it has
     claims, or else that of arXiv 2504.11343. Raises `ConfigError` if the file does not exist.
     """
-    shipped = of_other_papers()
+    shipped = of_sweeps()
     if given is None:
         return shipped.get(first_sweep(sweeps[0]).removesuffix(TUNED), CLAIMS_FILE) if len(sweeps) == 1 else CLAIMS_FILE
     path = local_path(given, "--claims")
@@ -60,12 +61,17 @@ def claims_option(file: Path | None, sweeps: Sequence[str]) -> str:
     """The `--claims` option after a space, or "" if a command on these sweeps finds the file without it."""
     if file is None or file == find_claims(None, sweeps):
         return ""
-    return f" --claims {file.stem if file in of_other_papers().values() else quote(str(file))}"
+    return f" --claims {file.stem if file in of_sweeps().values() else quote(str(file))}"
 
 
 def of_other_papers() -> dict[str, Path]:
     """The built-in claims files of other papers, by name."""
     return {path.stem: path for path in sorted(OTHERS.glob("*.yaml"))}
+
+
+def of_sweeps() -> dict[str, Path]:
+    """The built-in claims files that belong to one sweep, by its name."""
+    return of_other_papers() | {path.stem: path for path in sorted(STUDIES.glob("*.yaml"))}
 
 
 def load_claims(path: Path = CLAIMS_FILE) -> Catalogue:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.claims.reading import of_other_papers
+from minrl.analysis.claims.reading import of_sweeps
 from minrl.analysis.claims.verdicts import heading_for
 from minrl.analysis.runs.names import described
 from minrl.core.commands import with_commands
@@ -30,12 +30,12 @@ def claims(shown: Session, file: str | None = None) -> dict[str, Any]:
     `file` must be one of these names and not a path, because a claims file may contain code. By default the claims are
     those of the sweep, or of arXiv 2504.11343.
     """
-    if file is not None and file not in of_other_papers():
-        raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, [*of_other_papers()])}")
+    if file is not None and file not in of_sweeps():
+        raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, [*of_sweeps()])}")
     seen = shown.seen()
     rows = judged(seen, file)
     rows = [row | {name: _for_reader(row[name], shown, seen) for name in ("sentence", "next_step")} for row in rows]
-    return {"rows": rows, "heading": heading_for(described(seen.runs.runs)), "files": [*of_other_papers()]}
+    return {"rows": rows, "heading": heading_for(described(seen.runs.runs)), "files": [*of_sweeps()]}
 
 
 def _for_reader(text: str, shown: Session, seen: Snapshot) -> str:

@@ -27,6 +27,7 @@ TRIALS = {  # variants x axis values x seeds
     "families": 5 * 2 * 10,
     "real_model": 5 * 1 * 2,
     "word_problems": 5 * 1 * 10,
+    "out_of_reach": 5 * 5 * 8,
     "lora": 2 * 1 * 3,
     "no_ratio": 3 * 1 * 10,
     "minimal_recipe": 3 * 1 * 10,
@@ -45,7 +46,7 @@ TRIALS = {  # variants x axis values x seeds
     "minimal_rl": 5 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
-FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "word_problems", *OTHER_TRAINERS)
+FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "word_problems", "out_of_reach", *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null"}
 
 

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from minrl.analysis.claims.catalogue import Kind
-from minrl.analysis.claims.reading import CLAIMS_FILE, OTHERS, find_claims, load_claims
+from minrl.analysis.claims.reading import CLAIMS_FILE, OTHERS, find_claims, load_claims, of_sweeps
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.runs.untrained import UNTRAINED
 from minrl.analysis.stores.points import matches
@@ -145,8 +145,8 @@ def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
         load_claims(tmp_path / "none.yaml")
 
 
-@pytest.mark.parametrize("path", sorted(OTHERS.glob("*.yaml")), ids=lambda path: path.stem)
-def test_other_papers_claims_are_of_variants_that_their_sweep_has(path: Path) -> None:
+@pytest.mark.parametrize("path", of_sweeps().values(), ids=lambda path: path.stem)
+def test_built_in_claims_are_of_variants_that_their_sweep_has(path: Path) -> None:
     catalogue, variants = load_claims(path), load_spec(SPECS_DIR / path.name).variants
     assert {claim.sweeps for claim in catalogue.claims} == {(path.stem,)}
     assert set(catalogue.roles.values()) <= {*variants, UNTRAINED}
@@ -165,6 +165,6 @@ def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path)
         find_claims("negative")
 
 
-@pytest.mark.parametrize("file", [CLAIMS_FILE, *sorted(OTHERS.glob("*.yaml"))], ids=lambda file: file.stem)
+@pytest.mark.parametrize("file", [CLAIMS_FILE, *of_sweeps().values()], ids=lambda file: file.stem)
 def test_built_in_claims_need_only_metrics_that_commands_read_before_they_know_the_file(file: Path) -> None:
     assert [key for key in load_claims(file).metrics if not matches(key, KEY_PATTERNS)] == []
