@@ -88,7 +88,7 @@ class ArithmeticTask:
             raise ValueError("levels must map names to levels, e.g. levels.sum2.operands=2")
         if not any(level.within_reach and level.share for level in self._levels.values()):
             raise ValueError("no level is within_reach: a base model would have nothing to learn from")
-        check_out_of_reach(self.out_of_reach)
+        check_share("out_of_reach", self.out_of_reach)
         if self.out_of_reach and not self._parts(within_reach=False):
             raise ValueError(f"out_of_reach={self.out_of_reach} needs a level with within_reach=false and a share")
         for split, count in (("train", self.train_problems), ("heldout", self.heldout_problems)):
@@ -173,10 +173,10 @@ class ArithmeticTask:
         return problems
 
 
-def check_out_of_reach(share: object) -> None:
+def check_share(name: str, share: object) -> None:
     """Raises `ValueError` unless `share` is None or a number from 0 to 1."""
     if share is not None and (isinstance(share, bool) or not isinstance(share, int | float) or not 0 <= share <= 1):
-        raise ValueError(f"out_of_reach={share} must be a share from 0 to 1, such as 0.5")
+        raise ValueError(f"{name}={share} must be a share from 0 to 1, such as 0.5")
 
 
 def _too_few(level: str, wanted: int, split: str) -> str:

@@ -22,7 +22,7 @@ from minrl.trainer.answers.canonical import canonical
 from minrl.trainer.answers.last_number import last_number
 from minrl.trainer.answers.thinking import after_thinking
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, check_out_of_reach, is_held_out
+from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, check_share, is_held_out
 
 MOST_PROBLEMS = 100_000  # the templates give a few million
 LARGEST_RESULT = 100
@@ -71,7 +71,8 @@ class WordProblemsTask:
 
     Without `final_sentence`, solutions end after their last equation, which saves a third of their tokens.
     With `most_steps` = 1, problems need only one operation, except for the share `out_of_reach` of the training
-    problems, which need two. It changes neither the held-out problems nor the solutions to fine-tune on.
+    problems and the share `heldout_out_of_reach` of the held-out ones, which need two. Neither share changes the
+    solutions to fine-tune on.
     """
 
     train_problems: int
@@ -81,9 +82,10 @@ class WordProblemsTask:
     final_sentence: bool = True
     most_steps: int = 2
     out_of_reach: float | None = None
+    heldout_out_of_reach: float | None = None
 
     heldout_is_mixed: ClassVar[bool] = True
-    NOT_IN_THE_BASE: ClassVar[tuple[str, ...]] = ("out_of_reach",)
+    NOT_IN_THE_BASE: ClassVar[tuple[str, ...]] = ("out_of_reach", "heldout_out_of_reach")
 
     def __post_init__(self) -> None:
         for name, least, most in (
@@ -97,19 +99,16 @@ class WordProblemsTask:
                 raise ValueError(f"{name}={value} must be a whole number from {least} to {most:,}")
         if type(self.final_sentence) is not bool:
             raise ValueError(f"final_sentence={self.final_sentence} must be true or false")
-        check_out_of_reach(self.out_of_reach)
-        if self.out_of_reach and self.most_steps != 1:
-            raise ValueError(f"out_of_reach={self.out_of_reach} adds problems with two operations: set most_steps=1")
+        for name in ("out_of_reach", "heldout_out_of_reach"):
+            check_share(name, share := getattr(self, name))
+            if share and self.most_steps != 1:
+                raise ValueError(f"{name}={share} adds problems with two operations: set most_steps=1")
 
     def train(self) -> Sequence[Problem]:
-        hard = round(self.train_problems * (self.out_of_reach or 0))
-        return [
-            *self._first("train", self.train_problems - hard, held_out=False),
-            *self._first("out of reach", hard, held_out=False, operations=(2,)),
-        ]
+        return self._mixed("train", self.train_problems, self.out_of_reach or 0)
 
     def heldout(self) -> Sequence[Problem]:
-        return self._first("heldout", self.heldout_problems, held_out=True)
+        return self._mixed("heldout", self.heldout_problems, self.heldout_out_of_reach or 0)
 
     def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
         """Other problems than those of `train` and `heldout`, with their solutions."""
@@ -129,6 +128,13 @@ class WordProblemsTask:
         """The last number, in one spelling."""
         found = last_number(after_thinking(response) or "")
         return canonical(found) if found else None
+
+    def _mixed(self, split: str, count: int, share: float) -> Sequence[Problem]:
+        """`count` problems, with `share` out of reach. These are spread evenly, so that the first ones have it, too."""
+        held_out, hard = split == "heldout", round(count * share)
+        usual = iter(self._first(split, count - hard, held_out))
+        harder = iter(self._first(f"{split} out of reach", hard, held_out, operations=(2,)))
+        return [next(harder if (at + 1) * hard // count > at * hard // count else usual) for at in range(count)]
 
     def _first(self, split: str, count: int, held_out: bool, operations: Sequence[int] = ()) -> Sequence[Problem]:
         """The first `count` different problems."""

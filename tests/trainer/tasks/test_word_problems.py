@@ -110,6 +110,14 @@ def test_out_of_reach_changes_only_the_training_problems(share, hard):
     assert not {problem.id for problem, _ in shown[0]} & {problem.id for problem in harder.train()}
 
 
+def test_the_first_held_out_problems_have_the_share_that_is_out_of_reach():
+    plain, harder = task(most_steps=1), task(most_steps=1, out_of_reach=0.5, heldout_out_of_reach=0.7)
+    is_hard = [problem.difficulty == "two_steps" for problem in harder.heldout()]
+    assert (len(is_hard), sum(is_hard), sum(is_hard[:10])) == (60, 42, 7)
+    assert [problem for problem in harder.heldout() if problem.difficulty == "one_step"] == plain.heldout()[:18]
+    assert not {problem.id for problem in harder.heldout()} & {problem.id for problem in harder.train()}
+
+
 def test_problems_with_two_operations_are_not_out_of_reach_if_the_solutions_show_them():
     with pytest.raises(ValueError, match="most_steps=1"):
         task(out_of_reach=0.5)
