@@ -28,6 +28,7 @@ TRIALS = {  # variants x axis values x seeds
     "real_model": 5 * 1 * 2,
     "word_problems": 5 * 1 * 10,
     "out_of_reach": 5 * 5 * 8,
+    "hard_word_problems": 8 * 1 * 6,
     "lora": 2 * 1 * 3,
     "no_ratio": 3 * 1 * 10,
     "minimal_recipe": 3 * 1 * 10,
@@ -46,7 +47,8 @@ TRIALS = {  # variants x axis values x seeds
     "minimal_rl": 5 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
-FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "word_problems", "out_of_reach", *OTHER_TRAINERS)
+STUDIES = ("word_problems", "hard_word_problems", "out_of_reach")
+FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", *STUDIES, *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null"}
 
 
