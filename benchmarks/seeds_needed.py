@@ -2,7 +2,8 @@
 
     python -m benchmarks.seeds_needed word_problems.zip
 
-The archive must have one sweep with a final evaluation. Prints two tables in Markdown.
+The archive must have one sweep with a final evaluation. Prints two tables in Markdown, and a third that compares
+the last policy with the averaged weights, if the runs have them.
 """
 
 from __future__ import annotations
@@ -14,19 +15,27 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.measures.endpoints import ENDPOINTS
+from minrl.analysis.measures.histories import Histories
 from minrl.analysis.runs.archive import read_beside
 from minrl.analysis.runs.source import open_source
 from minrl.analysis.statistics.power import power_t, units_needed
+from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import TextTable
 
 DIFFERENCES = (0.01, 0.02, 0.03, 0.05)
 ONE_SIDED = 0.025  # of a two-sided test at 5%
+TWO_POINTS = 0.02
+RESAMPLES = 2000
+ENDS = {"last policy": "final_score", "averaged weights": "averaged_score"}
 
 
 def final_evaluations(archive: str) -> pd.DataFrame:
     """One row for each variant and seed: the accuracy, and its variance from sampling the responses."""
     runs = open_source(archive, Path("runs"))
+    if runs.axes:
+        raise ConfigError(f"{archive} has the axis {runs.axes[0]}: give a sweep without axes")
     outcomes = read_beside(runs.source, runs.sweep, "final")
     if outcomes is None:
         raise ConfigError(f"{archive} has no final evaluation")
@@ -62,11 +71,50 @@ def tables(evaluations: pd.DataFrame) -> str:
     return f"{methods.markdown()}\n\n{deviations}\n\n{needed.markdown()}"
 
 
+def both_ends(archive: str) -> dict[str, pd.DataFrame]:
+    """The accuracies of each of `ENDS`, with a row for each seed and a column for each variant. Empty without both."""
+    runs = open_source(archive, Path("runs"))
+    if keys.AVERAGE_POWER not in runs.logged:
+        return {}
+    histories, table = Histories(runs), runs.runs.set_index("run_id")[["seed", "variant"]]
+    return {
+        words: table.assign(value=histories.measure(ENDPOINTS[name])).pivot_table("value", "seed", "variant")
+        for words, name in ENDS.items()
+    }
+
+
+def ends_table(ends: dict[str, pd.DataFrame]) -> str:
+    """The spread between seeds and between methods for each end, and the ratio of the variances of a difference."""
+    rows = []
+    for words, accuracy in ends.items():
+        spread, means = spread_of_differences(accuracy), accuracy.mean()
+        deviations = (np.sqrt(accuracy.var().mean()), spread, means.std())
+        needed = seeds_needed(TWO_POINTS, spread)
+        rows.append([words, f"{means.mean():.3f}", *(f"{each:.4f}" for each in deviations), str(needed)])
+    head = ["End of a run", "Accuracy", "SD between seeds", "SD of a difference", "SD between methods"]
+    last, averaged = (accuracy.to_numpy() for accuracy in ends.values())
+    drawn = np.random.default_rng(0).integers(len(last), size=(RESAMPLES, len(last)))
+    ratios = [_variance(last[seeds]) / _variance(averaged[seeds]) for seeds in drawn if np.ptp(seeds)]
+    low, high = np.quantile(ratios, (0.025, 0.975))
+    return (
+        f"{TextTable([*head, 'Seeds for 2 points'], rows).markdown()}\n\n"
+        f"Variance of a difference, last policy over averaged weights: {_variance(last) / _variance(averaged):.1f} "
+        f"({low:.1f} to {high:.1f}; 95% bootstrap interval over {len(last)} seeds)."
+    )
+
+
+def _variance(accuracy: np.ndarray) -> float:
+    return spread_of_differences(pd.DataFrame(accuracy)) ** 2
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("archive")
     try:
-        print(tables(final_evaluations(parser.parse_args().archive)))
+        archive = parser.parse_args().archive
+        print(tables(final_evaluations(archive)))
+        if ends := both_ends(archive):
+            print(f"\n{ends_table(ends)}")
     except ConfigError as error:
         parser.error(str(error))
 

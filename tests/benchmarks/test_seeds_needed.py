@@ -5,7 +5,7 @@ from __future__ import annotations
 import pandas as pd
 import pytest
 
-from benchmarks.seeds_needed import final_evaluations, seeds_needed, spread_of_differences
+from benchmarks.seeds_needed import both_ends, ends_table, final_evaluations, seeds_needed, spread_of_differences
 from minrl.api.opening import open_study
 
 
@@ -17,6 +17,16 @@ def test_the_spread_is_pooled_over_all_pairs() -> None:
 @pytest.mark.parametrize(("effect_size", "seeds"), [(0.5, 34), (0.8, 15), (1.0, 10)])
 def test_seeds_are_those_of_the_usual_tables_for_a_paired_t_test(effect_size: float, seeds: int) -> None:
     assert seeds_needed(effect_size * 0.03, 0.03) == seeds
+
+
+def test_both_ends_are_compared_on_the_same_seeds():
+    last = pd.DataFrame({"a": [0.5, 0.5, 0.5], "b": [0.56, 0.6, 0.64]})  # the differences have an SD of 0.04
+    text = ends_table({"last policy": last, "averaged weights": last / 2})
+    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines()[2:4]]
+    assert rows[0] == ["last policy", "0.550", "0.0283", "0.0400", "0.0707", "34"]
+    assert rows[1] == ["averaged weights", "0.275", "0.0141", "0.0200", "0.0354", "10"]
+    assert "4.0 (4.0 to 4.0" in text
+    assert both_ends("word_problems.zip") == {}, "it has no averaged weights"
 
 
 def test_the_outcomes_of_the_included_study_give_its_logged_accuracies() -> None:
