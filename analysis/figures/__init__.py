@@ -9,6 +9,7 @@ from minrl.analysis.figures.ablation import ablation
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.composition import composition
 from minrl.analysis.figures.differences import differences, no_difference
+from minrl.analysis.figures.difficulty import difficulty, no_difficulty
 from minrl.analysis.figures.divergence import divergence
 from minrl.analysis.figures.effects import effects, no_effect
 from minrl.analysis.figures.learning import learning_curves, no_curves
@@ -67,13 +68,14 @@ SUMMARIES: Mapping[str, Summary] = {
     "scores": Summary(scores, no_scores),
     "effects": Summary(effects, no_effect),
     "sensitivity": Summary(sensitivity, no_axis),
+    "difficulty": Summary(difficulty, no_difficulty),
     "frontier": Summary(frontier, Needs((keys.REWARD_ACCURACY, "rollout/kl_*"))),
     "entropy_accuracy": Summary(trajectories, Needs((keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY))),
     "pass_at_k": Summary(pass_at_k, unsolved),
     "divergence": Summary(divergence, Needs((keys.REWARD_ACCURACY,))),
 }
 
-WITH_BASELINE = ("result", "differences", "scores")
+WITH_BASELINE = ("result", "differences", "scores", "difficulty")
 
 
 def figures_against(variant: str | None) -> Mapping[str, Figure]:
@@ -97,9 +99,11 @@ def all_figures(against: str | None = None) -> dict[str, Figure | Summary]:
 
 def suits(name: str, runs: Runs) -> bool:
     """Whether a figure is meant for such runs. Most are made for the metrics of minrl's trainer, and for seeds."""
+    if name == "difficulty" and not runs.axes:
+        return False
     if not is_imported(runs):
         return name != "scores"
-    if name in ("result", "scores", "sensitivity"):
+    if name in ("result", "scores", "sensitivity", "difficulty"):
         return SUMMARIES[name].missing(runs) is None
     if runs.has_one_step:
         return name == "effects" and not has_single_runs(runs) and SUMMARIES[name].missing(runs) is None

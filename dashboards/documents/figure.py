@@ -18,6 +18,7 @@ from minrl.dashboards.documents.session import Session
 OFFERED = {
     "effects": "What one setting does",
     "sensitivity": "Sensitivity to a setting",
+    "difficulty": "Differences by difficulty",
     "frontier": "Accuracy for divergence",
     "entropy_accuracy": "Accuracy for entropy",
     "pass_at_k": "Solved in k tries",

@@ -146,7 +146,8 @@ class Study:
         variants: only these variants; by default all.
         x: as in `curves`.
         at: only runs at these values of axes, such as ``{"rollout.n": 4}``.
-        against: the baseline of "result", "differences" and "scores"; by default grpo, or else the first variant.
+        against: the baseline of "result", "differences", "scores" and "difficulty"; by default grpo, or else the first
+        variant.
 
         Returns a plotly figure, with axes in the metric's unit. So that a notebook also runs with other runs, it only
         warns about built-in variants and axes that the runs lack. If they lack what the figure needs, it returns a line

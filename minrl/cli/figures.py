@@ -119,6 +119,8 @@ def figures_command(
 
     sensitivity: final accuracy against the learning rate, or another axis.
 
+    difficulty: each variant minus the baseline, against the share of all-wrong groups.
+
     frontier, entropy_accuracy, pass_at_k: accuracy compared with KL, entropy and k.
 
     scores: final scores and benchmarks of imported runs.

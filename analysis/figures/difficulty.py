@@ -1,0 +1,227 @@
+"""Draws each variant minus a baseline against the share of groups that are all wrong.
+
+The share is measured, not set: it is the baseline's mean late in training. So tasks and models with different settings
+share one axis.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from math import isnan, nan
+from typing import Any
+
+import pandas as pd
+
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import size
+from minrl.analysis.compare.ranking import Ranked, corrected
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, sheet
+from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.findings import SIGNS, TOO_FEW, variant_names, when_ended
+from minrl.analysis.figures.grid import Grid, Spec, scatter
+from minrl.analysis.figures.panels import held_out
+from minrl.analysis.figures.style import FAINT_INK, INK, Look, looks
+from minrl.analysis.measures.ends import STEADY
+from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.tuning import is_tuning
+from minrl.core import keys
+from minrl.core.escapes import as_plotly_text
+from minrl.core.values import few, plural
+
+LEAST_RANGE = 0.05  # of the share along an axis; a smaller one shows nothing about difficulty
+# These settings change how a model learns. If they move the share, it is their effect, and no property of the problems.
+_OF_THE_UPDATE = ("algorithm.", "engine.", "optim.", "trainer.")
+_NAMED = 4  # most names in a list
+_APART, _WIDEST = 0.012, 0.06  # between the variants at one share, and of all of them; parts of the x axis
+
+
+@dataclass(frozen=True)
+class _Mark:
+    """One difference. place: the values of the axes, or the name of another study. share: NaN if not measured."""
+
+    place: str
+    share: float
+    ranked: Ranked
+
+
+def difficulty(runs: Runs, against: str | None = None, others: Mapping[str, Runs] | None = None) -> Drawing:
+    """One panel for accuracy and one for KL, with a line for each variant.
+
+    others: further studies by name, which may have other tasks and models. Each adds its differences at its own share,
+    for the variants of `runs`. Raises `ConfigError` if one lacks the baseline.
+    """
+    against, others = reference(runs, against), others or {}
+    variants = [str(name) for name in runs.runs["variant"].unique()]
+    drawn = {name: look for name, look in looks(variants).items() if name != against}
+    baseline, axes = variant_names(variants)[against], difficulty_axes(runs)
+    own = [_marks(runs, against, [*drawn], _places(runs, axes), endpoint) for endpoint in _endpoints(runs)]
+    added = [
+        [mark for name, it in others.items() for mark in _marks(it, against, [*drawn], {name: {}}, endpoint)]
+        for endpoint in _endpoints(runs)
+    ]
+    tables = [_table([*first, *second], against) for first, second in zip(own, added, strict=True)]
+    notes = [*_notes(runs, axes, own[0], baseline), *_other_studies(others, added[0])]
+    text = caption(runs, *notes, band=False, paired=True)
+    title = f"Does the difference from {baseline} depend on the share of groups that are all wrong?"
+    heading = Heading(title, _finding(runs, own[0], variant_names(variants)))
+    words = [marks[0].ranked.difference.endpoint for marks in own]
+    titles = [f"{each[0].upper()}{each[1:]}" for each in words]
+    entries = [look.name for look in drawn.values()]
+    figure = sheet(titles, len(own), 380, entries, text, heading, shared_x=False, horizontal_spacing=0.1)
+    for column, (table, marks) in enumerate(zip(tables, own, strict=True), start=1):
+        _add_panel(figure, table.dropna(subset=["all_wrong", "mean"]), drawn, [*others], column)
+        unit = f"Minus {baseline}, {marks[0].ranked.difference.unit}"
+        figure.update_yaxes(title_text=unit, zeroline=True, zerolinecolor=INK, zerolinewidth=1.5, row=1, col=column)
+    figure.update_xaxes(title_text=f"All-wrong groups of {baseline}, late", range=[-0.04, 1.04], tickformat=".0%")
+    figure.update_layout(hovermode="closest")
+    add_legend(figure, drawn, marks=True)
+    return Drawing("difficulty", figure, pd.concat(tables, ignore_index=True))
+
+
+def no_difficulty(runs: Runs) -> str | None:
+    """Why there is nothing to draw; None if an axis changes the share of all-wrong groups."""
+    if runs.runs["variant"].nunique() < 2:
+        return "it needs two variants"
+    if keys.GROUP_ALL_WRONG not in runs.logged:
+        return f"no run has logged {keys.GROUP_ALL_WRONG}"
+    if not difficulty_axes(runs):
+        return (
+            f"no axis of the task, model or sampling moves the share of all-wrong groups by {LEAST_RANGE:.0%} in "
+            "finished runs"
+        )
+    return None
+
+
+def difficulty_axes(runs: Runs) -> list[str]:
+    """The axes along which the late share of all-wrong groups changes, except settings of the update."""
+    shares = pd.Series(late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy(), index=runs.runs.index)
+    means = {axis: shares.groupby(runs.runs[axis].map(as_written)).mean() for axis in averaged_axes(runs)}
+    return [
+        axis for axis, it in means.items() if not axis.startswith(_OF_THE_UPDATE) and it.max() - it.min() >= LEAST_RANGE
+    ]
+
+
+def _endpoints(runs: Runs) -> list[str]:
+    return [STEADY if held_out(runs) else "accuracy_late", *["kl_late"] * (keys.ROLLOUT_KL_K1 in runs.logged)]
+
+
+def _places(runs: Runs, axes: Sequence[str]) -> dict[str, dict[str, Any]]:
+    """Each combination of the axes' values, by its name."""
+    rows = runs.runs[[*axes]][~runs.runs[[*axes]].map(as_written).duplicated()].to_dict("records")
+    found = [{str(axis): value for axis, value in row.items()} for row in rows]
+    return {", ".join(f"{axis} = {as_written(value)}" for axis, value in at.items()): at for at in found}
+
+
+def _marks(
+    runs: Runs, against: str, variants: Sequence[str], places: Mapping[str, Mapping[str, Any]], endpoint: str
+) -> list[_Mark]:
+    """The differences of `minrl compare --at`, corrected for their number."""
+    runs.check([against])
+    comparisons = Comparisons([runs], checks=False)
+    asked = [(place, of) for place in places for of in variants if of in comparisons.variants]
+    ranked = corrected([comparisons.attempt(of, against, endpoint, places[place]) for place, of in asked])
+    late = late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy()
+    table = runs.runs[[*runs.axes]].map(as_written).assign(share=late)[runs.runs["variant"] == against]
+    shares = {
+        place: float(table.loc[(table[[*at]] == [*map(as_written, at.values())]).all(axis=1), "share"].mean())
+        for place, at in places.items()
+    }
+    return [_Mark(place, shares[place], each) for (place, _), each in zip(asked, ranked, strict=True)]
+
+
+def _table(marks: Sequence[_Mark], against: str) -> pd.DataFrame:
+    """Columns endpoint, place, all_wrong (a share), variant, against, mean, low, high, n and significant."""
+    rows = []
+    for mark in marks:
+        found = mark.ranked.difference
+        low, high = (found.low, found.high) if found.is_tested else (nan, nan)
+        named = {"endpoint": found.endpoint, "place": mark.place, "all_wrong": mark.share, "variant": found.of}
+        numbers = {"mean": found.effect, "low": low, "high": high, "n": found.n, "significant": mark.ranked.is_clear}
+        rows.append({**named, "against": against, **numbers})
+    return pd.DataFrame(rows).sort_values("all_wrong", kind="stable", ignore_index=True)
+
+
+def _add_panel(
+    figure: Grid, table: pd.DataFrame, drawn: Mapping[str, Look], others: Sequence[str], column: int
+) -> None:
+    apart = min(_APART, _WIDEST / len(drawn)) if table["low"].notna().any() else 0
+    is_other = table["place"].isin(others)
+    for number, (variant, look) in enumerate(drawn.items()):
+        shift, own = (number - (len(drawn) - 1) / 2) * apart, table["variant"] == variant
+        figure.add_trace(_trace(table[own & ~is_other], shift, variant, look, "lines+markers", 8), 1, column)
+        if (own & is_other).any():
+            figure.add_trace(_trace(table[own & is_other], shift, variant, look, "markers", 13), 1, column)
+    cell = figure.cells[1, column]
+    for name, share in dict(zip(table["place"][is_other], table["all_wrong"][is_other], strict=True)).items():
+        there = {"xref": cell.x, "yref": f"{cell.y} domain"}
+        band = {"type": "rect", "x0": share - _WIDEST / 2, "x1": share + _WIDEST / 2, "y0": 0, "y1": 1}
+        fill = {"fillcolor": FAINT_INK, "opacity": 0.13, "line": {"width": 0}, "layer": "below"}
+        label = {"text": as_plotly_text(name), "x": share, "y": 1, "yanchor": "top", "showarrow": False}
+        side = {"xanchor": "left", "xshift": 14} if share < 0.5 else {"xanchor": "right", "xshift": -14}
+        figure.layout["shapes"] = [*figure.layout.get("shapes", ()), there | band | fill]
+        figure.layout["annotations"].append(there | label | side | {"font": {"size": 12, "color": FAINT_INK}})
+
+
+def _trace(part: pd.DataFrame, shift: float, variant: str, look: Look, mode: str, size: int) -> Spec:
+    symbols = [look.symbol if is_clear else f"{look.symbol}-open" for is_clear in part["significant"]]
+    return scatter(
+        x=part["all_wrong"] + shift,
+        y=part["mean"],
+        error_y={"array": part["high"] - part["mean"], "width": 0, "thickness": 1.5, "color": look.colour},
+        customdata=part.assign(place=part["place"].map(as_plotly_text))[["place", "all_wrong", "low", "high", "n"]],
+        mode=mode,
+        line={"color": look.colour, "dash": look.dash, "width": 1.8},
+        marker={"symbol": symbols, "size": size, "color": look.colour, "line": {"width": 1.5, "color": look.colour}},
+        name=look.name,
+        legendgroup=variant,
+        showlegend=False,
+        hovertemplate=f"{look.name}, %{{customdata[0]}}, %{{customdata[1]:.0%}} all wrong: %{{y:.4f}}  "
+        "(%{customdata[2]:.4f} to %{customdata[3]:.4f}, n = %{customdata[4]})<extra></extra>",
+    )
+
+
+def _notes(runs: Runs, axes: Sequence[str], marks: Sequence[_Mark], baseline: str) -> list[str]:
+    notes = [f"A point for each value of {' and '.join(axes)}"]
+    if averaged := [axis for axis in averaged_axes(runs) if axis not in axes]:
+        notes.append(f"Differences are means over {' and '.join(averaged)}")
+    if any(mark.ranked.difference.is_tested for mark in marks):
+        notes.append(
+            "Vertical lines are 95% intervals, not corrected, and slightly shifted sideways. Filled: significant after "
+            "Holm's correction for all points of a study in the panel"
+        )
+    if unmeasured := [*dict.fromkeys(mark.place for mark in marks if isnan(mark.share))]:
+        notes.append(f"Not drawn, because no run of {baseline} has its share there: {few(unmeasured, _NAMED)}")
+    unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
+    if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:
+        notes.append(f"Not drawn for lack of runs: {few(lacking, _NAMED, '; ')}")
+    return notes
+
+
+def _other_studies(others: Mapping[str, Runs], marks: Sequence[_Mark]) -> list[str]:
+    """Names the accuracy of each, because an older study may have no averaged weights."""
+    endpoints = {mark.place: mark.ranked.difference.endpoint for mark in marks}
+    return [
+        f"{name} (large marks): sweep {runs.sweep}, {plural(runs.runs['seed'].nunique(), 'seed')}, "
+        + endpoints.get(name, "no variant in common")
+        for name, runs in others.items()
+    ]
+
+
+@when_ended
+def _finding(runs: Runs, marks: Sequence[_Mark], names: Mapping[str, str]) -> str:
+    """The significant differences in accuracy at the lowest and the highest share."""
+    tested = [mark for mark in marks if mark.ranked.difference.is_tested and not isnan(mark.share)]
+    if is_tuning(runs) or not tested:
+        return "" if is_tuning(runs) else TOO_FEW
+    ends = [choose(tested, key=lambda mark: mark.share) for choose in (min, max)]
+    parts = []
+    for place, share in {end.place: end.share for end in ends}.items():
+        clear = [mark.ranked.difference for mark in tested if mark.place == place and mark.ranked.is_clear]
+        said = few([f"{names[each.of]} {size(each)}" for each in clear], _NAMED) or "none"
+        parts.append(f"at {share:.0%} all wrong: {said}")
+    return f"Significant differences in {tested[0].ranked.difference.endpoint} {'; '.join(parts)} ({SIGNS})"
