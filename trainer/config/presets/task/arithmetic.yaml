@@ -1,7 +1,7 @@
 # Sums of two to four numbers, written step by step. More than a third are too hard for the base model.
 #
 # The base model is trained on numbers below 30. Those from 50 on stay too hard: a lasting share of groups that are
-# all wrong.
+# all wrong. `task.params.out_of_reach=0.7` sets their share of the training problems.
 name: arithmetic
 params:
   train_problems: 4096
