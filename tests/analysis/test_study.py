@@ -67,7 +67,8 @@ def test_differences_are_drawn_from_a_chosen_variant_which_need_not_be_named_twi
     assert isinstance(figure, go.Figure)
     assert any("Difference from Reinforce" in str(note.text) for note in figure.layout.annotations)
     assert {trace.name for trace in figure.data if trace.name} == {"RAFT++"}
-    with pytest.raises(ConfigError, match="against='grpo' is for .*differences.*, not for 'ablation'"):
+    expected = "against='grpo' is for result, differences, scores, difficulty, not for 'ablation'"
+    with pytest.raises(ConfigError, match=expected):
         shipped.figure("ablation", against="grpo")
 
 
