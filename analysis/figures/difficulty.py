@@ -59,11 +59,10 @@ def difficulty(runs: Runs, against: str | None = None, others: Mapping[str, Runs
     variants = [str(name) for name in runs.runs["variant"].unique()]
     drawn = {name: look for name, look in looks(variants).items() if name != against}
     baseline, axes = variant_names(variants)[against], difficulty_axes(runs)
-    own = [_marks(runs, against, [*drawn], _places(runs, axes), endpoint) for endpoint in _endpoints(runs)]
-    added = [
-        [mark for name, it in others.items() for mark in _marks(it, against, [*drawn], {name: {}}, endpoint)]
-        for endpoint in _endpoints(runs)
-    ]
+    endpoints = _endpoints(runs)
+    own = _marks(runs, against, [*drawn], _places(runs, axes), endpoints)
+    studies = [_marks(it, against, [*drawn], {name: {}}, endpoints) for name, it in others.items()]
+    added = [[mark for study in studies for mark in study[panel]] for panel in range(len(endpoints))]
     tables = [_table([*first, *second], against) for first, second in zip(own, added, strict=True)]
     notes = [*_notes(runs, axes, own[0], baseline), *_other_studies(others, added[0])]
     text = caption(runs, *notes, band=False, paired=True)
@@ -118,20 +117,23 @@ def _places(runs: Runs, axes: Sequence[str]) -> dict[str, dict[str, Any]]:
 
 
 def _marks(
-    runs: Runs, against: str, variants: Sequence[str], places: Mapping[str, Mapping[str, Any]], endpoint: str
-) -> list[_Mark]:
-    """The differences of `minrl compare --at`, corrected for their number."""
+    runs: Runs, against: str, variants: Sequence[str], places: Mapping[str, Mapping[str, Any]], endpoints: list[str]
+) -> list[list[_Mark]]:
+    """For each endpoint, the differences of `minrl compare --at`, corrected for their number."""
     runs.check([against])
     comparisons = Comparisons([runs], checks=False)
     asked = [(place, of) for place in places for of in variants if of in comparisons.variants]
-    ranked = corrected([comparisons.attempt(of, against, endpoint, places[place]) for place, of in asked])
     late = late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy()
     table = runs.runs[[*runs.axes]].map(as_written).assign(share=late)[runs.runs["variant"] == against]
     shares = {
         place: float(table.loc[(table[[*at]] == [*map(as_written, at.values())]).all(axis=1), "share"].mean())
         for place, at in places.items()
     }
-    return [_Mark(place, shares[place], each) for (place, _), each in zip(asked, ranked, strict=True)]
+    marks = []
+    for endpoint in endpoints:
+        ranked = corrected([comparisons.attempt(of, against, endpoint, places[place]) for place, of in asked])
+        marks.append([_Mark(place, shares[place], each) for (place, _), each in zip(asked, ranked, strict=True)])
+    return marks
 
 
 def _table(marks: Sequence[_Mark], against: str) -> pd.DataFrame:
