@@ -17,6 +17,7 @@ import pandas as pd
 
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import Histories
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_beside
 from minrl.analysis.runs.source import open_source
 from minrl.analysis.statistics.power import power_t, units_needed
@@ -71,9 +72,8 @@ def tables(evaluations: pd.DataFrame) -> str:
     return f"{methods.markdown()}\n\n{deviations}\n\n{needed.markdown()}"
 
 
-def both_ends(archive: str) -> dict[str, pd.DataFrame]:
+def both_ends(runs: Runs) -> dict[str, pd.DataFrame]:
     """The accuracies of each of `ENDS`, with a row for each seed and a column for each variant. Empty without both."""
-    runs = open_source(archive, Path("runs"))
     if keys.AVERAGE_POWER not in runs.logged:
         return {}
     histories, table = Histories(runs), runs.runs.set_index("run_id")[["seed", "variant"]]
@@ -113,7 +113,7 @@ def main() -> None:
     try:
         archive = parser.parse_args().archive
         print(tables(final_evaluations(archive)))
-        if ends := both_ends(archive):
+        if ends := both_ends(open_source(archive, Path("runs"))):
             print(f"\n{ends_table(ends)}")
     except ConfigError as error:
         parser.error(str(error))

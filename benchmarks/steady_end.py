@@ -22,8 +22,7 @@ import numpy as np
 import pandas as pd
 import torch
 
-from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.histories import Histories
+from benchmarks.seeds_needed import both_ends
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.means import Array
@@ -147,11 +146,7 @@ def ends(rows: pd.DataFrame) -> dict[str, End]:
 
 def ends_of_sweep(runs: Runs) -> dict[str, End]:
     """The two ends that the trainer evaluates. The averaged weights take half of the final evaluation's time."""
-    histories, table = Histories(runs), runs.runs.set_index("run_id")[["seed", "variant"]]
-    last, averaged = (
-        table.assign(value=histories.measure(ENDPOINTS[name])).pivot_table("value", "seed", "variant")
-        for name in ("final_score", "averaged_score")
-    )
+    last, averaged = both_ends(runs).values()
     seconds = runs.metrics.groupby("key", observed=True)["value"].sum()
     half = seconds[keys.timing("final")] / 2
     trial = seconds[keys.timing("step")] + seconds[keys.timing("evaluate")] + half
