@@ -10,6 +10,8 @@ Some attributes of the class affect the ids of its trials:
 
 - ``DATA = ("train", "eval")`` names parameters that are paths: a path, a list of paths, or a dictionary of them. The id
   then depends on the contents of these files, not on where they are.
+- ``NOT_IN_THE_BASE = ("difficulty",)`` names parameters that do not affect a toy or fine-tuned base model. All their
+  values then share one base model.
 - ``PACKAGES = ("reasoning-gym",)`` names packages that the problems and verdicts come from. The id then depends on
   their versions.
 - The static method ``foreign(params)`` returns other code that the task runs, as a dictionary from module to file. The
@@ -160,22 +162,31 @@ def data_parameters(name: str) -> tuple[str, ...]:
 
     Raises `ConfigError` for an unknown task, and for a `DATA` that does not list parameters.
     """
+    return _listed(name, "DATA", '("train", "eval")')
+
+
+def _listed(name: str, attribute: str, example: str) -> tuple[str, ...]:
+    """The parameters in this attribute of a task's class. Raises `ConfigError` if it holds anything else."""
     factory = task_class(name)
-    declared = getattr(factory, "DATA", ())
+    declared = getattr(factory, attribute, ())
     if not isinstance(declared, tuple | list) or not all(isinstance(each, str) for each in declared):
-        raise ConfigError(f'task.name={name}: its DATA must list names of parameters, as DATA = ("train", "eval")')
+        raise ConfigError(
+            f"task.name={name}: its {attribute} must list names of parameters, as {attribute} = {example}"
+        )
     parameters = inspect.signature(factory).parameters if declared else {}
     takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
     unknown = [each for each in declared if each not in parameters and not takes_any]
     if unknown:
         hint = nearest(unknown[0], list(parameters))
-        raise ConfigError(f"task.name={name}: its constructor does not take {unknown[0]!r}, which its DATA lists{hint}")
+        raise ConfigError(
+            f"task.name={name}: its constructor does not take {unknown[0]!r}, which its {attribute} lists{hint}"
+        )
     return tuple(declared)
 
 
 def base_parameters(name: str, params: Mapping[str, Any]) -> dict[str, Any]:
     """The parameters that a trained base model depends on: all but those that the class lists in `NOT_IN_THE_BASE`."""
-    others = getattr(task_class(name), "NOT_IN_THE_BASE", ())
+    others = _listed(name, "NOT_IN_THE_BASE", '("difficulty",)')
     return {key: value for key, value in params.items() if key not in others}
 
 

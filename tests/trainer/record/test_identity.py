@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from minrl.core.errors import ConfigError
 from minrl.trainer.config import SftRecipe, TrialConfig
 from minrl.trainer.config.choices import (
     Architecture,
@@ -173,6 +174,13 @@ def test_all_shares_out_of_reach_have_one_base_model():
     harder = ids_of(compose(["task.params.out_of_reach=0.5"]))
     assert harder.base == base_hash(CONFIG)
     assert harder.trial != ids_of(CONFIG).trial
+
+
+@pytest.mark.parametrize("listed", ["out_of_reach", ("out_of_range",)])
+def test_a_task_must_name_parameters_as_those_that_are_not_in_the_base(listed, monkeypatch):
+    monkeypatch.setattr("minrl.trainer.tasks.arithmetic.ArithmeticTask.NOT_IN_THE_BASE", listed)
+    with pytest.raises(ConfigError, match="NOT_IN_THE_BASE"):
+        base_hash(CONFIG)
 
 
 def test_the_environment_names_what_a_reader_needs_to_repeat_a_run() -> None:
