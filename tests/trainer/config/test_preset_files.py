@@ -17,7 +17,7 @@ from omegaconf import OmegaConf
 from minrl.core.errors import ConfigError
 from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
 from minrl.trainer.config import TrialConfig, preset_files
-from minrl.trainer.config.compose import compose, to_dict
+from minrl.trainer.config.compose import compose, is_free_form, key_of, to_dict
 from minrl.trainer.config.preset_files import PRESETS_DIR, _composed, precompose, presets
 
 ConfigStore.instance().store(name="trial_config", node=TrialConfig)
@@ -33,6 +33,12 @@ def by_hydra(*overrides: str) -> str:
 def text_of(content: Any) -> str:
     """In the order of its keys."""
     return json.dumps(OmegaConf.to_container(content, resolve=True, enum_to_str=True))
+
+
+def in_hydras_syntax(override: str) -> str:
+    """Hydra needs ``++`` for a new key in a free-form dictionary such as `task.params`. minrl does not."""
+    is_plain = not override.startswith(("+", "~"))
+    return f"++{override}" if is_plain and is_free_form(key_of(override), inside=True) else override
 
 
 def by_us(*overrides: str) -> str:
@@ -55,7 +61,7 @@ def test_every_variant_that_ships_is_composed_as_hydra_composes_it(name: str) ->
         # A base seed of null is ours: the trial's own, which is 0 here as the schema's default is.
         common = [override for override in spec.overrides if override != "model.base_seed=null"]
         overrides = [f"scale={spec.scale}", *common, *variant, *axes]
-        assert by_us(*overrides) == by_hydra(*overrides)
+        assert by_us(*overrides) == by_hydra(*map(in_hydras_syntax, overrides))
 
 
 @pytest.mark.parametrize(
