@@ -364,10 +364,15 @@ class Study:
     ) -> Html:
         """The verdicts as a page for notebooks: a summary, then all tests of each claim.
 
-        `claims` and `budget` are as in `verdicts`. Raises `ConfigError` like `verdicts`.
+        `claims` and `budget` are as in `verdicts`. Raises `ConfigError` like `verdicts`. But so that a notebook also
+        runs with other runs, it only warns about `ids` that the claims file lacks, if it has one of them.
         """
         from minrl.analysis.report.page import fragment  # as in `_judged`
 
+        known = {verdict.claim.id for verdict in self._judged(None, claims, budget=budget)}
+        if ids is not None and known & {*ids} and (lacking := {*ids} - known):
+            log.warning("the claims file has no claim %s, so the page shows the others", seed_range(sorted(lacking)))
+            ids = known & {*ids}
         return Html(fragment(self._judged(ids, claims, budget=budget)))
 
     def samples(

@@ -174,6 +174,13 @@ def test_verdicts_are_those_of_the_command(shipped: Study) -> None:
     pd.testing.assert_frame_equal(some, found[found["claim"].isin([2, 14])].reset_index(drop=True))
 
 
+def test_a_page_of_claims_names_those_that_the_file_lacks(study: Study, caplog: pytest.LogCaptureFixture) -> None:
+    assert study.claims([3, 18, 19]) == study.claims([3]) != study.claims()
+    assert "18-19" in caplog.text
+    with pytest.raises(ConfigError, match="no claim 18"):
+        study.claims([18, 19])
+
+
 def test_a_claim_or_sweep_that_is_not_there_is_one_line(study: Study) -> None:
     with pytest.raises(ConfigError, match="no claim 18: there are 1-17"):
         study.verdicts([2, 18])
