@@ -164,7 +164,7 @@ def _add_panel(
         band = {"type": "rect", "x0": share - _WIDEST / 2, "x1": share + _WIDEST / 2, "y0": 0, "y1": 1}
         fill = {"fillcolor": FAINT_INK, "opacity": 0.13, "line": {"width": 0}, "layer": "below"}
         label = {"text": as_plotly_text(name), "x": share, "y": 1, "yanchor": "top", "showarrow": False}
-        side = {"xanchor": "left", "xshift": 14} if share < 0.5 else {"xanchor": "right", "xshift": -14}
+        side = {"xanchor": "left", "xshift": 14} if share < 0.75 else {"xanchor": "right", "xshift": -14}
         figure.layout["shapes"] = [*figure.layout.get("shapes", ()), there | band | fill]
         figure.layout["annotations"].append(there | label | side | {"font": {"size": 12, "color": FAINT_INK}})
 
