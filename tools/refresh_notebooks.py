@@ -1,7 +1,7 @@
 """Runs the notebooks and keeps what they show, figures as pictures, so that a code host can show them.
 
 `make notebooks`, to be run when the shipped runs or the figures have changed. Needs the `dev` extra and a browser
-of the Chrome family.
+of the Chrome family. Arguments name the notebooks to run; the default is all.
 """
 
 from __future__ import annotations
@@ -9,7 +9,9 @@ from __future__ import annotations
 import base64
 import io
 import os
+import sys
 import tempfile
+from pathlib import Path
 from typing import Any
 
 import nbformat
@@ -23,9 +25,9 @@ COLOURS = 128  # of a picture: as many as its curves and bands need, and a quart
 
 def main() -> None:
     os.environ["PLOTLY_RENDERER"] = "png"
-    for file in sorted(FOLDER.glob("*.ipynb")):
+    for file in [*map(Path, sys.argv[1:])] or sorted(FOLDER.glob("*.ipynb")):
         notebook = nbformat.read(file, as_version=4)
-        with tempfile.TemporaryDirectory() as elsewhere:  # as a reader who has no runs of his own
+        with tempfile.TemporaryDirectory() as elsewhere:  # as a reader without runs
             NotebookClient(notebook, timeout=600, resources={"metadata": {"path": elsewhere}}).execute()
         for cell in notebook.cells:
             cell.metadata.pop("execution", None)

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.long
 
 FOLDER = Path(__file__).parents[2] / "analysis" / "notebooks"
-NAMES = ["01_positive_only", "02_filtering", "03_normalization", "04_clipping", "05_claims"]
+ON_SMOLLM2 = ["01_positive_only", "02_filtering", "03_normalization"]
+NAMES = [*ON_SMOLLM2, "04_clipping", "05_claims"]
 PLOTLY = "application/vnd.plotly.v1+json"
 
 
@@ -38,7 +39,9 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
     name: str, shipped: Study, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened: list[object] = []
-    monkeypatch.setattr(minrl.api.opening, "open_study", lambda *given: opened.append(given) or shipped)
+    source = "hard_word_problems.zip" if name in ON_SMOLLM2 else "shipped"
+    study = shipped if source == "shipped" else minrl.api.opening.open_study(source)
+    monkeypatch.setattr(minrl.api.opening, "open_study", lambda *given: opened.append(given) or study)
     notebook, names = nbformat.read(FOLDER / f"{name}.ipynb", as_version=4), dict[str, Any]()
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
         assert cell.execution_count is None
@@ -51,16 +54,20 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
             assert shown.data, cell.source
         if "study.claims(" in cell.source:
             assert "badge" in shown._repr_html_()
-    assert opened == [(["shipped"], "runs")]
+    assert opened == [([source], "runs")]
 
 
-def test_a_notebook_runs_on_other_runs_by_one_changed_cell(store: Store, tmp_path: Path) -> None:
-    notebook = nbformat.read(FOLDER / "01_positive_only.ipynb", as_version=4)
+@pytest.mark.parametrize(
+    ("notebook_name", "text"),
+    [("01_positive_only", "pair: 4 done"), ("04_clipping", "No paper_figure_2: it needs 3 of")],
+)
+def test_a_notebook_runs_on_other_runs_by_one_changed_cell(notebook_name, text, store: Store, tmp_path: Path) -> None:
+    notebook = nbformat.read(FOLDER / f"{notebook_name}.ipynb", as_version=4)
     cell = next(cell for cell in notebook.cells if "SWEEPS = " in cell.source)
     cell.source = f'SWEEPS = ["pair"]\nRUNS_DIR = "{store.runs_dir}"'
     NotebookClient(notebook, timeout=300, resources={"metadata": {"path": str(tmp_path)}}).execute()
     shown = [output.get("data", {}) for cell in notebook.cells if cell.cell_type == "code" for output in cell.outputs]
-    assert "No paper_figure_2: it needs 3 of" in " ".join(output.get("text/html", "") for output in shown)
+    assert text in " ".join(output.get("text/html", "") for output in shown)
     assert any(PLOTLY in output for output in shown)
     assert all(name in {path.stem for path in FOLDER.glob("*.ipynb")} for name in NAMES)
 
