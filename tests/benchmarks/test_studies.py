@@ -13,6 +13,7 @@ from minrl.analysis.runs.archive import BUILT_IN, read_archive
 from minrl.sweeps.spec import SPECS_DIR, load_spec
 
 HARD = BUILT_IN / "hard_word_problems.zip"
+NEW_SEEDS = MEASURED / "hard_word_problems_confirm.zip"
 
 
 @pytest.mark.parametrize("archive", [HARD, MEASURED / "hard_word_problems_responses.zip"])
@@ -24,7 +25,15 @@ def test_the_hard_study_has_each_planned_trial_once_on_one_base_model(archive):
     assert table["model.base_weights"].nunique() == table["code_hash"].nunique() == 1
 
 
-@pytest.mark.parametrize("archive", [HARD])
+def test_the_confirmation_has_its_planned_seeds_on_the_same_base_model():
+    first, new = (read_archive(archive)[0].runs for archive in (HARD, NEW_SEEDS))
+    planned = product(["reinforce", "reinforce_remove_all_wrong"], range(16, 24))
+    assert sorted(zip(new["variant"], new["seed"], strict=True)) == sorted(planned)
+    assert set(new["state"]) == {"done"}
+    assert set(new["model.base_weights"]) == set(first["model.base_weights"])
+
+
+@pytest.mark.parametrize("archive", [HARD, NEW_SEEDS])
 def test_the_effect_of_removing_all_wrong_groups_is_a_plain_paired_t_test(archive):
     study = open_study(archive)
     logged = study.metrics[study.metrics["key"] == "averaged/all/average_at_8"]
