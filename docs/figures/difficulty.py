@@ -10,7 +10,7 @@ from minrl.analysis.figures.images import Image, render
 from minrl.analysis.runs.archive import BUILT_IN, read_archive
 
 TOY = Path(__file__).parents[2] / "benchmarks" / "measured" / "out_of_reach.zip"
-OTHERS = {"SmolLM2, easy": "word_problems.zip"}
+OTHERS = {"SmolLM2, easy": "word_problems.zip", "SmolLM2, hard": "hard_word_problems.zip"}
 
 if __name__ == "__main__":
     [toy] = read_archive(TOY)

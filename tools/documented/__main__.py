@@ -35,6 +35,7 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 REFERENCES: dict[str, Callable[[], str]] = {
     "algorithms": algorithms.reference,
+    "averaged weights on SmolLM2": real_model.averaged,
     "commands": commands.reference,
     "endpoints": endpoints.reference,
     "data sets of reasoning-gym": environments.reference,

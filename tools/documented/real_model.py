@@ -1,4 +1,4 @@
-"""The tables of docs/studies/smollm2.md that no `minrl compare` prints."""
+"""The tables of docs/studies/smollm2.md and trl.md that no `minrl compare` prints."""
 
 from __future__ import annotations
 
@@ -19,6 +19,11 @@ def spread() -> str:
 
 def needed() -> str:
     return seeds_needed.tables(seeds_needed.final_evaluations(str(ARCHIVE)))
+
+
+def averaged() -> str:
+    [runs] = read_archive(BUILT_IN / "hard_word_problems.zip")
+    return seeds_needed.ends_table(seeds_needed.both_ends(runs))
 
 
 def parity() -> str:
