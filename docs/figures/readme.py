@@ -18,10 +18,10 @@ from minrl.analysis.figures.result_data import in_percent, result_of
 from minrl.analysis.runs.archive import BUILT_IN
 
 TITLES = {
-    "word_problems.zip": "Easy word problems: 11% of groups all wrong",
-    "hard_word_problems.zip": "Hard word problems: 60% of groups all wrong",
+    "word_problems.zip": "SmolLM2 on easy problems: 11% of groups all wrong (last policy)",
+    "hard_word_problems.zip": "SmolLM2 on hard problems: 60% of groups all wrong (averaged weights)",
 }
-KEY = "final held-out accuracy in %; dots: seeds; line: mean; blue: significantly above GRPO (Holm, 5%)"
+KEY = "held-out accuracy in %; dots: seeds; line: mean; blue: significantly above GRPO (Holm, 5%)"
 
 
 def result(archive: str, title: str) -> Spec:
