@@ -1,6 +1,7 @@
 """Stores the runs of a baseline in a small text file that can be committed, and reads it as an imported study.
 
-The variant has the name of the file, so that it differs from the new runs of the same sweep.
+The variant has the name of the file, so that it differs from the new runs of the same sweep. The file also has what
+the conditions of a comparison need: the settings of the evaluation, and a hash of the ids of its problems.
 """
 
 from __future__ import annotations
@@ -17,14 +18,15 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.provenance import counts_problems, problem_sets, provenance
 from minrl.analysis.compare.require import Fit, fit_for
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.baseline_file import FORMAT, is_baseline
 from minrl.analysis.imports.study import Cell, as_study
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
-from minrl.analysis.measures.conditions import FAILED, Condition, run_conditions
 from minrl.analysis.measures.headlines import columns, is_shown_by, leading
 from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.statuses import FAILED, Status, run_statuses
 from minrl.analysis.runs import IMPORTED, Runs, without_seed
 from minrl.analysis.runs.replicates import BASE_SEED, bases
 from minrl.analysis.statistics.means import LEAST
@@ -47,19 +49,20 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     if path.suffix.lower() != ".json" or (path.exists() and not is_baseline(path)):
         raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
     runs = comparisons.runs.select([variant])
-    _check(runs, run_conditions(comparisons.histories), variant)
+    _check(runs, run_statuses(comparisons.histories), variant)
     main = [*map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))])]
     for name in main:
         comparisons.measured(name)  # raises for an unknown metric
     shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
     sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which end is compared
-    kept = [key for key in runs.logged if is_shown_by(key, shown) or key in sizes]
+    kept = [key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)]
     kept = [key for key in kept if key != MEAN]
     content = {
         **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
         **{name: next(iter(runs.runs[name].dropna()), None) for name in _DESCRIBED if name in runs.runs},
         "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in kept},
         "benchmarks": ((runs.plan or {}).get(IMPORTED) or {}).get("benchmarks", {}),
+        "settings": dict(provenance(runs)[runs.runs["run_id"].iloc[0]].settings),
         "runs": [_stored(row, runs, kept) for row in runs.runs.to_dict("records")],
     }
     text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
@@ -68,23 +71,33 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     return [saved, *_margins(comparisons, variant, main[0], len(runs.runs))]
 
 
-def _check(runs: Runs, conditions: pd.Series[str], variant: str) -> None:
+def _check(runs: Runs, statuses: Mapping[str, Status], variant: str) -> None:
     if runs.runs["point"].nunique() > 1:
         raise ConfigError(f"{variant} has runs at several values of {', '.join(runs.axes)}: choose one with --at")
-    own = conditions[runs.runs["run_id"]].set_axis(runs.runs["seed"])
-    if len(broken := own[own.isin([*FAILED, Condition.unfinished])]):
+    own = pd.Series([statuses[run] for run in runs.runs["run_id"]], runs.runs["seed"])
+    if len(broken := own[own.isin([*FAILED, Status.unfinished])]):
         told = few([f"seed {seed} ({condition})" for seed, condition in broken.items()], 5)
         raise ConfigError(f"a baseline needs complete runs, and {variant} has {told}: repeat them, or use --only-seeds")
+    known = [provenance(runs)[run] for run in runs.runs["run_id"]]
+    if reported := next((each.reported for each in known if each.reported), None):
+        raise ConfigError(
+            f"a baseline needs complete runs, and one of {variant} is marked as {reported}: use --only-seeds"
+        )
     if len(own) < 2:
         raise ConfigError(f"{variant} has one run, which shows no spread: repeat it with other seeds, at least twice")
 
 
 def _stored(row: Mapping[Any, Any], runs: Runs, kept: Sequence[str]) -> dict[str, Any]:
     own = runs.metrics[(runs.metrics["run_id"] == row["run_id"]) & runs.metrics["key"].isin(kept)]
-    curves = {
+    curves: dict[str, dict[str, Any]] = {
         str(key): {"steps": part["step"].tolist(), "values": [it if isfinite(it) else None for it in part["value"]]}
         for key, part in own.groupby("key", observed=True)
     }
+    for key, curve in curves.items():
+        by_name: dict[str, list[int]] = {}
+        for step, name in problem_sets(runs, key).get(row["run_id"], {}).items():
+            by_name.setdefault(name, []).append(step)
+        curve |= {"problems": by_name} if by_name else {}
     base = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
     return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
 
@@ -120,11 +133,16 @@ def read_baseline(path: Path) -> Runs:
         content = json.loads(decoded(path.read_bytes()))
         if content["version"] > VERSION:
             raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use it")
-        cells = [_cell(path, number, run) for number, run in enumerate(content["runs"])]
-        if not cells or len({(cell.seed, *cell.run.settings.values()) for cell in cells}) < len(cells):
+        has_bases = len({run.get("base_seed") for run in content["runs"]}) > 1
+        cells = [_cell(path, number, run, has_bases) for number, run in enumerate(content["runs"])]
+        if not cells or len({cell.run_id for cell in cells}) < len(cells):
             raise ValueError("it has no run, or a seed twice")
         names, described = dict(content["names"]), {name: content.get(name) for name in _DESCRIBED}
         plan = {"benchmarks": dict(content["benchmarks"]), "names": names}
+        plan["settings"] = {str(name): str(value) for name, value in content.get("settings", {}).items()}
+        plan["problem_sets"] = {
+            cell.run_id: _problem_sets(run) for cell, run in zip(cells, content["runs"], strict=True)
+        }
     except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
@@ -135,7 +153,13 @@ def read_baseline(path: Path) -> Runs:
     return replace(runs, runs=table)
 
 
-def _cell(path: Path, number: int, stored: Mapping[str, Any]) -> Cell:
+def _problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:
+    """The steps of each set of problems, by metric. Files of earlier releases have none."""
+    curves = {key: curve["problems"] for key, curve in stored["metrics"].items() if "problems" in curve}
+    return {key: {str(name): [*map(int, steps)] for name, steps in sets.items()} for key, sets in curves.items()}
+
+
+def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> Cell:
     metrics = {}
     for key, curve in stored["metrics"].items():
         steps, values = np.array(curve["steps"], dtype=np.int64), np.array(curve["values"], dtype=np.float64)
@@ -145,4 +169,6 @@ def _cell(path: Path, number: int, stored: Mapping[str, Any]) -> Cell:
     settings = {BASE_SEED: str(int(stored["base_seed"]))} if "base_seed" in stored else {}
     seed = stored["seed"]
     run = LoggedRun(path.stem, str(path), settings, metrics)
-    return Cell(run, path.stem, number if seed is None else int(seed), {}, has_seed=seed is not None)
+    return Cell(
+        run, path.stem, number if seed is None else int(seed), settings if has_bases else {}, has_seed=seed is not None
+    )

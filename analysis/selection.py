@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
+from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.imports.cells import variant_named
 from minrl.analysis.measures.metric_words import endpoint_named, imported_names, is_logged
 from minrl.analysis.runs import Runs, is_imported, slices
@@ -26,6 +28,18 @@ def find_variant(sources: Sequence[Runs], name: str) -> str:
         return name
     found = variant_named(name, {str(variant) for runs in sources for variant in runs.runs["variant"].unique()})
     return name if name == UNTRAINED and any(_has_step_0(runs, but=found) for runs in sources) else found
+
+
+def find_side(sources: Sequence[Runs], names: str | Sequence[str]) -> Side:
+    """One variant, or several for a contrast: a list, or names with commas that are not together a variant's name."""
+    known = {variant for runs in sources for variant in runs.variants}
+    found = []
+    for name in [names] if isinstance(names, str) else names:
+        is_one = find_variant(sources, name) in known or "," not in name
+        found += [find_variant(sources, part) for part in ([name] if is_one else map(str.strip, name.split(",")))]
+    if not found or len({*found}) < len(found):
+        raise ConfigError(f"a side of a comparison must name each variant once, not {names!r}")
+    return found[0] if len(found) == 1 else tuple(found)
 
 
 def _has_step_0(runs: Runs, but: str) -> bool:
@@ -84,3 +98,20 @@ def only_seeds(sources: Sequence[Runs], seeds: str) -> tuple[list[Runs], list[st
     found = [slices.of_seeds(runs, parse_seeds(seeds)) for runs in sources]
     before, after = ({str(name) for runs in each for name in runs.runs["variant"]} for each in (sources, found))
     return found, sorted(before - after)
+
+
+def as_chosen(sources: Sequence[Runs], against: str | None, metrics: Sequence[str], accept: bool) -> list[Runs]:
+    """The same runs with the baseline, the main metrics and the consent that all views of them use.
+
+    Raises `ConfigError` for an unknown variant or metric.
+    """
+    endpoints: tuple[str, ...] = ()
+    if against is not None or metrics:
+        comparisons = Comparisons(sources, warns=True)
+        comparisons.runs.check([against := find_variant(sources, against)] if against is not None else [])
+        endpoints = tuple(dict.fromkeys(map(comparisons.endpoint, metrics)))
+        for name in endpoints:
+            comparisons.measured(name)
+    elif not accept:
+        return list(sources)
+    return [replace(runs, baseline=against, main_metrics=endpoints, accepts_differences=accept) for runs in sources]

@@ -20,11 +20,11 @@ import pandas as pd
 from minrl.analysis.compare.advice import chances, has_star
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference, paired_difference
-from minrl.analysis.compare.estimator import Differences, Sample, Samples
+from minrl.analysis.compare.estimator import Sample, Samples
 from minrl.analysis.compare.over_problems import ByProblem
 from minrl.analysis.compare.ranking import corrected
 from minrl.analysis.compare.require import Answer, Requirement, decided
-from minrl.analysis.compare.subtraction import Subtraction
+from minrl.analysis.compare.values import Values
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.x_axis import XAxis
@@ -92,7 +92,7 @@ def compared(new: Array, old: Array, paired: bool) -> PairedDifference:
     samples = None if paired and len(new) >= LEAST else Samples(of, against)
     values = new - old if samples is None else samples.differences
     return paired_difference(
-        "new", "old", FINAL, XAxis.step, Differences(values, of.bases, of.seeds, samples=samples), ONE_LOOK
+        ["new"], ["old"], FINAL, XAxis.step, Values(values, of.bases, of.seeds, samples=samples), ONE_LOOK
     )
 
 
@@ -141,7 +141,7 @@ def over_problems(studies: int) -> Iterator[str]:
             shares.append(((low > 0) | (high < 0)).mean())
         yield f"{problems} problems, one response each: {shares[0]:.0%} for equal models, {shares[1]:.0%} at 7 points"
     runs = included("word_problems.zip")
-    by_problem = ByProblem([runs], Subtraction(Histories(runs)))
+    by_problem = ByProblem([runs], Histories(runs))
     pairs = [pair for _, ids in runs.runs.groupby("variant")["run_id"] for pair in itertools.combinations(ids, 2)]
     found = [it for pair in pairs if not isinstance(it := by_problem.interval(*pair, FINAL), str | None)]
     share = np.mean([it.low > 0 or it.high < 0 for it in found])

@@ -23,7 +23,7 @@ from minrl.analysis.claims.catalogue import Comparison, Direction, Kind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.measured import measure
 from minrl.analysis.claims.verdicts import Finding
-from minrl.analysis.compare.pairs import Differences
+from minrl.analysis.compare.values import Values
 from minrl.analysis.measures.cost import Cost
 from minrl.analysis.measures.evaluations import Drawn, by_problem
 from minrl.analysis.planning.needed import units_for_noise
@@ -62,7 +62,7 @@ def choose(counts: NDArray[np.int64]) -> int:
     names = tuple(map(str, range(PROBLEMS)))
     drawn = [[Drawn(names, each[None].astype(float), None, FIRST_K, 1) for each in variant] for variant in counts]
     noise = np.mean([by_problem(pair, [1, -1]).noise for pair in zip(*drawn, strict=True)])
-    pairs = Differences(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
+    pairs = Values(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
     finding = Finding(TEST, pairs, ClaimStatus.undecided, measure(TEST, pairs, LOOKS))
     return fastest(units_for_noise([finding], ALPHA / 2, [float(noise)]), FIRST_K, COST, counts.shape[1])
 

@@ -259,10 +259,10 @@ def _run_trials(
 def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     """The results of a sweep. None with a single variant, an axis with several values, or no held-out accuracy."""
     # Imported here, because this takes a second, and trials should not wait for it.
-    from minrl.analysis.compare.beside import Column, difference_text, marks
+    from minrl.analysis.compare.beside import Column, beside, marks
+    from minrl.analysis.compare.brief import brief
     from minrl.analysis.compare.comparisons import Comparisons
-    from minrl.analysis.compare.dependence import caveat
-    from minrl.analysis.compare.ranking import ranking, told
+    from minrl.analysis.compare.ranking import ranking
     from minrl.analysis.figures.differences import reference
     from minrl.analysis.measures.ends import STEADY
     from minrl.analysis.runs.source import open_sources
@@ -274,19 +274,18 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
             return None
         comparisons, against = Comparisons([runs]), reference(runs)
         ranked = ranking(comparisons, against, STEADY)
-        names = {variant: variant for variant in comparisons.variants}
-        at_tokens = caveat(comparisons, against, names)
+        if not any(each.difference.n for each in ranked):
+            return None
+        column = Column(STEADY, comparisons.level(against, STEADY), ranked, is_headline=True)
+        found = brief(comparisons, [column, *(it for it in beside(comparisons, against) if not it.is_headline)])
     except (ConfigError, MachineError):  # `minrl compare` reports these errors
-        return None
-    if not any(each.difference.n for each in ranked):
         return None
     shown = (STEADY, "entropy_late", "kl_late")
     return Outcome(
         against,
         {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
-        {each.difference.of: difference_text(each, digits=3) for each in ranked},
-        told(ranked, names),
+        found.answer,
+        [*found.table, "", *found.caveats],
         all(each.difference.is_tested for each in ranked if each.difference.n),
-        at_tokens,
-        marks([Column(STEADY, comparisons.level(against, STEADY), ranked)]),
+        marks([column]),
     )

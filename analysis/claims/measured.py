@@ -6,9 +6,10 @@ from dataclasses import dataclass
 
 from minrl.analysis.claims.catalogue import Comparison
 from minrl.analysis.claims.decision import Evidence, evidence
-from minrl.analysis.compare.estimator import Checked, Differences, estimated, is_interim, looks_of
+from minrl.analysis.compare.estimator import is_interim, looks_of
+from minrl.analysis.compare.values import Values
 from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import About, Heterogeneity, heterogeneity, subject
+from minrl.analysis.statistics.means import About, Estimate, Heterogeneity, heterogeneity, subject
 
 __all__ = ["Measured", "is_interim", "looks_of", "measure"]
 
@@ -21,17 +22,17 @@ class Measured:
     without_collapsed: the estimate without the collapsed runs, if there are any. It is never tested.
     """
 
-    found: Checked
+    found: Estimate
     about: About
     evidence: Evidence
     heterogeneity: Heterogeneity | None
-    without_collapsed: Checked | None = None
+    without_collapsed: Estimate | None = None
 
 
-def measure(test: Comparison, pairs: Differences, looks: Looks, about: About | None = None) -> Measured:
+def measure(test: Comparison, pairs: Values, looks: Looks, about: About | None = None) -> Measured:
     """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
     about = (about or subject(pairs.bases)) if pairs.samples is None else pairs.samples.about
-    found = estimated(pairs, looks, about)
+    found = pairs.estimate(looks, about)
     spread = heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
-    without = None if pairs.without is None else estimated(pairs.without, looks, about)
+    without = None if pairs.without is None else pairs.without.estimate(looks, about)
     return Measured(found, about, evidence(test, found), spread, without)

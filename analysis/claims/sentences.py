@@ -164,7 +164,7 @@ def units(finding: Finding) -> str:
 
     Without pairs, it is ``5 and 3 runs``.
     """
-    if finding.pairs.samples is not None and finding.pairs.cells is None:
+    if finding.pairs.samples is not None and not finding.pairs.weights:
         return "{} and {} runs".format(*finding.pairs.counts)
     several = len(finding.pairs.by_base)
     if several > 1 and several == finding.n:

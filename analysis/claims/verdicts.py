@@ -12,12 +12,13 @@ from minrl.analysis.claims.decision import ClaimStatus, Evidence, decide, label
 from minrl.analysis.claims.measured import Measured, is_interim
 from minrl.analysis.claims.outlook import Outlook
 from minrl.analysis.compare.accounts import marks
-from minrl.analysis.compare.estimator import Checked, Doubt, Method
-from minrl.analysis.compare.pairs import Differences, no_run_of, place
+from minrl.analysis.compare.estimator import Doubt, Method
+from minrl.analysis.compare.selection import no_run_of, place
+from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.names import Names, told
-from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Heterogeneity, as_float
+from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Estimate, Heterogeneity, as_float
 
 
 @dataclass(frozen=True)
@@ -29,7 +30,7 @@ class Finding:
     """
 
     comparison: Comparison
-    pairs: Differences
+    pairs: Values
     status: ClaimStatus
     measured: Measured | None = None
     width: Width | None = None
@@ -236,7 +237,7 @@ class ClaimVerdict:
         return told(self.kinds)
 
 
-def joint(test: Comparison, found: Checked, several: int) -> Joint:
+def joint(test: Comparison, found: Estimate, several: int) -> Joint:
     """What a test shows after correction for `several` tests. The interval also covers those of its checks."""
     missed = ALPHA / several
     # Equal differences have a single point as their interval. It only counts if their p is small enough.
@@ -244,8 +245,10 @@ def joint(test: Comparison, found: Checked, several: int) -> Joint:
     if not found.is_shown or not is_exact:
         return Joint()
     low, high = map(as_float, found.interval(1 - missed))
-    for check, other in found.checks:
-        lower, higher = map(as_float, other.interval(1 - missed))
+    for check in found.checks:
+        lower, higher = map(as_float, check.estimate.interval(1 - missed))
+        if check.is_for_sign:  # its values may have another unit, so it only decides whether 0 is excluded
+            lower, higher = low if lower > 0 else 0.0, high if higher < 0 else 0.0
         low, high = min(low, lower) if check.above else low, max(high, higher) if check.below else high
     return Joint(low, high, decide([[(test, found)]], several).status(0))
 

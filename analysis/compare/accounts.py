@@ -6,13 +6,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from minrl.analysis.measures.collapses import Collapse
-from minrl.analysis.measures.conditions import Condition, counted
+from minrl.analysis.measures.statuses import Status, counted
 from minrl.analysis.runs import MARK
 from minrl.analysis.runs.replicates import seed_range
 
 NO_PARTNER, NOT_MEASURED = "without a partner", "not measured"
 _LEFT_OUT, _USED, COLLAPSED = "left out", "used although not complete", "collapsed"
-_WITH_STEP = (Condition.diverged, Condition.stopped, Condition.ended_early, Condition.on_target)
+_WITH_STEP = (Status.diverged, Status.stopped, Status.ended_early, Status.on_target)
 
 
 @dataclass(frozen=True)
@@ -24,6 +24,7 @@ class Account:
     gaps: it lacks values that the endpoint would use. thin: so many that readers must know.
     length: the steps of a complete run. is_planned: whether the user has set them, as for minrl's trainer.
     collapse: how far a complete run has fallen; None unless it has collapsed.
+    reported: a status such as "failed" that its files give it, although it has all steps.
     """
 
     run_id: str | None
@@ -31,7 +32,7 @@ class Account:
     point: str
     base: str | None
     seed: int
-    condition: Condition
+    condition: Status
     step: int | None = None
     unused: str = ""
     gaps: bool = False
@@ -39,10 +40,18 @@ class Account:
     length: int = 0
     is_planned: bool = True
     collapse: Collapse | None = None
+    reported: str = ""
 
     @property
     def used(self) -> bool:
         return not self.unused
+
+    @property
+    def flaw(self) -> str:
+        """Why the run is not complete; "" if it is."""
+        if self.condition != Status.complete:
+            return self.condition
+        return self.reported and f"marked as {self.reported}"
 
     @property
     def is_untrained(self) -> bool:
@@ -80,13 +89,13 @@ def left_out(accounts: Sequence[Account]) -> tuple[str, ...]:
 
 def carried(accounts: Sequence[Account]) -> tuple[str, ...]:
     """The runs that are used although they are not complete, written as in `left_out`."""
-    chosen = (each for each in accounts if each.used and each.condition != Condition.complete)
-    return described(((each, each.condition) for each in chosen), _has_seeds(accounts))
+    reasons = ((each, each.flaw) for each in accounts if each.used and each.flaw)
+    return described(reasons, _has_seeds(accounts))
 
 
 def thin(accounts: Sequence[Account]) -> tuple[str, ...]:
     """The runs that are used although they lack many steps, written as in `left_out`."""
-    chosen = (each for each in accounts if each.used and each.thin and each.condition == Condition.complete)
+    chosen = (each for each in accounts if each.used and each.thin and each.condition == Status.complete)
     return described(((each, "lacks steps") for each in chosen), _has_seeds(accounts))
 
 
@@ -116,9 +125,11 @@ def mark(accounts: Sequence[Account], variant: str, partners: bool = True) -> st
 
     partners: also counts what concerns only this pair of variants. The baseline's row stands for many pairs.
     """
-    own = [each for each in accounts if each.variant == variant and (partners or each.condition != Condition.not_run)]
-    complete = [each for each in own if each.condition == Condition.complete]
-    reasons = [each.unused or ("with gaps" if each.thin else "") for each in complete if partners or each.thin]
+    own = [each for each in accounts if each.variant == variant and (partners or each.condition != Status.not_run)]
+    complete = [each for each in own if each.condition == Status.complete]
+    reasons = [
+        each.unused or each.flaw or "with gaps" * each.thin for each in complete if partners or each.thin or each.flaw
+    ]
     others = (f"{reasons.count(reason)} {reason}" for reason in dict.fromkeys(reasons) if reason)
     return ", ".join(filter(None, (counted(each.condition for each in own), *others, collapse_count(own, variant))))
 

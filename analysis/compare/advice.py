@@ -12,10 +12,9 @@ from numpy.typing import NDArray
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference, written
 from minrl.analysis.compare.estimator import Method, is_interim
-from minrl.analysis.compare.methods import not_excluded
 from minrl.analysis.compare.ranking import Ranked
-from minrl.analysis.measures.conditions import FAILED, Condition
 from minrl.analysis.measures.numbers import percent
+from minrl.analysis.measures.statuses import FAILED, Status
 from minrl.analysis.statistics.forecast import MORE, WORTH, new_studies
 from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate
 from minrl.core.durations import rough_duration
@@ -25,7 +24,7 @@ from minrl.core.values import plural
 class Action(StrEnum):
     """The kinds of next steps, with the most urgent first.
 
-    finish: planned runs are left. inspect: runs have failed or collapsed. evaluate: evaluations are too far apart.
+    finish: planned runs are left. inspect: runs have failed or collapsed. evaluate: a condition fails.
     repeat: there are too few runs for a test. new_seeds: they would probably decide. stop: ten probably would not.
     """
 
@@ -80,14 +79,16 @@ def as_text(found: Sequence[Chance]) -> str:
 def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
     """What would decide this difference; None if it is decided, or cannot be compared."""
     found = ranked.difference
-    if any(run.condition in (Condition.unfinished, Condition.missing) for run in found.accounts):
+    if any(run.condition in (Status.unfinished, Status.missing) for run in found.accounts):
         return NextStep(Action.finish, f"finish the planned runs of {found.of} and {found.against}.")
     if ranked.is_clear or found.found is None:
         return None
-    if found.untested is not None:
-        return NextStep(Action.evaluate, f"{found.untested}.")
+    if found.failure is not None:
+        return NextStep(Action.evaluate, f"{found.failure.remedy}.")
     if (broken := _broken(found)) and (found.is_tested or found.method is Method.repeats):
         return NextStep(Action.inspect, f"find out why runs of {broken} failed or collapsed, before you add seeds.")
+    if ranked.is_in_doubt and found.doubt is not None:
+        return NextStep(Action.inspect, f"the difference of {found.of} depends on {found.doubt}: {found.doubt.remedy}.")
     if found.is_tested and is_interim(found.found, found.n):
         return NextStep(Action.finish, "continue the sweep to its next planned look.")
     odds = chances(found.found, has_star, seconds)
@@ -138,14 +139,13 @@ def most_useful(comparisons: Comparisons, ranked: Sequence[Ranked]) -> NextStep 
     steps = []
     for each in ranked:
         found = each.difference
-        if step := next_step(each, comparisons.seconds(found.of, found.against)):
+        if step := next_step(each, comparisons.seconds(*found.sides[0], *found.sides[1])):
             chance = step.chances[-1].chance if step.chances and found.is_tested else 0.0
             steps.append((([*Action].index(step.action), -chance, -np.nan_to_num(found.effect)), step))
     return min(steps, key=lambda each: each[0])[1] if steps else None
 
 
 def closing_lines(comparisons: Comparisons, ranked: Sequence[Ranked]) -> list[str]:
-    """What the runs of a main result cannot exclude, and the next step."""
+    """The line with the next step, if there is one."""
     step = most_useful(comparisons, ranked)
-    lines = [not_excluded([each.difference for each in ranked]), f"Next: {step.text}" if step else None]
-    return [line for line in lines if line]
+    return [f"Next: {step.text}"] if step else []

@@ -10,9 +10,9 @@ from math import nan
 import pandas as pd
 
 from minrl.analysis.compare import accounts
-from minrl.analysis.compare.comparisons import Comparisons, NoPairError
-from minrl.analysis.compare.difference import PairedDifference, written
-from minrl.analysis.compare.methods import collapse_lines, method_lines
+from minrl.analysis.compare.comparisons import Comparisons, NoPairError, Side, variants_of
+from minrl.analysis.compare.difference import TIMES, PairedDifference, side_name, written
+from minrl.analysis.compare.methods import collapse_lines, condition_lines, method_lines
 from minrl.analysis.compare.ranking import (
     PLUS_MINUS,
     SINGLE,
@@ -38,6 +38,7 @@ NO_HEADLINE = "No metric is known to be an accuracy or a reward: name the main o
 MARKS = "runs"  # the heading of the column that marks rows
 COLUMNS = ["endpoint", "of", "against", "effect", "low", "high", "unit", "p", "n", "significant", "runs", "notes"]
 COLUMNS += ["method", "n_of", "n_against", "repeat_range", "problems_low", "problems_high", "without_collapsed"]
+COLUMNS += ["verdict", "ratio", "ratio_low", "ratio_high"]
 _LISTED = 20  # more metrics that are not shown are named by their sections
 
 
@@ -54,24 +55,40 @@ class Column:
     is_headline: bool = False
     family: int = 1
 
+    @property
+    def words(self) -> str:
+        """What most rows measure. A pair without the final evaluation of the others is compared by another one."""
+        found = [each.difference for each in self.ranked]
+        counts = Counter(it.endpoint.removesuffix(it.budget.at_equal) for it in [it for it in found if it.n] or found)
+        return counts.most_common(1)[0][0]
 
-def beside(comparisons: Comparisons, against: str, endpoints: Sequence[str] | None = None) -> list[Column]:
+
+def beside(
+    comparisons: Comparisons, against: Side, endpoints: Sequence[str] | None = None, of: Side | None = None
+) -> list[Column]:
     """The columns of all variants minus the baseline `against`, headlines first. Every variant is in every column.
 
     endpoints: of which the first is the headline. By default they are chosen by meaning, and only a headline stays if
     no variant can be compared in it. The columns of the main result are then corrected together.
+    of: one row with this side, which may be the mean of several variants, like `against`.
 
     Raises `NoPairError` if no variant has a pair of runs, and `ConfigError` if two variants are not comparable.
     """
     first = {*map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))}
     names = dict.fromkeys(map(comparisons.endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget)))
-    main = {} if endpoints else main_rankings(comparisons, against)
+    main = {} if endpoints else main_rankings(comparisons, against, of)
     found = []
     for name in names:
-        ranked, family = (main[name], len(main)) if name in main else (ranking(comparisons, against, name), 1)
-        found.append(Column(name, comparisons.level(against, name), ranked, name in first, family))
+        ranked, family = (main[name], len(main)) if name in main else (ranking(comparisons, against, name, of=of), 1)
+        levels = [
+            comparisons.level(each, name, against if isinstance(against, str) and not of else None)
+            for each in variants_of(against)
+        ]
+        found.append(Column(name, sum(levels) / len(levels), ranked, name in first, family))
     if not any(map(_has_pairs, found)):
-        raise NoPairError("; ".join([f"no variant can be compared with {against}", *run_notes(found[:1])]))
+        raise NoPairError(
+            "; ".join([f"no variant can be compared with {side_name(variants_of(against))}", *run_notes(found[:1])])
+        )
     return [column for column in found if endpoints or column.is_headline or _has_pairs(column)]
 
 
@@ -96,12 +113,20 @@ def note(columns: Sequence[Column]) -> str:
     budget, is_tested = found[0].budget, any(each.is_tested for each in found)
     first = "values" if are_single([each for it in columns for each in it.ranked]) else "means over its runs"
     text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
-    text = "\n".join([*method_lines(found), f"{text} from the baseline"])
+    text = "\n".join(
+        [
+            *method_lines(found),
+            *condition_lines(each.difference for each in columns[0].ranked),
+            f"{text} from the baseline",
+        ]
+    )
     if is_tested:
         family = columns[0].family
         scope = f"the first {family} columns together, and for each other column" if family > 1 else "the whole column"
         scope = "the whole table" if family == len(columns) > 1 else scope
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
+    if any(each.ratio and each.is_tested for each in found):
+        text += f". {TIMES}: the ratio, which decides the star"
     if budget is not XAxis.step:
         return f"{text}. {explained(budget)}"
     return f"{text}. {LATE_NOTE}" if any(each.endpoint.startswith("late ") for each in found) else f"{text}."
@@ -138,6 +163,12 @@ def everyone(sources: Sequence[Runs], against: str) -> list[str]:
     return sorted({str(variant) for runs in sources for variant in runs.runs["variant"].unique()} | planned | {against})
 
 
+def compared(sources: Sequence[Runs], of: Side | None, against: Side) -> list[str]:
+    """The variants of both sides; without `of`, all."""
+    baseline = variants_of(against)
+    return [*variants_of(of), *baseline] if of else sorted({*everyone(sources, baseline[0]), *baseline})
+
+
 def beside_frame(columns: Sequence[Column]) -> pd.DataFrame:
     """One row per endpoint and variant, with `COLUMNS`. `p` is corrected as the stars are (Holm)."""
     return pd.DataFrame([_record(ranked) for column in columns for ranked in column.ranked], columns=COLUMNS)
@@ -154,7 +185,8 @@ def _record(ranked: Ranked) -> dict[str, object]:
             **{"significant": ranked.is_clear, "runs": found.mark, "notes": "; ".join(found.notes)},
             **{"method": str(found.method) if found.n else "", "n_of": found.counts[0], "n_against": found.counts[1]},
             **{"problems_low": problems.low if problems else nan, "problems_high": problems.high if problems else nan},
-            "without_collapsed": without.effect if without else nan,
+            **{"without_collapsed": without.effect if without else nan, "verdict": ranked.verdict},
+            **dict(zip(("ratio", "ratio_low", "ratio_high"), found.ratio or (nan, nan, nan), strict=True)),
         }
     )
 
@@ -167,7 +199,7 @@ def marks(columns: Sequence[Column]) -> dict[str, str]:
     against = columns[0].ranked[0].difference.against
     by_variant: dict[str, dict[str, list[str]]] = {}
     for column in columns:
-        own = {each.difference.of: each.difference.mark for each in column.ranked}
+        own = {each.difference.of: _mark(each.difference, column) for each in column.ranked}
         own[against] = accounts.mark(column.ranked[0].difference.accounts, against, partners=False)
         for variant, mark in own.items():
             by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
@@ -176,6 +208,11 @@ def marks(columns: Sequence[Column]) -> dict[str, str]:
         further = [f"{accounts.listed(headings)}: {mark}" for mark, headings in others if mark]
         found[variant] = "; ".join(filter(None, [first[0], *further]))
     return {variant: mark for variant, mark in found.items() if mark}
+
+
+def _mark(found: PairedDifference, column: Column) -> str:
+    words = found.endpoint.removesuffix(found.budget.at_equal)
+    return ", ".join(filter(None, (found.mark, f"by {words}" if found.n and words != column.words else "")))
 
 
 def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[list[str], list[list[str]]]:
@@ -215,8 +252,7 @@ def _in_order(column: Column, variants: Sequence[str]) -> Column:
 def _heading(column: Column, unit: bool = True) -> str:
     """The endpoint with its unit, which is left out for a share."""
     found: PairedDifference = column.ranked[0].difference
-    endpoint = found.endpoint.removesuffix(found.budget.at_equal)
-    return endpoint if found.unit in ("", SHARE) or not unit else f"{endpoint}, {found.unit}"
+    return column.words if found.unit in ("", SHARE) or not unit else f"{column.words}, {found.unit}"
 
 
 def difference_text(ranked: Ranked, digits: int = 4) -> str:

@@ -1,27 +1,37 @@
-"""Compares any two variants as a claim does, with the strongest method that their runs allow."""
+"""Compares any two variants as a claim does, with the strongest method that their runs allow.
+
+`Comparisons.attempt` takes three steps: which runs (`Selection`), which values (`Values`), which estimate
+(`PairedDifference`).
+"""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from functools import cached_property
+from itertools import groupby
 from typing import Any
 
+import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.difference import PairedDifference, paired_difference
-from minrl.analysis.compare.estimator import Differences, Method, looks_of
+from minrl.analysis.compare.estimator import Method, looks_of
 from minrl.analysis.compare.over_problems import ByProblem
-from minrl.analysis.compare.pairs import Pairing, Variants
-from minrl.analysis.compare.request import Comparison, Kind
+from minrl.analysis.compare.request import Comparison, Kind, Options
+from minrl.analysis.compare.selection import check_settings, select
+from minrl.analysis.compare.values import Values, settled, values_of
 from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
-from minrl.analysis.measures.budget import check_budget
+from minrl.analysis.measures.budget import budget_of, check_budget
+from minrl.analysis.measures.collapses import Collapses
 from minrl.analysis.measures.cost import cost_of
-from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
-from minrl.analysis.measures.ends import END, ENDS, STEADY
+from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, SHARE, Endpoint, endpoint_of, late
+from minrl.analysis.measures.ends import END, ENDS, STEADY, Ends
 from minrl.analysis.measures.headlines import headlines, is_accuracy, meaning
+from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.lookup import look_up
 from minrl.analysis.measures.metric_words import WORDS, imported_names, is_logged
 from minrl.analysis.measures.numbers import TINY, scale_of
@@ -30,7 +40,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import studied
 from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.tuning import refuse_tuning
+from minrl.analysis.runs.tuning import is_tuning, refuse_tuning
 from minrl.analysis.runs.untrained import UNTRAINED, with_untrained
 from minrl.core.errors import ConfigError, nearest
 
@@ -45,8 +55,8 @@ class NoPairError(ConfigError):
 
 def compare(
     sources: Sequence[Runs],
-    of: str,
-    against: str,
+    of: Side,
+    against: Side,
     endpoint: str = STEADY,
     at: Mapping[str, Any] | None = None,
     accept: bool = False,
@@ -54,6 +64,8 @@ def compare(
     unpaired: bool = False,
 ) -> PairedDifference:
     """Compares the variants `of` and `against` over all `sources`. `endpoint` is a name that `endpoint_of` accepts.
+
+    A side with several variants is their mean in each seed (a contrast).
 
     For imported runs without a held-out accuracy of minrl's, the default endpoint is their headline.
 
@@ -65,7 +77,7 @@ def compare(
     Raises `ConfigError` for an unknown variant or metric, and if no unit has both variants. Unless `accept` is set, it
     also raises `ConfigError` if the variants differ in a setting that none of the sweeps varies.
     """
-    comparisons = Comparisons(sources, [of, against], at, accept, budget, unpaired=unpaired)
+    comparisons = Comparisons(sources, [*variants_of(of), *variants_of(against)], at, accept, budget, unpaired=unpaired)
     runs = comparisons.runs
     if (
         endpoint in ENDS
@@ -89,13 +101,15 @@ class Comparisons:
         budget: XAxis = XAxis.step,
         checks: bool = True,
         unpaired: bool = False,
+        warns: bool = False,
     ) -> None:
         """variants: all by default, also those that are only planned.
 
-        checks: whether to reject runs that differ in more than their sweeps vary, and those of `minrl tune`. The other
-        arguments are those of `compare`.
+        checks: whether to reject runs that differ in more than their sweeps vary, and those of `minrl tune`.
+        warns: only warns about the former, without accepting a condition that fails.
+        The other arguments are those of `compare`.
         """
-        pooled = pool(sources, accept)
+        pooled = pool(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
         runs = with_untrained(slices.at(pooled, at or {}), variants or ())
         there = list(map(str, runs.runs["variant"].unique()))
@@ -108,14 +122,16 @@ class Comparisons:
         self.runs, self._checks = runs, checks
         others = [*pooled.runs["variant"].unique(), *planned]
         self.variants = [name for name in dict.fromkeys(map(str, [*there, *others])) if name in (variants or [name])]
-        roles = Variants({name: name for name in self.variants})
-        self._pairing = Pairing(runs, roles, accept=accept, checks=checks, unpaired=unpaired)
-        self.unpaired, self.collapses = unpaired, self._pairing.collapses
-        self.budget, self.histories = self._checked(budget), self._pairing.histories
+        self._warns, self.options = (
+            accept or warns,
+            Options(unpaired, accept or any(it.accepts_differences for it in sources)),
+        )
+        self.unpaired, self.histories = unpaired, Histories(runs)
+        self.budget, self.collapses = self._checked(budget), Collapses(self.histories)
         self.sources, self.looks, self.names = sources, looks_of(sources), imported_names(sources)
         self._varied = studied(sources)
         self._widths = Widths(sources)
-        self._by_problem = ByProblem(sources, self._pairing.subtraction)
+        self._by_problem = ByProblem(sources, self.histories)
         self._seconds: dict[str, float] = {}
         self._looked_up: dict[str, str] = {}
         self._known: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
@@ -126,9 +142,15 @@ class Comparisons:
         found.budget, found._known = self._checked(budget), {}
         return found
 
+    def with_options(self, **options: Any) -> Comparisons:
+        """The same runs with other `Options`."""
+        found = copy(self)
+        found.options, found._known = replace(self.options, **options), {}
+        return found
+
     def _checked(self, budget: XAxis) -> XAxis:
         if budget is not XAxis.step:
-            self._pairing.subtraction.budget(budget)
+            budget_of(self.histories, budget)
         return budget
 
     @property
@@ -143,32 +165,50 @@ class Comparisons:
 
     def scale(self, endpoint: str) -> float:
         """The size of the endpoint's values, for `analysis.measures.numbers.number`. All benchmarks have the same."""
+        return self.runs.cached((Comparisons.scale, endpoint, self.budget), lambda: self._scale(endpoint))
+
+    def _scale(self, endpoint: str) -> float:
         found = self.measured(endpoint)
-        if found.is_share:
+        if found.is_share or found.unit == LOG_RATIO:
             return 1.0
         is_benchmark = endpoint in (MEAN, *self.benchmarks.values())
         alike = [*map(self.measured, self.benchmarks.values())] if is_benchmark else [found]
-        values = [value for each in alike for value in self._pairing.subtraction.values(replace(each, words=""))]
+        values = [value for each in alike for value in self.histories.values(each).tolist()]
         scale = scale_of(values, is_benchmark or is_accuracy(meaning(found.key)))
         return 1.0 if found.unit and scale >= TINY else scale
 
-    def level(self, variant: str, endpoint: str) -> float:
-        """The mean over a variant's runs, in the endpoint's unit; NaN if none was measured.
+    def level(self, variant: str, endpoint: str, against: str | None = None) -> float:
+        """The mean of `values`, in the endpoint's unit; NaN if none was measured.
 
         Also NaN at another budget than steps, because each pair of runs has its own.
         """
         if self.budget is not XAxis.step:
             return float("nan")
-        return float(self.values(variant, endpoint).mean())
+        return float(self.values(variant, endpoint, against).mean())
 
-    def values(self, variant: str, endpoint: str) -> pd.Series[float]:
-        """The endpoint of each finished run of a variant at equal steps, by run_id; NaN if it was not measured."""
-        return self._pairing.values(variant, self.measured(self.endpoint(endpoint)))
+    def values(self, variant: str, endpoint: str, against: str | None = None) -> pd.Series[float]:
+        """The endpoint of each finished run of a variant at equal steps, by run_id; NaN if it was not measured.
+
+        against: at the steps at which the variant is compared with this one. For `against` itself, these are the steps
+        of most of its comparisons.
+        """
+        run_ids, by_run = self._ended(variant), {}
+        if against is not None and self.budget is XAxis.step and not is_tuning(self.runs):
+            others = [variant] if variant != against else [name for name in self.variants if name != against]
+            found = [each.by_run for name in others if (each := self.attempt(name, against, endpoint)).n]
+            own = Counter(tuple(np.nan_to_num([each[run] for run in run_ids], nan=np.inf)) for each in found)
+            by_run = dict(zip(run_ids, own.most_common(1)[0][0], strict=True)) if own else {}
+        if not by_run:
+            measured = self.measured(self.endpoint(self.endpoint(endpoint), variant))
+            by_run = dict(zip(self.histories.run_ids, self.histories.values(measured), strict=True))
+        index = pd.Index(run_ids, dtype=self.runs.runs["run_id"].dtype, name="run_id")
+        return pd.Series([by_run[run] for run in run_ids], index, dtype=float).replace(np.inf, np.nan)
 
     def endpoint(self, name: str, variant: str | None = None) -> str:
         """The endpoint or metric that `name` stands for.
 
-        end_score and steady_score become the evaluation that all of the runs have, or all runs of `variant`.
+        end_score and steady_score become the evaluation that all of the runs have, or all runs of `variant`. They stay
+        if only some variants share a better one. `attempt` then chooses it for each pair.
         """
         if name not in self._looked_up:
             self._looked_up[name] = look_up(name, self.runs, self.names)
@@ -178,7 +218,20 @@ class Comparisons:
         if self.budget is not XAxis.step and name in ENDS:
             return "score"  # the final evaluation exists only at the end of a run
         check_budget(name, self.budget)
-        return self._pairing.endpoint(name, variant)
+        if name not in ENDS or variant is not None:
+            return Ends(self.histories).endpoint(name, self._ended(variant)) if name in ENDS else name
+        return self.runs.cached((Comparisons.endpoint, name), lambda: self._common_end(name))
+
+    def _common_end(self, name: str) -> str:
+        ends = Ends(self.histories)
+        common, alone = ends.endpoint(name, self._ended(None)), self.runs.variants
+        others = [it for it in alone if self._ended(it) and ends.endpoint(name, self._ended(it)) != common]
+        return name if len(others) > 1 and len(alone) > 2 else common
+
+    def _ended(self, variant: str | None) -> list[str]:
+        """The ids of the runs that have ended, of this variant or of all."""
+        chosen = self.runs.variants if variant is None else [variant]
+        return [run.run_id for run in select(self.runs, chosen, ()).runs if run.has_ended]
 
     def measured(self, endpoint: str) -> Endpoint:
         """The endpoint with this name. Raises `ConfigError` if there is none, and no such metric."""
@@ -203,27 +256,46 @@ class Comparisons:
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
         return Endpoint(at_end(parts[0], f"mean of {len(parts)} benchmarks"), unit, MEAN, late, parts)
 
-    def difference(self, of: str, against: str, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
+    def difference(
+        self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
+    ) -> PairedDifference:
         """Like `compare`, but raises `NoPairError` if no unit has both variants measured."""
         found = self.attempt(of, against, endpoint, at)
         if not found.n:
-            raise NoPairError(f"{of} and {against} cannot be compared in {found.endpoint}: {found.untested}")
+            raise NoPairError(
+                f"{found.of} and {found.against} cannot be compared in {found.endpoint}: {found.untested}"
+            )
         return found
 
     def attempt(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
         """Like `difference`, but without a pair of runs the result has n = 0, and the reason."""
-        if of == against:
-            raise ConfigError(f"{of} is compared with itself: name two variants")
+        if both := [name for name in variants_of(of) if name in variants_of(against)]:
+            raise ConfigError(f"{both[0]} is compared with itself: name two variants")
         if self._checks:
             refuse_tuning(self.runs)
-        endpoint = self.endpoint(endpoint)
-        asked = (of, against, endpoint, *(at or {}).items())
+        asked = (of, against, self.endpoint(endpoint), *(at or {}).items())
         if asked not in self._known:
-            measured, pairs = self.measured(endpoint), self._differences(of, against, endpoint, at)
-            first, second = (" and ".join(_variants(side)) for side in (of, against))
-            found = paired_difference(first, second, measured, self.budget, pairs, self.looks, self.scale(endpoint))
-            self._known[asked] = replace(self._over_problems(found, measured), is_checked=self.collapses.is_checked)
+            comparison, values = self._values(of, against, endpoint, at)
+            measured, scale = self.measured(comparison.endpoint), self.scale(comparison.endpoint)
+            found = paired_difference(
+                comparison.of, comparison.against, measured, self.budget, values, self.looks, scale
+            )
+            found = replace(found, metric=comparison.endpoint, is_checked=self.collapses.is_checked)
+            self._known[asked] = self._over_problems(found, measured)
         return self._known[asked]
+
+    def _values(
+        self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
+    ) -> tuple[Comparison, Values]:
+        sides = variants_of(of), variants_of(against)
+        self.runs.check([name for side in sides for name in side if name not in self.variants])
+        selection = select(self.runs, *sides, at)
+        if self._checks:
+            check_settings(self.runs, selection, self._varied, self._warns)
+        asked = Comparison(self.endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
+        asked = settled(self.runs, selection, asked, self.options)
+        asked = replace(asked, own=self.measured(MEAN)) if asked.endpoint == MEAN else asked
+        return asked, values_of(self.runs, selection, asked, self.options)
 
     def _over_problems(self, found: PairedDifference, measured: Endpoint) -> PairedDifference:
         """Adds the interval over problems to the difference of two single runs."""
@@ -231,6 +303,7 @@ class Comparisons:
         trained = sum(run.used and not run.is_untrained for run in found.accounts)
         if (
             found.counts != (1, 1)
+            or found.failure is not None
             or trained > 2
             or {*runs} != {found.of, found.against}
             or self.budget is not XAxis.step
@@ -243,7 +316,7 @@ class Comparisons:
 
     def spread(self, variant: str, endpoint: str) -> float:
         """The standard deviation of a variant's runs at equal steps; NaN with fewer than two."""
-        return float(self._pairing.values(variant, self.measured(self.endpoint(endpoint))).std())
+        return float(self.values(variant, endpoint).std())
 
     def seconds(self, *variants: str) -> float | None:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
@@ -261,24 +334,15 @@ class Comparisons:
         """
         if self.budget is not XAxis.step:
             return None
-        endpoint = self.endpoint(STEADY)
-        self._widths.read(endpoint, [self._differences(each, against, endpoint) for each in of])
+        for endpoint, group in groupby((self._values(each, against, STEADY) for each in of), lambda it: it[0].endpoint):
+            self._widths.read(endpoint, [values for _, values in group])
         return self._widths.advice([self.width(each, against) for each in of], [*of, against])
 
     def width(self, of: str, against: str) -> Width | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
-        endpoint = self.endpoint(STEADY)
-        return self._widths.of(endpoint, self._differences(of, against, endpoint))
-
-    def _differences(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> Differences:
-        self.runs.check([name for name in (*_variants(of), *_variants(against)) if name not in self.variants])
-        asked = Comparison(
-            endpoint, _variants(of), _variants(against), Kind.description, at=at or {}, budget=self.budget
-        )
-        if endpoint == MEAN:
-            asked = replace(asked, own=self.measured(MEAN))
-        return self._pairing.differences(asked, self._varied)
+        comparison, values = self._values(of, against, STEADY)
+        return self._widths.of(comparison.endpoint, values)
 
 
-def _variants(side: Side) -> tuple[str, ...]:
-    return (side,) if isinstance(side, str) else side
+def variants_of(side: Side) -> tuple[str, ...]:
+    return (side,) if isinstance(side, str) else tuple(dict.fromkeys(side))

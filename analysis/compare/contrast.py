@@ -8,7 +8,7 @@ from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference, spread, written
 from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.methods import collapse_lines, collapsed_variants, method_lines
+from minrl.analysis.compare.methods import collapse_lines, collapsed_variants, condition_lines, method_lines
 from minrl.analysis.compare.ranking import Ranked, told
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.budget import explained
@@ -37,8 +37,9 @@ def note(found: Sequence[PairedDifference]) -> str:
     budget, is_tested = found[0].budget, any(each.is_tested for each in found)
     windows = "Early, late: means over the first and last quarter of the steps."
     lines = ["p is not corrected for the number of rows."] * is_tested
+    lines += ["For KL, it is that of the ratio."] * any(each.ratio and each.is_tested for each in found)
     legend = " ".join([*lines, windows if budget is XAxis.step else explained(budget)])
-    return "\n".join([*method_lines(found), legend])
+    return "\n".join([*method_lines(found), *condition_lines(found[:1]), legend])
 
 
 def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:

@@ -1,26 +1,38 @@
-"""The result of one comparison, as all tables, figures and Python users get it."""
+"""Which estimate: the result of one comparison, as all tables, figures and Python users get it."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from math import inf, isfinite, nan
+from math import exp, inf, isfinite, nan
+from typing import NamedTuple
 
 import pandas as pd
 
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.accounts import Account
-from minrl.analysis.compare.estimator import Checked, Differences, Doubt, Method, estimated, two_sided
+from minrl.analysis.compare.conditions import Condition, failing
+from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, two_sided
 from minrl.analysis.compare.over_problems import OverProblems
-from minrl.analysis.measures.endpoints import Endpoint
-from minrl.analysis.measures.headlines import more_is_better
+from minrl.analysis.compare.values import Values
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
+from minrl.analysis.measures.headlines import direction, more_is_better
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import ALPHA, LEAST, as_float, estimate, subject
+from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate, as_float, estimate, subject
 
 RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused", "collapsed"]
 PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
-_SPARSE = "too few evaluations"
+TIMES = "\N{MULTIPLICATION SIGN}"
+
+
+class Ratio(NamedTuple):
+    """The geometric mean of `of` divided by that of `against`, with its 95% interval; 0 and infinity without one."""
+
+    value: float
+    low: float
+    high: float
 
 
 @dataclass(frozen=True, repr=False)
@@ -43,11 +55,15 @@ class PairedDifference:
     left_out: the runs that are not used or lack steps, with the reasons.
     budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
     notes: lines with everything that readers must know about the runs.
-    untested: why there is no test although there may be enough units; otherwise None.
-    doubt: what raises p, "failed runs" or "values between evaluations"; None if nothing does.
+    conditions: what must hold for a test, each with name, state and reason (docs/comparing.md). Empty without runs.
+    untested: why there is no test although there may be enough units, such as a condition that fails; otherwise None.
+    doubt: what raises p, such as "failed runs" or "values between evaluations"; None if nothing does.
+    sides: the variants of `of`, and those of `against`. A contrast has several on a side.
+    metric: the name of the endpoint. direction: 1 if higher values are better, -1 if lower ones are, 0 if unknown.
+    ratio: for KL and for endpoints such as length_ratio: value, low and high. p is then that of the ratio.
     worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
-    accounts, found, scale: the records behind `runs`, the estimate, and the size of the compared values. These may
-    change between releases.
+    accounts, by_run, found, scale: the records behind `runs`, the value of each run, the estimate, and the size of the
+    compared values. These may change between releases.
 
     With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
     models only, or to all models trained the same way, depending on the design (`analysis.statistics.means`).
@@ -70,7 +86,7 @@ class PairedDifference:
     doubt: Doubt | None = None
     worst: float = nan
     accounts: tuple[Account, ...] = ()
-    found: Checked | None = field(default=None, compare=False)
+    found: Estimate | None = field(default=None, compare=False)
     scale: float = 1.0
     method: Method = Method.paired
     counts: tuple[int, int] = (0, 0)
@@ -79,6 +95,18 @@ class PairedDifference:
     over_problems: OverProblems | None = None
     without_collapsed: PairedDifference | None = None
     is_checked: bool = field(default=False, compare=False)
+    conditions: tuple[Condition, ...] = ()
+    metric: str = ""
+    direction: int = 0
+    ratio: Ratio | None = None
+    by_run: Mapping[str, float] = field(default_factory=dict, compare=False)
+    sides: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
+    unchecked: float = field(default=1.0, compare=False)
+
+    @property
+    def failure(self) -> Condition | None:
+        """The first of `conditions` that fails; None if none does. Raises nothing."""
+        return failing(self.conditions)
 
     @property
     def is_tested(self) -> bool:
@@ -94,7 +122,7 @@ class PairedDifference:
     @property
     def unchecked_p(self) -> float:
         """The p-value of the mean and its interval. It differs from `p` only if there is a `doubt`. Raises nothing."""
-        return self.p if self.doubt is None or self.found is None else two_sided(self.found.unchecked)
+        return self.p if self.doubt is None else self.unchecked
 
     @property
     def is_in_doubt(self) -> bool:
@@ -118,13 +146,14 @@ class PairedDifference:
     @property
     def mark(self) -> str:
         """``2 diverged``: the runs of `of` that are not complete or not used, for its row. Raises nothing."""
-        told = accounts.mark(self.accounts, self.of)
-        return ", ".join(filter(None, (told, _SPARSE if self.untested and self.n else "")))
+        own = dict.fromkeys(each.variant for each in self.accounts if each.variant in self.sides[0])
+        marks = [accounts.mark(self.accounts, variant) for variant in own]
+        return ", ".join(filter(None, (*marks, self.failure.mark if self.failure else None)))
 
     @property
     def marks(self) -> str:
         """``raft: 2 diverged; grpo: 1 missing``: the same for both sides, for a row of both. Raises nothing."""
-        return "; ".join([*accounts.marks(self.accounts), *([_SPARSE] if self.untested and self.n else [])])
+        return "; ".join([*accounts.marks(self.accounts), *([self.failure.mark] if self.failure else [])])
 
     @property
     def by_base(self) -> dict[str, float]:
@@ -149,6 +178,7 @@ class PairedDifference:
     def __repr__(self) -> str:
         """One line for a terminal or a notebook."""
         unit = f" {self.unit}" if self.unit else ""
+        unit += f", {TIMES}{self.ratio.value:.2f}" if self.ratio else ""
         told = f"{self.of} - {self.against}, {self.endpoint}: {written(self, self.effect)}{unit}"
         if self.is_tested:
             doubt = f" (it depends on {self.doubt})" if self.is_in_doubt else ""
@@ -170,7 +200,8 @@ def size(found: PairedDifference, digits: int = 3) -> str:
     if not found.n:
         return "-"
     if found.is_tested:
-        return f"{written(found, found.effect, digits)} {_half(found, found.high - found.low, digits)}"
+        ratio = f" ({TIMES}{found.ratio.value:.2f})" if found.ratio else ""
+        return f"{written(found, found.effect, digits)} {_half(found, found.high - found.low, digits)}{ratio}"
     return written(found, found.effect, digits) + (f" ({told})" if (told := spread(found, digits)) else "")
 
 
@@ -186,39 +217,63 @@ def _half(found: PairedDifference, width: float, digits: int) -> str:
 
 
 def paired_difference(
-    of: str, against: str, endpoint: Endpoint, budget: XAxis, pairs: Differences, looks: Looks, scale: float = 1.0
+    of: Sequence[str],
+    against: Sequence[str],
+    endpoint: Endpoint,
+    budget: XAxis,
+    values: Values,
+    looks: Looks,
+    scale: float = 1.0,
 ) -> PairedDifference:
     """The result for these differences. Without any, the effect is NaN, and `untested` has the reason."""
-    found = estimated(pairs, looks) if len(pairs.values) else None
-    low, high, p, doubt = -inf, inf, 1.0, None
-    if found is not None and found.is_shown and pairs.sparse is None:
-        (low, high), p, doubt = map(as_float, found.interval()), two_sided(found), found.doubt(two_sided)
+    found, failure = values.estimate(looks) if len(values.values) else None, values.failure
+    of_logs = found if endpoint.unit == LOG_RATIO else values.ratio.estimate(looks) if values.ratio else None
+    low, high, p, unchecked, doubt = -inf, inf, 1.0, 1.0, None
+    if found is not None and found.is_shown and failure is None:
+        tested = of_logs if of_logs is not None and of_logs.mean * found.mean > 0 else found
+        (low, high), p, unchecked = map(as_float, found.interval()), two_sided(tested), two_sided(tested.unchecked)
+        doubt = doubt_of(tested, two_sided)
+    ratio = None
+    if of_logs is not None and failure is None:
+        ratio = Ratio(*map(exp, map(as_float, (of_logs.mean, *(of_logs.interval() if isfinite(low) else (low, high))))))
+    names = side_name(of), side_name(against)
     repeat_range, repeated = nan, None
-    if found is not None and pairs.method is Method.repeats and pairs.samples is not None:
+    if found is not None and values.method is Method.repeats and values.samples is not None and failure is None:
         repeat_range = as_float(found.interval()[1] - found.mean)
-        repeated = of if pairs.samples.sides[0].n > pairs.samples.sides[1].n else against
-    lowered = [each for check, each in (found.checks if found else ()) if check.above and not check.below]
-    notes = pairs.notes if pairs.sparse is None else (f"not tested: {pairs.sparse}", *pairs.notes)
+        repeated = names[values.samples.sides[0].n <= values.samples.sides[1].n]
+    lowered = [each.estimate for each in (found.checks if found else ()) if each.above and not each.below]
+    notes = values.notes if failure is None else (f"not tested: {failure}", *values.notes)
     without = None
-    if pairs.without is not None:
-        without = paired_difference(of, against, endpoint, budget, pairs.without, looks, scale)
+    if values.without is not None:
+        without = paired_difference(of, against, endpoint, budget, values.without, looks, scale)
     return PairedDifference(
-        *(of, against, endpoint.words + budget.at_equal, endpoint.unit),
+        *(*names, endpoint.words + budget.at_equal, endpoint.unit),
         *(nan if found is None else as_float(found.mean), low, high, p),
-        n=pairs.n,
-        units=pd.DataFrame({"base": list(pairs.bases), "seed": list(pairs.seeds), "difference": pairs.values}),
-        left_out=(*pairs.lost, *accounts.thin(pairs.accounts)),
+        n=values.n,
+        units=pd.DataFrame({"base": list(values.bases), "seed": list(values.seeds), "difference": values.values}),
+        left_out=(*values.lost, *accounts.thin(values.accounts)),
         budget=budget,
-        notes=notes or (() if pairs.missing is None else (f"not compared: {pairs.missing}",)),
-        untested=pairs.missing or pairs.sparse,
+        notes=notes or (() if values.missing is None else (f"not compared: {values.missing}",)),
+        untested=values.missing or (str(failure) if failure else None),
         doubt=doubt,
         worst=as_float(lowered[0].mean) if lowered and more_is_better(endpoint) else nan,
-        accounts=pairs.accounts,
+        accounts=values.accounts,
         found=found,
         scale=scale,
-        method=pairs.method,
-        counts=pairs.counts,
+        method=values.method,
+        counts=values.counts,
         repeat_range=repeat_range,
         repeated=repeated,
         without_collapsed=without,
+        conditions=values.conditions,
+        direction=direction(endpoint),
+        ratio=ratio,
+        by_run=values.by_run,
+        sides=(tuple(of), tuple(against)),
+        unchecked=unchecked,
     )
+
+
+def side_name(variants: Sequence[str]) -> str:
+    """``grpo``, or ``raft and raftpp`` for their mean."""
+    return " and ".join(variants)

@@ -8,8 +8,9 @@ from functools import cached_property
 
 from minrl.analysis.compare.beside import everyone
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.conditions import Condition, State, unchecked
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.methods import collapse_lines, method_lines, not_excluded
+from minrl.analysis.compare.methods import collapse_lines, method_lines
 from minrl.analysis.compare.record import Record, of_requirements
 from minrl.analysis.compare.require import Judged, lines, overall
 from minrl.analysis.runs import Runs
@@ -27,7 +28,7 @@ class Gate:
 
     @property
     def exit_code(self) -> int:
-        """0: shown. 3: the opposite is shown, or runs have failed or are missing. 4: undecided."""
+        """0: shown. 3: the opposite is shown, a condition fails, or runs have failed or collapsed. 4: undecided."""
         return int(overall(self._judged))
 
     @property
@@ -37,7 +38,7 @@ class Gate:
 
     @property
     def verdict(self) -> str:
-        """One of shown, undecided, opposite, alarm and incomplete."""
+        """One of shown, undecided, opposite, alarm, incomplete, collapsed and not_comparable."""
         return str(self.record["verdict"])
 
     @property
@@ -54,10 +55,23 @@ class Gate:
         return self.passed
 
     def __repr__(self) -> str:
+        return self.text()
+
+    def text(self, details: bool = False) -> str:
+        """The answers, then what is special about the runs, and what cannot be checked. details: also the methods."""
         compared = [each.difference for each in self._judged if not each.flaws]
         notes = [line for each in compared for line in (*each.notes, *collapse_lines([each]))]
-        after = dict.fromkeys(filter(None, [*notes, not_excluded(compared), *method_lines(compared)]))
-        return "\n".join([*(line for each in self._judged for line in lines(each)), *after])
+        said = [line for each in self._judged for line in lines(each)]
+        notes = [line for line in notes if not any(line.partition(": ")[2] in each for each in said)]
+        unknown = [each for found in compared for each in found.conditions if each.state is State.unknown]
+        names = unchecked(dict.fromkeys(unknown)) if details else ", ".join(dict.fromkeys(map(_short, unknown)))
+        after = [*notes, names and f"Cannot be checked in these files: {names}.", *method_lines(compared * details)]
+        return "\n".join([*said, *dict.fromkeys(filter(None, after))])
+
+
+def _short(condition: Condition) -> str:
+    """With the reason only if it says more than that the files lack something."""
+    return condition.name if condition.reason.startswith("the files ") else unchecked([condition])
 
 
 def only_other(sources: Sequence[Runs], against: str | None, purpose: str = "--require tests") -> str:

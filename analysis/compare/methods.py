@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from minrl.analysis.compare.accounts import NO_PARTNER, collapse_count, listed
+from minrl.analysis.compare.conditions import unchecked
 from minrl.analysis.compare.difference import PairedDifference, size
 from minrl.analysis.compare.estimator import Method
-from minrl.analysis.measures.conditions import Condition
-from minrl.analysis.statistics.falls import highest_rate
 from minrl.analysis.statistics.means import LEAST
 from minrl.core.values import few
 
@@ -26,6 +25,12 @@ def method_lines(found: Iterable[PairedDifference], names: Mapping[str, str] | N
         whose = f" for {_members(members, compared, names or {})}" if len(groups) > 1 else ""
         lines.append(f"Method{whose}: {_method(method, members, names or {})}")
     return lines
+
+
+def condition_lines(found: Iterable[PairedDifference]) -> list[str]:
+    """One line on the conditions that cannot be checked, if there are any. Those that fail are in the notes."""
+    unknown = unchecked(dict.fromkeys(condition for each in found for condition in each.conditions))
+    return [f"Cannot be checked: {unknown}."] if unknown else []
 
 
 def _members(members: Sequence[PairedDifference], every: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
@@ -84,20 +89,3 @@ def collapsed_variants(found: Sequence[PairedDifference], names: Mapping[str, st
     counts = {name: count.removesuffix("collapsed").strip() for name, count in counts.items() if count}
     named = [names[name] + (f" ({count} runs)" if count else "") for name, count in counts.items()]
     return f"{listed(named) if len(named) <= 3 else f'runs of {len(named)} variants'} collapsed" if named else ""
-
-
-def not_excluded(found: Sequence[PairedDifference]) -> str | None:
-    """The rate of collapses that the fewest runs without one still allow. None for single runs."""
-    clean = [each for each in found if each.counts[0] > 1 and _is_clean(each)]
-    counts = [each.counts[0] for each in [it for it in clean if it.is_tested] or clean]
-    if not counts:
-        return None
-    is_clean = not any(run.collapse for each in found for run in each.accounts)
-    rate = f"{min(counts)} runs without a collapse still allow a rate of {highest_rate(0, min(counts)):.0%}."
-    return f"No run collapsed, but {rate}" if is_clean else rate
-
-
-def _is_clean(found: PairedDifference) -> bool:
-    """Whether all runs of `of` are complete, and are known not to have collapsed."""
-    own = [run for run in found.accounts if run.variant == found.of and run.run_id and not run.is_untrained]
-    return found.is_checked and bool(own) and all(it.condition is Condition.complete and not it.collapse for it in own)

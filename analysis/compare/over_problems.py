@@ -7,9 +7,10 @@ from dataclasses import dataclass
 
 import pandas as pd
 
-from minrl.analysis.compare.subtraction import Subtraction
-from minrl.analysis.measures.endpoints import WINDOW_SHARE, Endpoint, late
+from minrl.analysis.measures.endpoints import Endpoint, late
+from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.problems import ProblemResults
+from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.problems import reproduces
 from minrl.analysis.statistics.means import LEAST, Estimate, as_float, estimate
@@ -29,15 +30,20 @@ class OverProblems:
 class ByProblem:
     """Reads the results for each problem only when two single runs are compared."""
 
-    def __init__(self, sources: Sequence[Runs], subtraction: Subtraction) -> None:
-        self._results, self._subtraction = ProblemResults(sources), subtraction
+    def __init__(self, sources: Sequence[Runs], histories: Histories) -> None:
+        self._results, self._histories = ProblemResults(sources), histories
 
     def interval(self, of: str, against: str, endpoint: Endpoint) -> OverProblems | str | None:
         """The interval for two run_ids, or why their problems give none. None without results that differ."""
         parts: list[Estimate] = []
         keys = endpoint.parts or (endpoint.key,)
         for key in keys if endpoint.measure is late else ():
-            first, second = (self._of_run(run, Endpoint("", endpoint.unit, key, late)) for run in (of, against))
+            measured = at_shared_steps(
+                self._histories.among([of, against]), Endpoint("", endpoint.unit, key, late), [[of, against]]
+            )
+            first, second = (
+                self._of_run(run, key, measured[run]) if run in measured else None for run in (of, against)
+            )
             if first is None or second is None:
                 return None
             if len(first) != len(second) or not first.index.isin(second.index).all():
@@ -52,17 +58,13 @@ class ByProblem:
         low, high = map(as_float, found.interval())
         return OverProblems(low, high, found.n, by_position)
 
-    def _of_run(self, run: str, endpoint: Endpoint) -> pd.Series[float] | None:
+    def _of_run(self, run: str, key: str, measured: Measurement) -> pd.Series[float] | None:
         """The results whose mean is the run's compared value: those of its late steps, or of its final result."""
-        by_step = self._results.of(run, endpoint.key)
+        by_step = self._results.of(run, key)
         if not by_step:
             return None
-        value, horizon = (
-            self._subtraction.values(endpoint)[run],
-            self._subtraction.histories.horizon_of(endpoint.key)[run],
-        )
-        for steps in ([step for step in by_step if (1 - WINDOW_SHARE) * horizon < step <= horizon], [max(by_step)]):
+        for steps in ([step for step in by_step if step in measured.steps], [max(by_step)]):
             table = pd.DataFrame({step: by_step[step] for step in steps})
-            if steps and table.notna().all(axis=None) and reproduces(float(table.to_numpy().mean()), value):
+            if steps and table.notna().all(axis=None) and reproduces(float(table.to_numpy().mean()), measured.value):
                 return table.mean(axis=1)
         return None

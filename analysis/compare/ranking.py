@@ -8,7 +8,7 @@ from math import inf, isnan
 from typing import Any
 
 from minrl.analysis.compare.accounts import is_single, listed
-from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.comparisons import Comparisons, Side, variants_of
 from minrl.analysis.compare.difference import PLUS_MINUS as PLUS_MINUS
 from minrl.analysis.compare.difference import PairedDifference, written
 from minrl.analysis.compare.difference import size as size
@@ -38,31 +38,44 @@ class Ranked:
     def is_clear(self) -> bool:
         return self.p < ALPHA
 
+    @property
+    def verdict(self) -> str:
+        """better or worse; higher or lower if it is not known which is better; "" unless the difference is clear."""
+        found = self.difference
+        words = ("better", "worse")[:: found.direction] if found.direction else ("higher", "lower")
+        return words[found.effect < 0] if self.is_clear else ""
 
-def ranking(comparisons: Comparisons, against: str, endpoint: str, at: Mapping[str, Any] | None = None) -> list[Ranked]:
-    """All other variants, largest difference first. Failed runs count as 0 for this order.
 
-    Variants without a pair of runs come last, with n = 0. at: only runs at these values of the axes.
+def ranking(
+    comparisons: Comparisons, against: Side, endpoint: str, at: Mapping[str, Any] | None = None, of: Side | None = None
+) -> list[Ranked]:
+    """All other variants, largest gain first. Failed runs count as 0 for this order.
+
+    Variants that cannot be compared come last. at: only runs at these values of the axes. of: only this side.
 
     Raises `ConfigError` if two variants are not comparable.
     """
-    return rankings(comparisons, against, [endpoint], at)[endpoint]
+    return rankings(comparisons, against, [endpoint], at, of)[endpoint]
 
 
 def rankings(
-    comparisons: Comparisons, against: str, endpoints: Sequence[str], at: Mapping[str, Any] | None = None
+    comparisons: Comparisons,
+    against: Side,
+    endpoints: Sequence[str],
+    at: Mapping[str, Any] | None = None,
+    of: Side | None = None,
 ) -> dict[str, list[Ranked]]:
     """The `ranking` at each endpoint, corrected for all variants and endpoints together."""
-    others = [of for of in comparisons.variants if of != against]
-    found = iter(corrected([comparisons.attempt(of, against, name, at) for name in endpoints for of in others]))
+    others = [of] if of else [name for name in comparisons.variants if name not in variants_of(against)]
+    found = iter(corrected([comparisons.attempt(it, against, name, at) for name in endpoints for it in others]))
     return {
         name: sorted((next(found) for _ in others), key=lambda each: -_place(each.difference)) for name in endpoints
     }
 
 
-def main_rankings(comparisons: Comparisons, against: str) -> dict[str, list[Ranked]]:
+def main_rankings(comparisons: Comparisons, against: Side, of: Side | None = None) -> dict[str, list[Ranked]]:
     """The `rankings` at the endpoints of the main result (`leading`)."""
-    return rankings(comparisons, against, [*dict.fromkeys(map(comparisons.endpoint, leading(comparisons.runs)))])
+    return rankings(comparisons, against, [*dict.fromkeys(map(comparisons.endpoint, leading(comparisons.runs)))], of=of)
 
 
 def corrected(found: Sequence[PairedDifference]) -> list[Ranked]:
@@ -77,7 +90,9 @@ def corrected(found: Sequence[PairedDifference]) -> list[Ranked]:
 
 
 def _place(found: PairedDifference) -> float:
-    return -inf if not found.n else found.effect if isnan(found.worst) else found.worst
+    if not found.n or found.failure:
+        return -inf
+    return (found.direction or 1) * found.effect if isnan(found.worst) else found.worst
 
 
 def told(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool = False) -> str:
@@ -159,8 +174,9 @@ def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: b
         differences = f"difference{'s' * (len(of) > 1)} of {_named(of, names, intervals)}"
         found.append(f"the {differences} depend{'s' * (len(of) == 1)} on {doubt}")
     untested = [each.difference for each in ranked if each.difference.untested is not None]
-    if sparse := [names[each.of] for each in untested if each.n]:
-        found.append(f"evaluations are too far apart to test {listed(sparse)}")
+    for mark in dict.fromkeys(each.failure.mark for each in untested if each.failure):
+        failed = [names[each.of] for each in untested if each.failure and each.failure.mark == mark]
+        found.append(f"there is no test of {listed(failed)} ({mark})")
     if alone := [names[each.of] for each in untested if not each.n]:
         found.append(f"{listed(alone)} cannot be compared with {against}")
     return found

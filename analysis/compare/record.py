@@ -12,11 +12,12 @@ from typing import Any
 from minrl.analysis.compare import require
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.compare.advice import NextStep, most_useful, next_step
-from minrl.analysis.compare.beside import beside
+from minrl.analysis.compare.beside import Column
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import Ranked
 from minrl.analysis.compare.require import Answer, Judged, overall
+from minrl.analysis.measures.collapses import Collapses, Fall
 from minrl.analysis.runs import without_seed
 from minrl.analysis.statistics.falls import highest_rate
 
@@ -24,16 +25,17 @@ FORMAT, VERSION = "minrl-compare", 1
 Record = dict[str, Any]
 
 
-def of_table(comparisons: Comparisons, against: str, metrics: Sequence[str] | None, warnings: Sequence[str]) -> Record:
-    """Every variant minus the baseline, as in `beside`. The first of the comparisons are those of the main result."""
-    columns = beside(comparisons, against, metrics)
+def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequence[str]) -> Record:
+    """Every variant minus the baseline, from `beside`. The first of the comparisons are those of the main result."""
+    against = columns[0].ranked[0].difference.against
     main = [each for column in columns if column.is_headline for each in column.ranked] or columns[0].ranked
     found = []
     for column in columns:
         for each in column.ranked:
-            step = next_step(each, comparisons.seconds(each.difference.of, against))
-            told = {"verdict": _verdict(each), "metric": column.endpoint, "is_main": column.is_headline}
+            step = next_step(each, comparisons.seconds(*each.difference.sides[0], *each.difference.sides[1]))
+            told = {"verdict": _verdict(each), "metric": each.difference.metric, "is_main": column.is_headline}
             corrected = {"p_corrected": each.p if each.difference.is_tested else None}
+            corrected["is_better"] = {"better": True, "worse": False}.get(each.verdict)
             found.append(told | _difference(comparisons, each.difference) | corrected | {"next_step": _step(step)})
     verdict = _verdict(main[0]) if len(main) == 1 else None
     return _document(verdict, 0, comparisons, against, found, most_useful(comparisons, main), warnings)
@@ -76,13 +78,15 @@ def _verdict(ranked: Ranked) -> str:
 def _answer(found: Judged) -> str:
     if found.answer is not Answer.opposite:
         return found.answer.name
-    return "incomplete" if found.flaws else "opposite" if found.difference.is_tested else "alarm"
+    if found.flaws or found.collapses:
+        return "incomplete" if found.flaws else "collapsed"
+    return "not_comparable" if found.difference.failure else "opposite" if found.difference.is_tested else "alarm"
 
 
 def _requirement(comparisons: Comparisons, found: Judged) -> Record:
     asked = found.requirement
     return {
-        **{"verdict": _answer(found), "metric": comparisons.endpoint(asked.metric), "requirement": str(asked)},
+        **{"verdict": _answer(found), "metric": found.difference.metric, "requirement": str(asked)},
         **_difference(comparisons, found.difference),
         **{"alarm_at": found.alarm, "incomplete": list(found.flaws)},
         "unchanged_passes": found.fit.passing if found.fit and found.difference.is_tested else None,
@@ -92,8 +96,10 @@ def _requirement(comparisons: Comparisons, found: Judged) -> Record:
 
 def _difference(comparisons: Comparisons, found: PairedDifference) -> Record:
     problems, without, made_up = found.over_problems, found.without_collapsed, without_seed(comparisons.runs)
-    runs = [_run(comparisons, each, each.run_id in made_up) for each in found.accounts]
-    own = [each for each in found.accounts if each.variant == found.of and each.run_id]
+    ids = [each.run_id for each in found.accounts if each.run_id]
+    falls = Collapses(comparisons.histories.among(ids)).falls if ids else {}
+    runs = [_run(each, falls.get(str(each.run_id)), each.run_id in made_up) for each in found.accounts]
+    own = [each for each in found.accounts if each.variant in found.sides[0] and each.run_id]
     collapsed = sum(each.collapse is not None for each in own)
     return {
         **{"of": found.of, "against": found.against, "endpoint": found.endpoint, "unit": found.unit},
@@ -109,6 +115,10 @@ def _difference(comparisons: Comparisons, found: PairedDifference) -> Record:
         "left_out": [run for run in runs if not run["used"]],
         "runs": [run for run in runs if run["used"]],
         "notes": list(found.notes),
+        "conditions": [{"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in found.conditions],
+        "direction": {1: "higher is better", -1: "lower is better"}.get(found.direction),
+        "ratio": found.ratio
+        and {"value": found.ratio.value, "interval": [*found.ratio[1:]] if found.is_tested else None},
     }
 
 
@@ -116,8 +126,7 @@ def _estimate(found: PairedDifference) -> Record:
     return {"difference": _number(found.effect), "interval": [found.low, found.high] if found.is_tested else None}
 
 
-def _run(comparisons: Comparisons, run: Account, is_made_up: bool) -> Record:
-    fall = comparisons.collapses.falls.get(str(run.run_id))
+def _run(run: Account, fall: Fall | None, is_made_up: bool) -> Record:
     return {
         **{"variant": run.variant, "point": run.point, "seed": None if is_made_up else run.seed, "base": run.base},
         **{"condition": str(run.condition), "used": run.used, "reason": str(run.unused) or None},

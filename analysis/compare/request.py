@@ -7,10 +7,27 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
+from minrl.analysis.measures.budget import is_measurable
 from minrl.analysis.measures.endpoints import Endpoint, endpoint_of
 from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.measures.histories import AfterStop
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
 from minrl.analysis.measures.x_axis import XAxis
+
+
+@dataclass(frozen=True)
+class Options:
+    """What the user has chosen for all comparisons.
+
+    unpaired: compares all runs as two samples, also if they form pairs.
+    accept: tests also if a condition fails that the user may accept (`analysis.compare.conditions`).
+    trusts_names: an imported result that is named like an untrained model is exact, and pairs with every seed.
+    """
+
+    unpaired: bool = False
+    accept: bool = False
+    after_stop: AfterStop = "carry"
+    trusts_names: bool = True
 
 
 class Kind(StrEnum):
@@ -56,6 +73,18 @@ class Comparison:
             return PAIR_ENDPOINTS[self.endpoint]
         found = self.own or endpoint_of(self.endpoint)
         return replace(found, words=found.words + self.budget.at_equal)
+
+    @property
+    def of_one_run(self) -> Endpoint:
+        """The endpoint of single runs behind it. It has no description, so that equal ones are measured once."""
+        measured = self.measured
+        return replace(measured.of_one_run if isinstance(measured, PairEndpoint) else measured, words="")
+
+    @property
+    def has_value(self) -> bool:
+        """Whether the endpoint can be measured at this budget."""
+        measured = self.measured
+        return self.budget is XAxis.step or isinstance(measured, PairEndpoint) or is_measurable(measured)
 
     def at_budget(self, budget: XAxis) -> Comparison:
         """The same test at equal `budget`, unless it already has one. The final evaluation exists only at equal steps.

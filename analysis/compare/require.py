@@ -7,7 +7,8 @@ At most one of them can be wrong, so the chance of a wrong answer is 5% if the d
 With one or two runs on a side, the opposite is tested with the spread of the other side. This can raise an alarm. But
 the new runs may vary more than the baseline's, so they can never pass.
 
-No requirement holds while a run of the new variant has failed or is missing, whatever the other runs show.
+A requirement holds only on positive evidence: no condition of the comparison fails, all runs of the new variant are in
+the test, and none of them has failed or collapsed.
 """
 
 from __future__ import annotations
@@ -19,24 +20,28 @@ from enum import IntEnum
 
 import numpy as np
 
-from minrl.analysis.compare.accounts import NO_PARTNER, Account, described
+from minrl.analysis.compare.accounts import NO_PARTNER, Account, collapsed, described
 from minrl.analysis.compare.advice import Action, Chance, NextStep, as_text, chances, repeats_needed
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.conditions import ALL_RUNS, all_runs
 from minrl.analysis.compare.difference import PairedDifference, spread, written
-from minrl.analysis.compare.estimator import Doubt, Method, is_interim
-from minrl.analysis.measures.conditions import Condition
+from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, is_interim
+from minrl.analysis.compare.points import per_point
 from minrl.analysis.measures.ends import EVALUATED_AFTER
+from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.measures.statuses import Status
 from minrl.analysis.statistics.forecast import WORTH
 from minrl.analysis.statistics.means import ALPHA, LEAST, Array, Estimate, as_float
 from minrl.analysis.statistics.power import POWER, power_at, shift_needed
 from minrl.core.errors import ConfigError
 from minrl.core.values import plural
 
+_WIDE = 25  # points; such a margin was probably meant as 0.25 points
 _FORM = re.compile(r"\s*(?P<metric>.+?)\s*(?P<sign>>=|<=)\s*(?P<margin>[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?)\s*")
 
 
 class Answer(IntEnum):
-    """The result, as an exit code. Failed or missing runs count as `opposite`: some jobs let `undecided` pass."""
+    """The result, as an exit code. Runs that cannot be trusted count as `opposite`: some jobs let `undecided` pass."""
 
     shown = 0
     opposite = 3
@@ -79,7 +84,8 @@ class Judged:
 
     chances: that further seeds decide it. adds: whether they are added to the runs, because more looks are planned.
     Otherwise they form a new comparison.
-    flaws: the runs of the new variant that have failed or are missing.
+    flaws: the runs of the new variant that have failed or are missing. collapses: those that have collapsed.
+    cautions: about the margin.
     doubt: what keeps it undecided, although the interval would decide it.
     alarm: without a test, the difference beyond which the answer is `opposite`; None if the spread is not known.
     fit: how the margin suits the baseline. is_counted: whether the number of new runs is known in advance.
@@ -95,6 +101,8 @@ class Judged:
     alarm: float | None = None
     fit: Fit | None = None
     is_counted: bool = True
+    collapses: tuple[str, ...] = ()
+    cautions: tuple[str, ...] = ()
 
 
 def parse(text: str) -> Requirement:
@@ -113,27 +121,72 @@ def judge(
     runs: how many runs `of` must have. By default it must have all that its sweep has planned, or without a plan one
     for each run of the baseline.
 
-    Raises `ConfigError` if `of` has more runs than that, and if there is no pair of runs although none has failed.
+    Raises `ConfigError` if `of` has more runs than that, if there is no pair of runs although none has failed, and for
+    a margin that does not suit the metric's unit.
     """
-    found = []
+    comparisons, found = comparisons.with_options(trusts_names=False), []
     own = [each for each in comparisons.sources if of in set(each.runs["variant"])]
     is_counted = runs is not None or all("trials" in (each.plan or {}) for each in own)
     for each in asked:
         difference = comparisons.attempt(of, against, each.metric)
-        flaws = (*_count(difference, runs), *described(_flaws(comparisons, difference, each.metric, is_counted)))
+        absent = [(run, run.flaw) for run in _own(difference) if run.condition is Status.not_run and not is_counted]
+        if any(run.unused == NO_PARTNER for run in _own(difference)):  # pairs would leave out new runs
+            difference = comparisons.with_options(unpaired=True).attempt(of, against, each.metric)
+        flaws = (*_count(difference, runs), *described([*absent, *_flaws(comparisons, difference, each.metric)]))
         if not flaws or not (difference.n or _has_failed(difference)):
             comparisons.difference(of, against, each.metric)  # raises if nothing can be compared
-        if flaws:
-            found.append(Judged(each, difference, Answer.opposite, flaws=flaws))
-            continue
-        judged = _with_chances(decided(each, difference, len(asked)), len(asked), comparisons.seconds(of, against))
-        fit = fit_of(each, difference, comparisons.spread(against, each.metric))
-        found.append(replace(judged, fit=fit, is_counted=is_counted))
+        _check_margin(each, difference)
+        others = (it for it in difference.conditions if it.name != ALL_RUNS)
+        conditions = (*others, all_runs(is_counted, flaws))
+        judged = Judged(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
+        judged = replace(judged, collapses=collapsed(_own(difference)), is_counted=is_counted)
+        if not judged.collapses and judged.difference.failure is None:
+            judged = _with_chances(
+                decided(each, judged.difference, len(asked)), len(asked), comparisons.seconds(of, against)
+            )
+            fit = fit_of(each, difference, comparisons.spread(against, each.metric))
+            judged = replace(judged, fit=fit, is_counted=is_counted, cautions=tuple(_cautions(each, difference, asked)))
+        found.append(judged)
     return found
 
 
+def _own(found: PairedDifference) -> list[Account]:
+    return [each for each in found.accounts if each.variant == found.of]
+
+
+def _range(found: PairedDifference) -> float | None:
+    """1 for shares and 100 for percentages, whose differences cannot be larger. None if the values have no limit."""
+    if (point := per_point(found)) is not None:
+        return 100 * point
+    values = [value for value in found.by_run.values() if not np.isnan(value)]
+    is_score = found.direction > 0 or (found.direction < 0 and words_of(found.metric) & {"rate", "error", "wer"})
+    return 1.0 if is_score and values and min(values) >= 0 and max(values) <= 1 else None
+
+
+def _check_margin(asked: Requirement, found: PairedDifference) -> None:
+    if (size := _range(found)) is not None and abs(asked.margin) >= size and found.failure is None:
+        advice = (
+            f"write {asked.margin / 100:g} for {abs(asked.margin):g} points" if size == 1 else "choose a smaller one"
+        )
+        raise ConfigError(
+            f"--require '{asked}' tests nothing, because {asked.metric} is between 0 and {size:g} here: {advice}"
+        )
+
+
+def _cautions(asked: Requirement, found: PairedDifference, every: Sequence[Requirement]) -> Iterator[str]:
+    """Margins that are valid, but probably not meant."""
+    sides = {each.at_least for each in every if each.metric == asked.metric}
+    if found.direction and sides == {found.direction < 0}:
+        better, sign = ("lower", "<=") if found.direction < 0 else ("higher", ">=")
+        yield f"{better} is better for {asked.metric}, so any harm passes: did you mean {sign} {-asked.margin:g}?"
+    if (point := per_point(found)) == 1 and 0 < abs(asked.margin) < 0.1:
+        yield f"{asked.metric} is in percent, so the margin is {abs(asked.margin):g} points."
+    elif point is not None and abs(asked.margin) >= _WIDE * point:
+        yield f"the margin is {abs(asked.margin) / point:g} points."
+
+
 def _has_failed(found: PairedDifference) -> bool:
-    usual = (Condition.complete, Condition.not_run)
+    usual = (Status.complete, Status.not_run)
     return any(each.variant == found.of and each.condition not in usual for each in found.accounts)
 
 
@@ -144,18 +197,16 @@ def _count(found: PairedDifference, expected: int | None) -> list[str]:
     return [] if expected in (None, there) else [f"{found.of} has {plural(there, 'run')} instead of {expected}"]
 
 
-def _flaws(
-    comparisons: Comparisons, found: PairedDifference, metric: str, is_counted: bool
-) -> Iterator[tuple[Account, str]]:
+def _flaws(comparisons: Comparisons, found: PairedDifference, metric: str) -> Iterator[tuple[Account, str]]:
     """The runs of the new variant that are not as they should be, each with the reason."""
     length = max((each.length for each in found.accounts if each.variant == found.against), default=0)
     unevaluated = _without_final(comparisons, found, metric)
     for each in (each for each in found.accounts if each.variant == found.of):
-        if each.condition is Condition.not_run and is_counted:
+        if each.condition is Status.not_run:
             continue
-        if each.condition not in (Condition.complete, Condition.on_target):
-            yield each, each.condition
-        elif each.unused not in ("", NO_PARTNER):
+        if each.flaw not in ("", Status.on_target):
+            yield each, each.flaw
+        elif each.unused:
             yield each, each.unused
         elif each.gaps or each.thin:
             yield each, "lacks values"
@@ -170,7 +221,7 @@ def _without_final(comparisons: Comparisons, found: PairedDifference, metric: st
     if comparisons.endpoint(metric) != "score" or comparisons.endpoint(metric, found.against) not in EVALUATED_AFTER:
         return set()
     final = [each for each in comparisons.attempt(found.of, found.against, "final_score").accounts if each.run_id]
-    new = {each.run_id: each.condition is Condition.complete for each in final if each.variant == found.of}
+    new = {each.run_id: each.condition is Status.complete for each in final if each.variant == found.of}
     table = comparisons.runs.runs
     planned = table[table["variant"] == found.of].get("evaluation.final_k")
     is_due = any(new.values()) or (planned is not None and planned.notna().any())
@@ -187,7 +238,7 @@ def decided(asked: Requirement, difference: PairedDifference, several: int = 1) 
     """The answer for complete runs. several: the number of requirements."""
     found = difference.found
     assert found is not None
-    if difference.untested is not None or not (difference.is_tested or difference.method is Method.repeats):
+    if not (difference.is_tested or difference.method is Method.repeats):
         return Judged(asked, difference, Answer.undecided)
     judged, tests = Judged(asked, difference, Answer.undecided), _tests(asked, several)
     if not difference.is_tested:
@@ -198,7 +249,7 @@ def decided(asked: Requirement, difference: PairedDifference, several: int = 1) 
         if p_value(found) <= ALPHA:
             return replace(judged, answer=answer)
         if p_value(found.unchecked) <= ALPHA:
-            return replace(judged, doubt=found.doubt(p_value))
+            return replace(judged, doubt=doubt_of(found, p_value))
     return judged
 
 
@@ -243,9 +294,13 @@ def lines(found: Judged) -> list[str]:
     asked = f"{found.requirement}{each.budget.at_equal}"
     if found.flaws:
         told = [f"{asked}: failed, because runs of {each.of} are not complete", *(f"  {it}" for it in found.flaws)]
-        if any(it.condition is Condition.not_run and it.variant == each.of for it in each.accounts):
+        if any(it.condition is Status.not_run and it.variant == each.of for it in each.accounts):
             told.append(f"  If {each.of} is meant to have fewer runs than {each.against}, give --expect-runs.")
         return told
+    if found.collapses:
+        return [f"{asked}: failed, because runs of {each.of} have collapsed", *(f"  {it}" for it in found.collapses)]
+    if each.failure is not None:
+        return [f"{asked}: failed, because {each.failure}."]
     size = f"{each.of} - {each.against} = {written(each, each.effect)}" + (f" {each.unit}" if each.unit else "")
     interval = (
         f"95% interval {written(each, each.low)} to {written(each, each.high)}" if each.is_tested else spread(each, 4)
@@ -272,7 +327,7 @@ def _answer(found: Judged) -> str:
 
 def warnings(found: Judged) -> list[str]:
     """Whether the margin is too small for the spread of the baseline, and whether a run may be missing."""
-    each, fit, told = found.difference, found.fit, []
+    each, fit, told = found.difference, found.fit, [*found.cautions]
     if fit is not None and fit.is_too_small:
         if each.is_tested:
             effect = f"an unchanged trainer passes only {fit.passing:.0%} of such jobs"
@@ -284,7 +339,7 @@ def warnings(found: Judged) -> list[str]:
         told.append(
             f"the margin is small for the spread of {each.against} (standard deviation {sd}): {effect}. {remedy}."
         )
-    if not found.is_counted and not found.flaws and each.method is not Method.paired:
+    if not found.is_counted and not found.flaws and each.counts[0] < each.counts[1]:
         runs = plural(each.counts[0], "run")
         told.append(f"{each.of} has {runs}. A run that crashed without a log is noticed only with --expect-runs.")
     return told
@@ -295,10 +350,12 @@ def next_step(found: Judged) -> NextStep | None:
     each = found.difference
     if found.flaws:
         return NextStep(Action.inspect, f"find out why runs of {each.of} are not complete.")
+    if found.collapses:
+        return NextStep(Action.inspect, f"find out why runs of {each.of} collapsed.")
+    if each.failure is not None:
+        return NextStep(Action.evaluate, f"{each.failure.remedy}.")
     if found.answer is not Answer.undecided:
         return None if each.is_tested else NextStep(Action.inspect, f"look at the runs of {each.of}, and repeat them.")
-    if each.untested is not None:
-        return NextStep(Action.evaluate, f"{each.untested}.")
     if found.doubt is not None:
         return NextStep(Action.inspect, f"the answer depends on {found.doubt}: {found.doubt.remedy}.")
     if not each.is_tested:

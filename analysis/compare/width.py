@@ -8,7 +8,7 @@ from statistics import median
 
 import numpy as np
 
-from minrl.analysis.compare.estimator import Differences
+from minrl.analysis.compare.values import Values
 from minrl.analysis.measures.evaluations import RECORDED, ByProblem, Drawn, Evaluations, by_problem
 from minrl.analysis.runs import Runs, is_custom, is_imported
 from minrl.analysis.runs.archive import ENDING
@@ -62,13 +62,13 @@ class Widths:
         self._sources = sources
         self._evaluations = {endpoint: Evaluations(sources, endpoint) for endpoint in RECORDED}
 
-    def read(self, endpoint: str, several: Iterable[Differences]) -> None:
+    def read(self, endpoint: str, several: Iterable[Values]) -> None:
         """Reads the evaluations behind these differences in one pass, which is much faster than one by one in `of`."""
         if endpoint in RECORDED:
-            runs = {run for pairs in several if pairs.cells for unit in pairs.cells.weights() for run in unit}
+            runs = {run for pairs in several for unit in pairs.weights for run in unit}
             self._evaluations[endpoint].read(runs)
 
-    def of(self, endpoint: str, pairs: Differences, about: About | None = None) -> Width | None:
+    def of(self, endpoint: str, pairs: Values, about: About | None = None) -> Width | None:
         """The sources of the width of this interval; None for other endpoints, or if the responses are not recorded."""
         found = self._units(endpoint, pairs)
         if found is None:
@@ -84,7 +84,7 @@ class Widths:
         )
         return None if parts is None else Width(parts, one.k * one.logged, len(one.problems))
 
-    def sampled(self, endpoint: str, pairs: Differences) -> Sampled | None:
+    def sampled(self, endpoint: str, pairs: Values) -> Sampled | None:
         """What sampled responses add to the variance of these differences; None as in `of`."""
         found = self._units(endpoint, pairs)
         if found is None:
@@ -93,11 +93,11 @@ class Widths:
         noise = float(np.mean([unit.noise for unit in units])) / one.repeats
         return Sampled(noise, one.k * one.logged * len(one.problems))
 
-    def _units(self, endpoint: str, pairs: Differences) -> tuple[list[ByProblem], Drawn] | None:
+    def _units(self, endpoint: str, pairs: Values) -> tuple[list[ByProblem], Drawn] | None:
         """The differences of each unit by problem, and the evaluations of one run."""
-        if endpoint not in RECORDED or pairs.cells is None or len(pairs.values) < 2:
+        if endpoint not in RECORDED or not pairs.weights or len(pairs.values) < 2:
             return None
-        weights = pairs.cells.weights()
+        weights = pairs.weights
         drawn = self._evaluations[endpoint].drawn({run for unit in weights for run in unit})
         if not drawn:
             return None

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from minrl.analysis.figures.style import looks
-from minrl.analysis.measures.conditions import marks
 from minrl.analysis.measures.curves import BAND, BAND_OVER_BASES
 from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.names import describe

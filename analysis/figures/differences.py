@@ -12,6 +12,13 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.curves import (
+    SINGLE,
+    mean_differences,
+    pairs_of_runs,
+    single_differences,
+    without_pairs,
+)
 from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import difference_from, names_of
@@ -21,17 +28,10 @@ from minrl.analysis.figures.panels import SMOOTHING, Panel, add_curves, compared
 from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import INK, Look, is_built_in, looks, variant_of
 from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks
-from minrl.analysis.measures.conditions import marks
-from minrl.analysis.measures.differences import (
-    SINGLE,
-    mean_differences,
-    pairs_of_runs,
-    single_differences,
-    without_pairs,
-)
 from minrl.analysis.measures.headlines import columns, headlines, is_shown_by
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.measures.statuses import marks
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.replicates import bases
@@ -99,6 +99,8 @@ def reference(runs: Runs, asked: str | None = None) -> str:
         runs.check([asked])
         return asked
     present = set(runs.runs["variant"])
+    if runs.baseline in present:
+        return str(runs.baseline)
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
     controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
     found = [*controls * is_imported(runs), *labels_of(runs, [USUAL]).values(), base_variant(runs), *planned]

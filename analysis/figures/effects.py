@@ -22,9 +22,9 @@ from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import ACCURACY, ENTROPY, Panel, held_out, kl_panel
 from minrl.analysis.figures.ranges import axis_range, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import INK, looks, place_of, spaced
-from minrl.analysis.measures.conditions import Condition, counted
 from minrl.analysis.measures.ends import STEADY
 from minrl.analysis.measures.outcomes import end_key, is_averaged
+from minrl.analysis.measures.statuses import Status, counted
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.settings import differing, no_switch, studied_settings, switches
 from minrl.analysis.runs.tuning import is_tuning
@@ -154,7 +154,7 @@ class _Row:
         """The effect, with the number of pairs and the runs that are not complete."""
         counts = [each.n for each in self.found.values()]
         runs = next(iter(self.found.values())).accounts
-        told = [_span(min(counts), max(counts)), counted(e.condition for e in runs if e.condition != Condition.not_run)]
+        told = [_span(min(counts), max(counts)), counted(e.condition for e in runs if e.condition != Status.not_run)]
         told.append(f"{fallen} collapsed" if (fallen := sum(each.collapse is not None for each in runs)) else "")
         place = f", {spaced(self.place)}" if self.place else ""
         return f"{self.effect.label}{place}  ({'; '.join(filter(None, told))})"

@@ -13,6 +13,7 @@ from math import inf, isfinite
 from typing import Literal
 
 from minrl.analysis.compare import accounts
+from minrl.analysis.compare.accounts import Account
 from minrl.analysis.compare.beside import run_notes_of
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, spread, written
@@ -20,10 +21,10 @@ from minrl.analysis.compare.ranking import Ranked, main_rankings, ranking, ranki
 from minrl.analysis.figures.findings import finding_of, variant_names
 from minrl.analysis.figures.style import looks, place_of, spaced
 from minrl.analysis.measures.benchmarks import MEAN
-from minrl.analysis.measures.conditions import FAILED, Condition, conditions, counted
 from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.headlines import columns, headlines
 from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.statuses import FAILED, Status, counted, statuses
 from minrl.analysis.runs import Runs, without_seed
 from minrl.analysis.runs.replicates import BASE_SEED, bases
 from minrl.analysis.runs.tuning import is_tuning
@@ -172,7 +173,7 @@ def _compared(comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked],
     first = ranked[0].difference
     known = [run for each in ranked for run in each.difference.accounts]
     unused = {str(run.run_id) for run in known} - {str(run.run_id) for run in known if run.used}
-    dots = _dots(comparisons, endpoint, unused)
+    dots = _dots(comparisons, endpoint, unused, first.against, known)
     scale = comparisons.scale(endpoint)
 
     def row(variant: str) -> Row:
@@ -189,13 +190,13 @@ def _by_point(comparisons: Comparisons, endpoint: str) -> list[Row]:
     """A row for each point, highest mean first."""
     runs, scale = comparisons.runs, comparisons.scale(endpoint)
     dots = [each for own in _dots(comparisons, endpoint, set()).values() for each in own]
-    condition = conditions(comparisons.histories, comparisons.measured(endpoint))["condition"]
+    condition = statuses(comparisons.histories, comparisons.measured(endpoint))
     rows = []
     for point, look in looks(runs.drawn).items():
         own = [dot for dot, of in dots if of == point]
         fallen = sum(dot.kind == "collapsed" for dot in own)
         marks = [
-            counted(condition[runs.runs["run_id"][runs.runs["point"] == point]]),
+            counted(condition[run] for run in runs.runs["run_id"][runs.runs["point"] == point]),
             f"{fallen} {accounts.COLLAPSED}" if fallen else "",
         ]
         rows.append(replace(_row(point, look.name, own, scale), mark=", ".join(filter(None, marks))))
@@ -220,22 +221,28 @@ def _with_difference(row: Row, ranked: Ranked) -> Row:
     return replace(row, interval=_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
 
 
-def _dots(comparisons: Comparisons, endpoint: str, unused: set[str]) -> dict[str, list[tuple[Dot, str]]]:
-    """The runs that have a value, each with its point, by variant."""
+def _dots(
+    comparisons: Comparisons, endpoint: str, unused: set[str], against: str | None = None, known: Sequence[Account] = ()
+) -> dict[str, list[tuple[Dot, str]]]:
+    """The runs that have a value, each with its point, by variant. known: their accounts in the comparisons."""
     runs, scale = comparisons.runs, comparisons.scale(endpoint)
-    condition = conditions(comparisons.histories, comparisons.measured(endpoint))["condition"].to_dict()
+    condition = statuses(comparisons.histories, comparisons.measured(endpoint))
+    condition |= {str(run.run_id): run.condition for run in known}
+    collapses = (
+        {str(run.run_id): run.collapse for run in known if run.collapse} if known else comparisons.collapses.found
+    )
     names, points = _run_names(runs), dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
     found: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
     for variant, own in found.items():
-        for run, value in comparisons.values(variant, endpoint).items():
+        for run, value in comparisons.values(variant, endpoint, against).items():
             if not isfinite(value):
                 continue
-            (seed, name), collapse = names[str(run)], comparisons.collapses.found.get(str(run))
+            (seed, name), collapse = names[str(run)], collapses.get(str(run))
             kind: Kind = "unused" if run in unused else "complete"
-            kind = "collapsed" if collapse else "failed" if condition[run] in FAILED else kind
+            kind = "collapsed" if collapse else "failed" if condition[str(run)] in FAILED else kind
             facts = [
                 _minus(number(value, scale, DIGITS)),
-                str(condition[run]) if condition[run] != Condition.complete else "",
+                str(condition[str(run)]) if condition[str(run)] != Status.complete else "",
                 f"{accounts.COLLAPSED} ({collapse.words})" if collapse else "",
                 "not used in the difference" if run in unused else "",
             ]

@@ -36,6 +36,7 @@ class LoggedRun:
     repeated: the number of steps that were logged more than once, for example after a resume.
     tags: further labels, such as W&B's group.
     unused: the reason for each column of its table that looks like a metric, but gives no values.
+    is_averaged: a held-out result has different values at one step, in rows that nothing tells apart.
     """
 
     name: str
@@ -46,6 +47,7 @@ class LoggedRun:
     repeated: int = 0
     tags: Mapping[str, str] = field(default_factory=dict)
     unused: Mapping[str, str] = field(default_factory=dict)
+    is_averaged: bool = False
 
     @property
     def has_curves(self) -> bool:

@@ -14,13 +14,13 @@ from minrl.analysis.imports import LoggedRun, Series
 from minrl.analysis.imports.cells import own_words, shared_words
 from minrl.analysis.imports.checks import named, warnings_of
 from minrl.analysis.imports.clashes import agree
-from minrl.analysis.imports.endings import with_divergence, with_states
+from minrl.analysis.imports.endings import reported_state, with_divergence, with_states
 from minrl.analysis.imports.joining import Joined, Runs
 from minrl.analysis.imports.metric_names import name_notes, our_names
 from minrl.analysis.imports.pieces import NO_STEP, Note
 from minrl.analysis.imports.scores import ByStep, behind, with_shared_ids, with_summaries
 from minrl.analysis.imports.study import Cell, Imported, as_study
-from minrl.analysis.imports.words import BENCHMARK, UNTRAINED, is_result, names_method, rank
+from minrl.analysis.imports.words import BENCHMARK, SETTING, UNTRAINED, is_result, names_method, rank
 from minrl.analysis.measures.headlines import Meaning
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -38,8 +38,13 @@ _MOST = 0.5  # a headline needs this share of the variants that the most widely 
 _POINTS = 5  # minimum number of points for this check
 
 
-def assemble(name: str, joined: Runs, until: int | None = None) -> tuple[Imported, list[str], list[Note]]:
-    """The study, warnings that it does not keep, and notes. Raises `ConfigError` if the runs do not form a study."""
+def assemble(
+    name: str, joined: Runs, until: int | None = None, axes: Collection[str] = ()
+) -> tuple[Imported, list[str], list[Note]]:
+    """The study, warnings that it does not keep, and notes. axes: those that the user has named.
+
+    Raises `ConfigError` if the runs do not form a study.
+    """
     runs = [*joined.runs.values()]
     if not any(each.run.metrics or each.finals for each in runs):
         where = f"{runs[0].run.source}: the run {runs[0].run.name!r} has" if len(runs) == 1 else "all runs have"
@@ -72,6 +77,12 @@ def assemble(name: str, joined: Runs, until: int | None = None) -> tuple[Importe
         "base": base,
         "benchmarks": benchmarks,
         "minor": _minor(cells, names, joined.side_notes),
+        "reported": {it.run_id: word for it in cells if it.state == "done" and (word := reported_state(it.run))},
+        "averaged": [cell.run_id for cell in cells if cell.run.is_averaged],
+        "guessed_axes": sorted(
+            {axis for cell in cells for axis in cell.axes if not SETTING.search(axis)}
+            - {form for axis in axes for form in (axis, f"{axis}_name")}
+        ),
     }
     plan = {key: value for key, value in plan.items() if value not in (True, None, {}, [])}
     study = as_study(name, cells, settings, names, {"warnings": [*lasting, *kept], **plan})

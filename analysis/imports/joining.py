@@ -226,7 +226,8 @@ def _with_settings(run: LoggedRun, other: LoggedRun) -> LoggedRun:
     """Adds the settings of another piece. One in which the pieces differ describes no run, and becomes empty."""
     both = {key: value if run.settings.get(key, value) == value else "" for key, value in other.settings.items()}
     repeated, unused = max(run.repeated, other.repeated), {**run.unused, **other.unused}
-    return replace(run, settings=run.settings | both, repeated=repeated, unused=unused)
+    is_averaged = run.is_averaged or other.is_averaged
+    return replace(run, settings=run.settings | both, repeated=repeated, unused=unused, is_averaged=is_averaged)
 
 
 def _add(found: Runs, own: Mapping[Key, Joined], family: Family) -> None:

@@ -61,7 +61,8 @@ def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
         benchmark = piece.benchmark or own.benchmark or path.benchmark
         label = "/".join(own.raw or path.raw)
         at_axes = {axis: values[at] for axis, values in axes.items()}
-        fallback = _ENDINGS.sub("", label or root.name) if part.named_by else label
+        is_only_seed = seeds[at] is not None and seeds[at] == path.seed and not own.raw
+        fallback = root.name if is_only_seed else _ENDINGS.sub("", label or root.name) if part.named_by else label
         split = piece.split or next((word for word in words_of(part.title) if word in HELD_OUT | TRAINING), "")
         split = split or (path.split if has_splits else "")
         found = Placed(piece, variants[at] or fallback, seeds[at], step, split, benchmark, prefixes[at], at_axes, label)

@@ -52,7 +52,7 @@ def read_study(
                 again,
                 lines=[*again.lines, f"  the file has several runs, one for each of its {other.removesuffix('s')}s"],
             )
-    study, warnings, notes = assemble(name, join(choice.used, options.newest), options.until)
+    study, warnings, notes = assemble(name, join(choice.used, options.newest), options.until, options.axes)
     if other == ATTEMPT:
         notes.append(Note("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT)))
     return Reading(study, account(study, found, choice, notes, [command, *given], options), warnings)

@@ -57,6 +57,10 @@ class Cell:
         """``grpo, seed 0``, for messages."""
         return f"{self.point}, seed {self.seed}"
 
+    @property
+    def run_id(self) -> str:
+        return self.label + MARK * self.is_reference
+
 
 @dataclass(frozen=True)
 class Imported:
@@ -74,7 +78,7 @@ class Imported:
 
     def points(self) -> Iterator[Points]:
         """The points of each run, in the order of the table."""
-        by_id = {_run_id(cell): cell for cell in self.cells}
+        by_id = {cell.run_id: cell for cell in self.cells}
         for run_id in self.table["run_id"]:
             yield _points(run_id, by_id[run_id].run, self.names)
 
@@ -98,18 +102,14 @@ def as_study(
 ) -> Imported:
     """Builds the study. The run table keeps `settings`. plan: what else every command must know."""
     table, axes = run_table([_stored(name, cell, settings) for cell in cells])
-    if numbered := sorted(_run_id(cell) for cell in cells if not cell.has_seed and not cell.is_reference):
+    if numbered := sorted(cell.run_id for cell in cells if not cell.has_seed and not cell.is_reference):
         plan = {**plan, WITHOUT_SEED: numbered}
     return Imported(name, cells, names, table, axes, {"imported": {"names": dict(names), **plan}})
 
 
-def _run_id(cell: Cell) -> str:
-    return cell.label + MARK * cell.is_reference
-
-
 def _problems(cells: Sequence[Cell], names: Mapping[str, str]) -> pa.Table | None:
     return table_of(
-        (_run_id(cell), names.get(key, key), step, scores)
+        (cell.run_id, names.get(key, key), step, scores)
         for cell in cells
         for key, by_step in cell.scores.items()
         for step, scores in sorted(by_step.items())
@@ -125,7 +125,7 @@ def _stored(name: str, cell: Cell, settings: Sequence[str]) -> StoredRun:
         keys.TAG_STATE: cell.state,
     }
     params = {key: cell.run.settings[key] for key in (*settings, BASE_SEED) if key in cell.run.settings}
-    return StoredRun(_run_id(cell), tags, params, cell.run.started_ms)
+    return StoredRun(cell.run_id, tags, params, cell.run.started_ms)
 
 
 def _points(run_id: str, run: LoggedRun, names: Mapping[str, str]) -> Points:

@@ -22,7 +22,7 @@ from minrl.analysis.imports.roles import ATTEMPT, COLUMNS, NOT_LOGGED, NUMBERED,
 from minrl.analysis.imports.scores import ByStep, Ids, Scores
 from minrl.analysis.imports.settings import LONGEST
 from minrl.analysis.imports.sheet import Sheet, shown
-from minrl.analysis.imports.words import is_result, names_measure
+from minrl.analysis.imports.words import HELD_OUT, is_accuracy, is_result, names_measure, words_of
 from minrl.analysis.runs.problems import position_ids, text_id
 from minrl.analysis.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
@@ -287,6 +287,8 @@ class _Splitter:
             {**self.sheet.settings, **fixed},
             metrics,
             unused=self.unused,
+            is_averaged=bool(repeated)
+            and any(_is_averaged(name, *each, self.sheet.is_log) for name, each in series.items()),
         )
         named = {role: fixed.get(getattr(roles, role) or "") for role in ("variant", "seed", "split", "benchmark")}
         if roles.split is not None and self.frame.numbers(roles.split) is not None:  # such as is_eval
@@ -337,6 +339,14 @@ class _Splitter:
         own = codes[rows]
         own = own[own >= 0]
         return texts[own[0]] if len(own) and (own == own[0]).all() and len(texts[own[0]]) <= LONGEST else None
+
+
+def _is_averaged(name: str, steps: Ints, values: Floats, is_log: bool) -> bool:
+    """Whether a held-out result has different values in a row for one step. A log has that once after a resume."""
+    steps, values = steps[~np.isnan(values)], values[~np.isnan(values)]
+    is_held_out = is_result(name) and (bool({*words_of(name)} & HELD_OUT) or (is_accuracy(name) and not is_log))
+    differ = bool(((np.diff(steps) == 0) & (np.diff(values) != 0)).any())
+    return is_held_out and differ and (not is_log or has_several_per_step(steps))
 
 
 def _starts_again(steps: Ints) -> bool:

@@ -22,22 +22,27 @@ from minrl.analysis.claims.measured import Measured, looks_of, measure
 from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
 from minrl.analysis.compare.estimator import Doubt, Method
-from minrl.analysis.compare.pairs import Differences, Pairing
+from minrl.analysis.compare.request import Options
+from minrl.analysis.compare.selection import Selection, check_settings, select
+from minrl.analysis.compare.values import Values, settled, values_of
 from minrl.analysis.judging.sensitivity import at_value, with_values
+from minrl.analysis.measures.budget import has_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.planning.advice import Advice
 from minrl.analysis.planning.needed import units_to_decide
 from minrl.analysis.planning.next_step import with_next_steps
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import check_comparable, studied
+from minrl.analysis.runs.names import kinds_of
 from minrl.analysis.runs.pool import pool
 from minrl.analysis.runs.slices import averaged_axes
 from minrl.analysis.runs.tuning import refuse_tuning, tuned_settings
+from minrl.analysis.runs.untrained import with_untrained
 from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
-Measuring = Callable[[Comparison, Differences], Measured]
+Measuring = Callable[[Comparison, Values], Measured]
 
 
 def verdicts_on(
@@ -100,22 +105,22 @@ def judge(
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
     measured = partial(measure, looks=looks_of(sources), about=about)
-    verdicts_of = partial(_judge, advice=Advice(sources, catalogue), measured=measured, families=families)
-    pairing = Pairing(pooled, catalogue, accept=accept, unpaired=unpaired)
-    verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(pairing, catalogue)]
+    runs, options = with_untrained(pooled, catalogue.roles.values()), Options(unpaired, accept)
+    verdicts_of = partial(_judge, runs, advice=Advice(sources, catalogue), measured=measured, families=families)
+    verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(options, catalogue)]
     for budget in budgets:
-        if catalogue.budget is XAxis.step and pairing.subtraction.has_logged(budget):
-            others = verdicts_of(pairing, catalogue.at_budget(budget), plans=False)
+        if catalogue.budget is XAxis.step and has_logged(runs, budget):
+            others = verdicts_of(options, catalogue.at_budget(budget), plans=False)
             verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
     for axis, values in averaged_axes(pooled).items() if by_value else ():
-        found = [(value, verdicts_of(pairing, at_value(catalogue, axis, value), plans=False)) for value in values]
+        found = [(value, verdicts_of(options, at_value(catalogue, axis, value), plans=False)) for value in values]
         verdicts = [
             with_values(each, axis, [(value, others[row]) for value, others in found])
             for row, each in enumerate(verdicts)
         ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
         return verdicts
-    harsh = verdicts_of(Pairing(pooled, catalogue, after_stop="zero", accept=accept, unpaired=unpaired), catalogue)
+    harsh = verdicts_of(replace(options, after_stop="zero"), catalogue)
     return [
         replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
         for verdict, other in zip(verdicts, harsh, strict=True)
@@ -123,7 +128,8 @@ def judge(
 
 
 def _judge(
-    pairing: Pairing,
+    runs: Runs,
+    options: Options,
     catalogue: Catalogue,
     advice: Advice,
     measured: Measuring,
@@ -132,8 +138,9 @@ def _judge(
 ) -> list[ClaimVerdict]:
     """families: the number of claims in each question. plans: whether to calculate the units that claims need."""
     found: dict[int, ClaimVerdict] = {}
+    finding = partial(_finding, runs, options, catalogue, measured)
     for question, claims in catalogue.by_question.items():
-        findings = {claim.id: [_finding(test, claim, pairing, measured) for test in claim.tests] for claim in claims}
+        findings = {claim.id: [finding(claim, test) for test in claim.tests] for claim in claims}
         tested = [claim for claim in claims if all(each.measured for each in findings[claim.id])]
         estimates = [
             [(each.comparison, each.measured.found) for each in findings[claim.id] if each.measured] for claim in tested
@@ -141,8 +148,8 @@ def _judge(
         decision = decide(estimates, family=families[question]) if tested else None
         for claim in claims:
             judged = (decision, tested.index(claim)) if decision and claim in tested else None
-            beside = tuple(_finding(test, claim, pairing, measured) for test in claim.beside)
-            verdict = _verdict(claim, findings[claim.id], beside, pairing, judged, advice, families[question])
+            beside = tuple(finding(claim, test) for test in claim.beside)
+            verdict = _verdict(claim, findings[claim.id], beside, runs, catalogue, judged, advice, families[question])
             if plans and verdict.status is ClaimStatus.undecided and verdict.doubt is None:
                 verdict = replace(verdict, needed=units_to_decide(verdict.findings, verdict.level))
             found[claim.id] = verdict
@@ -153,7 +160,8 @@ def _verdict(
     claim: Claim,
     findings: Sequence[Finding],
     beside: tuple[Finding, ...],
-    pairing: Pairing,
+    runs: Runs,
+    catalogue: Catalogue,
     judged: tuple[Decision, int] | None,
     advice: Advice,
     family: int,
@@ -167,6 +175,9 @@ def _verdict(
         level = as_float(decision.level[row])
         doubt = _doubt(findings, status, family)
         p_opposite = _opposite(findings, level)
+    ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), ["variant", "state", "sweep"]]
+    states = {role: ended["state"][ended["variant"] == catalogue.roles[role]].tolist() for role in claim.roles}
+    known = {*runs.variants, *(trial["variant"] for trial in runs.missing)}
     verdict = ClaimVerdict(
         claim=claim,
         status=status,
@@ -174,10 +185,10 @@ def _verdict(
         beside=beside,
         p=p,
         needed=None,
-        diverged=pairing.ended(claim.roles, "diverged"),
-        stopped=pairing.ended(claim.roles, "stopped"),
-        sweeps=pairing.sweeps,
-        kinds=pairing.kinds(claim.roles),
+        diverged={role: (own.count("diverged"), len(own)) for role, own in states.items()},
+        stopped={role: (own.count("stopped"), len(own)) for role, own in states.items()},
+        sweeps=tuple(dict.fromkeys(ended["sweep"].astype(str))),
+        kinds=tuple(kinds_of(runs, {catalogue.roles[role] for role in claim.roles} & known)),
         to_run=advice.runs_for(claim, pairs),
         more_seeds=None,
         p_opposite=p_opposite,
@@ -192,7 +203,7 @@ def _verdict(
 
 def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Doubt | None:
     """What takes away the verdict that the intervals alone would give; None if they give the same."""
-    doubts = [check.doubt for each in findings for check in each.pairs.checks]
+    doubts = [Doubt(check.doubt) for each in findings if each.measured for check in each.measured.found.checks]
     if not doubts:
         return None
     tests = [(each.comparison, each.measured.found.unchecked) for each in findings if each.measured]
@@ -201,11 +212,22 @@ def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Dou
     return Doubt.failed_runs if Doubt.failed_runs in doubts else doubts[0]
 
 
-def _finding(test: Comparison, claim: Claim, pairing: Pairing, measured: Measuring) -> Finding:
-    test = pairing.settled(test, claim.may_differ or ())
-    pairs = pairing.differences(test, claim.may_differ or ())
+def selection_of(runs: Runs, catalogue: Catalogue, claim: Claim, test: Comparison, accept: bool = False) -> Selection:
+    """The runs of a claim's test. Without `accept`, raises `ConfigError` if they differ in more than it allows."""
+    of, against = ([catalogue.roles[role] for role in side] for side in (test.of, test.against))
+    selection = select(runs, of, against, test.at, catalogue.reference)
+    check_settings(runs, selection, claim.may_differ or (), accept)
+    return selection
+
+
+def _finding(
+    runs: Runs, options: Options, catalogue: Catalogue, measured: Measuring, claim: Claim, test: Comparison
+) -> Finding:
+    selection = selection_of(runs, catalogue, claim, test, options.accept)
+    test = settled(runs, selection, test, options)
+    pairs = values_of(runs, selection, test, options)
     lacks_bases = pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST
-    if missing := pairs.sparse or ("the runs form no pairs, and have too few base models" if lacks_bases else None):
+    if missing := str(pairs.failure or "the runs form no pairs, and have too few base models" * lacks_bases):
         pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
     if not pairs.n:
         return Finding(test, pairs, ClaimStatus.not_tested)

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 import numpy as np
+import pandas as pd
 
 from minrl.analysis.measures.curves import by_cost
 from minrl.analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, Endpoint, area, early, endpoint_of, late
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.spent import spending
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs.untrained import MARK
+from minrl.analysis.runs import MARK, Runs
 from minrl.analysis.statistics.estimators import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.analysis.statistics.spline import Spline
@@ -47,7 +50,12 @@ class Budget:
 
     def __init__(self, histories: Histories, x: XAxis) -> None:
         """x: any but the step. Raises `ConfigError` if no run has logged it."""
-        self._histories = histories
+        # Not `histories` itself: the runs cache this object, and a cycle would keep old readings in memory.
+        self._read, self._after_stop = (
+            partial(_curve_of, weakref.ref(histories.runs), histories.run_ids),
+            histories.after_stop,
+        )
+        self._ended_early = {*histories.ended_early.index[histories.ended_early.to_numpy(dtype=bool)]}
         self._spent = spending(histories.runs, x).reindex(columns=histories.last.index)
         if self._spent.empty:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
@@ -55,14 +63,6 @@ class Budget:
         self._splines: dict[tuple[str, str], Spline] = {}
         self._amounts: dict[tuple[object, ...], float] = {}
         self._stopped = {*histories.stopped.index[histories.stopped.to_numpy(dtype=bool)]}
-
-    def difference(self, endpoint: Endpoint, of: Units, against: Units) -> Array:
-        """The endpoint's mean over the runs `of` minus that over `against` [units]; NaN if a run has not logged it."""
-        found = np.full(len(of), np.nan)
-        for unit, (first, second) in enumerate(zip(of, against, strict=True)):
-            if (span := self._span(endpoint, [*first, *second], None)) is not None:
-                found[unit] = _gap([self._curve(endpoint, run) for run in (*first, *second)], len(first), *span)
-        return found
 
     def levels(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:
         """The endpoint of each run that has it, at the largest amount that all of these have spent."""
@@ -72,7 +72,7 @@ class Budget:
         return {} if span is None else {run: _measure(curves[run], *span) for run in measured}
 
     def artefact(self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None) -> float:
-        """The mean `difference` that straight lines alone would cause, if all runs of a unit had the same curve.
+        """The mean difference that straight lines alone would cause, if all runs of a unit had the same curve.
 
         This curve is a cubic spline through the values of the run that has spent most. Each run gets its values where
         it was evaluated. window: by default the endpoint's.
@@ -126,9 +126,9 @@ class Budget:
 
     def _curve(self, endpoint: Endpoint, run: str) -> Curve:
         if endpoint.key not in self._curves:
-            self._curves[endpoint.key] = by_cost(self._histories.curve(endpoint.key, whole=True).T, self._spent)
+            self._curves[endpoint.key] = by_cost(self._read(endpoint.key).T, self._spent)
         cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
-        if len(cost) and endpoint.is_share and self._histories.after_stop == "zero" and self._ended_early(run):
+        if len(cost) and endpoint.is_share and self._after_stop == "zero" and run in self._ended_early:
             return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
         return cost, values
 
@@ -138,9 +138,6 @@ class Budget:
             self._splines[endpoint.key, run] = Spline(*self._curve(endpoint, run))
         return self._splines[endpoint.key, run]
 
-    def _ended_early(self, run: str) -> bool:
-        return not run.endswith(MARK) and bool(self._histories.ended_early[run])
-
     def _limit(self, endpoint: Endpoint, run: str, cost: Array) -> float:
         """The largest amount at which the run has a value."""
         if run.endswith(MARK):
@@ -148,6 +145,25 @@ class Budget:
         if run in self._stopped:
             return float("inf") if endpoint.is_share else float("nan")
         return float(cost[-1])
+
+
+def _curve_of(runs: Callable[[], Runs | None], run_ids: Sequence[str], key: str) -> pd.DataFrame:
+    alive = runs()
+    assert alive is not None
+    return Histories(alive).among(run_ids).curve(key, whole=True)
+
+
+def budget_of(histories: Histories, x: XAxis) -> Budget:
+    """The `Budget` of these runs. Raises `ConfigError` if none has logged `x`."""
+    if (asked := (Budget, histories.after_stop, x)) not in histories.cache:
+        histories.cache[asked] = Budget(histories, x)
+    found: Budget = histories.cache[asked]
+    return found
+
+
+def has_logged(runs: Runs, x: XAxis) -> bool:
+    """Whether any of these runs can be compared at equal `x`."""
+    return x is XAxis.step or not spending(runs, x).empty
 
 
 def _gap(curves: Sequence[Curve], first: int, start: float, end: float) -> float:

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
-from functools import cached_property
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import reduce
+from typing import TypeVar
 
 import numpy as np
-import pandas as pd
 
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
-from minrl.analysis.measures.conditions import Condition, run_conditions
 from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
+from minrl.analysis.measures.ends import Ends
 from minrl.analysis.measures.headlines import columns, headlines, is_accuracy, meaning, more_is_better
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.numbers import number, scale_of
-from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.measures.statuses import Status, run_statuses
+from minrl.analysis.runs import MARK
 from minrl.analysis.statistics.falls import LEAST_VALUES, Scale, far_below, shapes
 from minrl.core import keys
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -51,78 +54,100 @@ class Collapse:
 
 
 class Collapses:
-    """Applies the rule of `analysis.statistics.falls` to the headlines of a study, on first use."""
+    """Applies the rule of `analysis.statistics.falls` to the headlines of some runs, over all of their steps."""
 
-    def __init__(
-        self, histories: Histories, values: Callable[[Endpoint], pd.Series[float]], settled: Callable[[str], str]
-    ) -> None:
-        """values: measures an endpoint of each run. settled: the endpoint that a name stands for in these runs."""
-        self._histories, self._runs, self._values, self._settled = histories, histories.runs, values, settled
+    def __init__(self, histories: Histories) -> None:
+        self._histories, self._runs = histories, histories.runs
 
-    @cached_property
+    def _once(self, name: object, compute: Callable[[], T]) -> T:
+        if (asked := (Collapses, self._histories.after_stop, name)) not in self._histories.cache:
+            self._histories.cache[asked] = compute()
+        found: T = self._histories.cache[asked]
+        return found
+
+    @property
     def found(self) -> dict[str, Collapse]:
         """The collapsed runs by run_id. Runs that have failed count as that instead."""
-        return self._runs.cached((Collapses, self._histories.after_stop), self._find)
+        return self._once("found", lambda: self._collapsed(self._scores, self.falls))
 
-    def _find(self) -> dict[str, Collapse]:
-        found = {run: collapse for endpoint in reversed(self._scores) for run, collapse in self._below(endpoint)}
-        fallen = {run: each for run, each in self.falls.items() if each.is_far}
-        found |= {run: Collapse(it.metric, it.peak, it.end, it.step, it.scale) for run, it in fallen.items()}
-        conditions = run_conditions(self._histories) if found else pd.Series(dtype=object)
-        return {run: each for run, each in found.items() if conditions[run] == Condition.complete}
+    def with_those_of(self, endpoint: Endpoint) -> dict[str, Collapse]:
+        """`found`, and the runs that have collapsed in this endpoint if it is a score at the end of training."""
+        if (
+            endpoint.measure is not late
+            or not more_is_better(endpoint)
+            or endpoint.key in {it.key for it in self._scores}
+        ):
+            return self.found
+        return self._once(endpoint, lambda: self._collapsed([endpoint], dict(self._falls(endpoint))) | self.found)
 
-    @cached_property
+    def _collapsed(self, scores: Sequence[Endpoint], falls: Mapping[str, Fall]) -> dict[str, Collapse]:
+        found = {run: collapse for endpoint in reversed(scores) for run, collapse in self._below(endpoint)}
+        found |= {
+            run: Collapse(it.metric, it.peak, it.end, it.step, it.scale) for run, it in falls.items() if it.is_far
+        }
+        status = run_statuses(self._histories) if found else {}
+        return {run: each for run, each in found.items() if status[run] is Status.complete}
+
+    @property
     def falls(self) -> dict[str, Fall]:
         """Peak and end by run_id, of the first headline with a curve, or else of another accuracy or reward."""
+        return self._once("falls", self._find_falls)
+
+    def _find_falls(self) -> dict[str, Fall]:
         during = [ENDPOINTS["score"] if each.key.startswith(keys.AFTER_TRAINING) else each for each in self._scores]
         found: dict[str, Fall] = {}
         for endpoint in during:
             found |= {run: each for run, each in self._falls(endpoint) if run not in found or each.is_far}
-        if self._runs.has_one_step or len(found) == len(self._runs.runs):
+        if self._runs.has_one_step or len(found) == len(self._histories.run_ids):
             return found
-        for endpoint in filter(more_is_better, map(self._endpoint, columns(self._runs))):
+        for endpoint in filter(
+            more_is_better, map(self._endpoint, self._runs.cached(columns, lambda: columns(self._runs)))
+        ):
             found = dict(self._falls(endpoint)) | found
         return found
 
     @property
     def is_checked(self) -> bool:
-        """Whether the study has a score to which the rule applies."""
+        """Whether the runs have a score to which the rule applies."""
         return bool(self._scores or self.falls)
 
-    @cached_property
+    @property
     def _scores(self) -> list[Endpoint]:
-        found = map(self._endpoint, headlines(self._runs))
-        return [each for each in found if each.parts or more_is_better(each)]
+        names = self._runs.cached(headlines, lambda: headlines(self._runs))
+        return self._once("scores", lambda: [it for it in map(self._endpoint, names) if it.parts or more_is_better(it)])
 
     def _endpoint(self, name: str) -> Endpoint:
         if name != MEAN:
-            return endpoint_of(self._settled(name))
+            ended = np.array(self._histories.run_ids)[np.isin(self._histories.states, keys.ENDED)]
+            return endpoint_of(Ends(self._histories).endpoint(name, ended.tolist()))
         parts = tuple(benchmarks(self._runs).values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
         return Endpoint("the mean of the benchmarks", unit, MEAN, late, parts)
 
     def _falls(self, endpoint: Endpoint) -> Iterator[tuple[str, Fall]]:
-        curves = [self._histories.curve(key) for key in endpoint.parts or (endpoint.key,)]
-        wide = sum(curves[1:], curves[0]) / len(curves)
+        parts = [self._histories.logged(part.key, whole=True) for part in endpoint.each_part]
+        steps = reduce(np.intersect1d, (part.steps for part in parts))
+        wide = np.mean([part.values[:, np.isin(part.steps, steps)] for part in parts], axis=0)
         rows = {
-            str(run): (wide.columns[np.isfinite(row)], row[np.isfinite(row)])
-            for run, row in zip(wide.index, wide.to_numpy(dtype=float), strict=True)
+            run: (steps[np.isfinite(row)], row[np.isfinite(row)])
+            for run, row in zip(self._histories.run_ids, wide, strict=True)
             if np.isfinite(row).sum() >= LEAST_VALUES
         }
-        found = shapes([values for _, values in rows.values()])
-        scale, size = _scales(endpoint, [value for each in found for value in (each.peak, each.end)])
-        for (run, (steps, _)), each in zip(rows.items(), found, strict=True):
-            is_far = scale.is_far(each.peak, each.end, each.noise)
-            yield run, Fall(_name(endpoint), each.peak, int(steps[each.at]), each.end, size, is_far)
+        curves = [values for _, values in rows.values()]
+        ends = [value for each in shapes(curves, Scale(0.0, np.inf)) for value in (each.peak, each.end)]
+        scale, size = _scales(endpoint, ends)
+        for (run, (own, _)), each in zip(rows.items(), shapes(curves, scale), strict=True):
+            yield run, Fall(_name(endpoint), each.peak, int(own[each.at]), each.end, size, each.is_far)
 
     def _below(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
-        table = self._runs.runs[["run_id", "point", "state"]].set_index("run_id")
-        is_counted = table["state"].isin(keys.ENDED).to_numpy(dtype=bool) & ~is_untrained(table.index)
-        values = self._values(replace(endpoint, words="")).reindex(table.index[is_counted]).dropna()
-        scale, size = _scales(endpoint, list(values))
-        for _, own in values.groupby(table["point"].reindex(values.index).to_numpy()):
-            for at, usual in far_below(np.asarray(own, dtype=np.float64), scale).items():
-                yield str(own.index[at]), Collapse(_name(endpoint), usual, float(own.iloc[at]), None, size)
+        histories = self._histories
+        values, run_ids = histories.values(endpoint), np.array(histories.run_ids)
+        is_counted = np.isin(histories.states, keys.ENDED) & ~np.char.endswith(run_ids, MARK) & ~np.isnan(values)
+        scale, size = _scales(endpoint, values[is_counted].tolist())
+        for point in dict.fromkeys(histories.points[is_counted]):
+            rows = np.flatnonzero(is_counted & (histories.points == point))
+            for at, usual in far_below(values[rows], scale).items() if len(rows) > 1 else ():
+                yield str(run_ids[rows[at]]), Collapse(_name(endpoint), usual, float(values[rows[at]]), None, size)
 
 
 def _scales(endpoint: Endpoint, values: list[float]) -> tuple[Scale, float]:
@@ -134,4 +159,5 @@ def _scales(endpoint: Endpoint, values: list[float]) -> tuple[Scale, float]:
 
 
 def _name(endpoint: Endpoint) -> str:
-    return endpoint.words.removeprefix("late ")
+    words = endpoint.words or next((it.words for it in ENDPOINTS.values() if it.key == endpoint.key), endpoint.key)
+    return words.removeprefix("late ")

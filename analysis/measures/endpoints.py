@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 import numpy.typing as npt
@@ -41,6 +41,7 @@ KEY_PATTERNS = (
     *(keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1, WRONG_LENGTH, keys.PERF_GENERATED_TOKENS),
     *(f"{HELD_OUT}*", f"{PASS}*", f"{FINAL}*", f"{FINAL_PASS}*", keys.final(keys.VAL_ALL, keys.PROBLEMS)),
     *(f"{AVERAGED}*", f"{AVERAGED_PASS}*", keys.averaged(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER),
+    keys.RESPONSE_LENGTH_MEAN,
 )
 
 
@@ -62,6 +63,9 @@ class Curves:
     def needs(self, until: float) -> Array:
         """The values [runs, steps] of runs that reached step `until`; NaN for the others."""
         return np.where((self.last >= until)[:, None], self.values, np.nan)
+
+    def of(self, rows: npt.NDArray[np.bool_] | list[int]) -> Curves:
+        return replace(self, values=self.values[rows], last=self.last[rows])
 
 
 def late(curves: Curves) -> Array:
@@ -156,6 +160,7 @@ class Endpoint:
     """One number per run: `measure` of the metric `key`. If `key` ends in "_at_", the largest logged k is used.
 
     parts: if set, the number is the mean of these metrics' numbers, and `key` is the curve of this mean.
+    With the unit `LOG_RATIO`, comparisons subtract the logarithms of these numbers.
     """
 
     words: str  # description in tables
@@ -174,8 +179,13 @@ class Endpoint:
         """Whether it is an accuracy, which keeps its value after a stop."""
         return self.unit == SHARE
 
+    @property
+    def each_part(self) -> list[Endpoint]:
+        """The endpoints whose mean it is; without `parts`, only itself."""
+        return [replace(self, key=key, parts=()) for key in self.parts] or [self]
 
-SHARE, NATS, STEPS, TOKENS = "share correct", "nats", "steps", "tokens"
+
+SHARE, NATS, STEPS, TOKENS, LOG_RATIO = "share correct", "nats", "steps", "tokens", "log ratio"
 ENDPOINTS: Mapping[str, Endpoint] = {
     # In comparisons, these two stand for averaged_score (the first only), final_score or score (`measures.ends`).
     "steady_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT, late),
@@ -200,6 +210,8 @@ ENDPOINTS: Mapping[str, Endpoint] = {
     "kl_early": Endpoint("early KL to the base", NATS, keys.ROLLOUT_KL_K1, early),
     "kl_late": Endpoint("late KL to the base", NATS, keys.ROLLOUT_KL_K1, late),
     "wrong_length_late": Endpoint("late length of wrong responses", TOKENS, WRONG_LENGTH, late),
+    "kl_ratio": Endpoint("ratio of late KL to the base", LOG_RATIO, keys.ROLLOUT_KL_K1, late),
+    "length_ratio": Endpoint("ratio of late response length", LOG_RATIO, keys.RESPONSE_LENGTH_MEAN, late),
 }
 
 
@@ -208,7 +220,8 @@ def endpoint_of(name: str) -> Endpoint:
     if name in ENDPOINTS:
         return ENDPOINTS[name]
     name = name.removeprefix(METRIC)
-    units = (each.unit for each in ENDPOINTS.values() if name == each.key or _is_of_family(name, each.key))
+    plain = (each for each in ENDPOINTS.values() if each.unit != LOG_RATIO)
+    units = (each.unit for each in plain if name == each.key or _is_of_family(name, each.key))
     return Endpoint(f"late {name}", next(units, SHARE if _OF_A_SET.fullmatch(name) else ""), name, late)
 
 

@@ -6,6 +6,8 @@ from collections.abc import Collection, Mapping
 from functools import cached_property
 from typing import Any
 
+import numpy as np
+
 from minrl.analysis.measures.endpoints import AVERAGED, FINAL
 from minrl.analysis.measures.histories import Histories
 from minrl.core import keys
@@ -50,12 +52,12 @@ class Ends:
 
     def _of(self, accuracy: str, setting: str) -> dict[Any, float]:
         """The metric `setting` of an evaluation, by run_id; 0 if not recorded. Only runs with `accuracy`."""
-
-        def recorded() -> dict[Any, float]:
-            measured, value = (self._histories.curve(key).max(axis=1).astype(float) for key in (accuracy, setting))
-            return value.fillna(0.0)[measured.notna()].to_dict()
-
-        return self._histories.runs.cached((Ends, accuracy, setting), recorded)
+        if (asked := (Ends, accuracy, setting)) not in self._histories.cache:
+            measured, value = (self._histories.logged(key) for key in (accuracy, setting))
+            values = np.fmax.reduce(value.values, axis=1, initial=0.0).tolist()
+            rows = zip(self._histories.run_ids, values, measured.ends, strict=True)
+            self._histories.cache[asked] = {run: value for run, value, end in rows if end >= 0}
+        return dict(self._histories.cache[asked])
 
 
 def _is_common(values: Mapping[Any, float], run_ids: Collection[str]) -> bool:

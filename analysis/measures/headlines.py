@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from enum import IntEnum
 from typing import Any
 
@@ -34,6 +35,12 @@ _OTHER = {
     *("len", "length", "token", "tokens", "loss", "error", "false", "format", "penalty", "kl", "entropy", "steps"),
     *("parse", "timing", "nonzero", "agreement"),
 }
+_HARMFUL = {
+    *("loss", "error", "errors", "err", "wer", "cer", "perplexity", "ppl", "nll", "bpb", "mse", "mae", "rmse", "ece"),
+    *("brier", "regret", "latency", "cost", "fail", "failure", "failures", "wrong", "incorrect", "invalid"),
+    *("toxicity", "toxic", "harm", "harmful", "unsafe", "hallucination", "violation", "violations", "attack", "hack"),
+}
+_REVERSING = {"no", "non", "without", "free", "neg", "negative", "reduction", "avoided", "detection", "recovery"}
 _COUNTABLE = {"correct", "solved", "success", "pass", "passed", "matched"}  # these may be numbers of problems
 _COUNT = {"n", "nb", "num", "number", "total", "sum", "cnt"}
 _SHARE = {"rate", "ratio", "frac", "fraction", "share", "pct", "percent", "percentage", "at"}
@@ -102,7 +109,19 @@ def meaning(name: str) -> Meaning:
 
 def more_is_better(endpoint: Endpoint) -> bool:
     """Whether it is an accuracy or a reward. For other measures, such as KL, either direction may be wanted."""
-    return endpoint.is_share or (not endpoint.unit and meaning(endpoint.key) is not Meaning.unknown)
+    return direction(endpoint) > 0
+
+
+def direction(endpoint: Endpoint) -> int:
+    """1 if higher values are better, -1 if lower ones are, and 0 if the name does not show it."""
+    if endpoint.is_share or endpoint.unit:
+        return int(endpoint.is_share)
+    if endpoint.parts:
+        return min(map(direction, endpoint.each_part))
+    words = words_of(endpoint.key)
+    if words & _HARMFUL:  # in `loss_reduction` or `no_error_rate`, another word may reverse the meaning
+        return 0 if words & (_REVERSING | _DERIVED | {"std", "stderr", "reward", "rewards"}) else -1
+    return int(meaning(endpoint.key) is not Meaning.unknown)
 
 
 def headlines(runs: Runs) -> list[str]:
@@ -120,6 +139,8 @@ def leading(runs: Runs) -> list[str]:
     This is one endpoint if possible. Otherwise it is the mean with its benchmarks, or metrics of equal meaning, such
     as the accuracies on two sets.
     """
+    if runs.main_metrics:
+        return [runs.main_metrics[0]]
     if (is_imported(runs) or not {*ENDS} & {*_own(runs)}) and (found := benchmarks(runs)):
         return [MEAN, *found.values()]
     minor = minor_metrics(runs)
@@ -151,6 +172,8 @@ def is_accuracy(found: Meaning) -> bool:
 
 def columns(runs: Runs) -> list[str]:
     """The endpoints of a table of all variants, with those of `leading` first."""
+    if runs.main_metrics:
+        return [*dict.fromkeys([*runs.main_metrics, *columns(replace(runs, main_metrics=()))])]
     own = _own(runs)
     if own and not (is_imported(runs) or is_custom(runs)):
         return own

@@ -2,20 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any, Literal
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
+import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, Curves, Endpoint, thin
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
 AfterStop = Literal["carry", "zero"]
 NEARLY = 0.9  # an imported run with this share of the steps that it should have is complete
-_COLUMNS = ["run_id", "trial_id", "point", "state", "finish_reason", "trainer.steps", "program.command"]
+Ints = npt.NDArray[np.int64]
+Mask = npt.NDArray[np.bool_]
+
+
+class Logged(NamedTuple):
+    """One metric. values: [runs, steps], NaN where none is logged. not_finite: the last step with NaN or infinity."""
+
+    steps: Ints
+    values: Array
+    not_finite: Array
+
+    def of(self, rows: npt.NDArray[Any]) -> Logged:
+        """These runs, without the steps that none of them has."""
+        values = self.values[rows]
+        columns = ~np.isnan(values).all(axis=0)
+        return Logged(self.steps[columns], values[:, columns], self.not_finite[rows])
+
+    @property
+    def ends(self) -> Array:
+        """The last step of each run; -1 without a value."""
+        return np.asarray(np.where(np.isnan(self.values), -1.0, self.steps).max(axis=1, initial=-1.0))
 
 
 class Histories:
@@ -23,179 +45,205 @@ class Histories:
 
     By run_id: last (step), length (the last step of a complete run), horizon (the last step that is compared),
     ended_early (it diverged or was stopped), on_target (a rule of `stop_at` ended it), stopped (its accuracy keeps the
-    last value), is_custom, is_imported.
+    last value), is_custom, is_imported. In the same order: run_ids, states, points.
 
     Nobody has planned the lengths of imported runs. With them, curves are compared up to the last step that all
     complete runs have. A single value at the end of a run is its final result, and counts wherever the run has ended.
     """
 
-    def __init__(self, runs: Runs, after_stop: AfterStop = "carry") -> None:
-        self.after_stop, self.runs = after_stop, runs
+    def __init__(self, runs: Runs, after_stop: AfterStop = "carry", only: frozenset[str] | None = None) -> None:
+        """only: the ids of the runs to read; by default all."""
+        self.after_stop, self.runs, self._only = after_stop, runs, only
         # Everything else depends only on the runs, so all their histories share it.
-        vars(self).update(runs.cached(Histories, self._shared))
+        vars(self).update(runs.cached((Histories, only), self._shared))
+
+    def among(self, run_ids: Collection[str]) -> Histories:
+        """The histories of these runs, as if there were no others."""
+        only = frozenset(run_ids)
+        return Histories(self.runs, self.after_stop, only if len(only) < len(self.runs.runs) else None)
 
     def _shared(self) -> dict[str, Any]:
         """Sets and returns the attributes that depend only on the runs."""
-        table = self.runs.runs.filter(_COLUMNS).set_index("run_id")
-        self._read: dict[tuple[str, bool], tuple[pd.DataFrame, pd.Series[float]]] = {}
-        self.last = self.runs.last_steps.reindex(table.index)
-        self.is_custom, self.is_imported = _trainers(table)
-        self.length = self.horizon = self._lengths(table)
-        self._horizons: dict[str, pd.Series[int]] = {}
-        self._compared_until: dict[str, pd.Series[int]] = {}
-        self._finals: dict[str, bool] = {}
-        self._is_uneven = False
-        if self.is_imported.any():
-            self._align(table)
-        self.ended_early = table["state"].isin(keys.ENDED_EARLY)
+        index, facts = self.runs.cached(_facts, lambda: _facts(self.runs))
+        self._rows = np.arange(len(index)) if self._only is None else np.sort([*map(index.get_loc, self._only)])
+        self._rows = self._rows.astype(np.intp)
+        own = {name: column[self._rows] for name, column in facts.items()}
+        self._index, self.states, self.points = index[self._rows], own["state"], own["point"]
+        self.run_ids: list[str] = self._index.tolist()
+        self.cache: dict[Any, Any] = {}
+        last, is_done = own["last"], self.states == "done"
+        length = np.nan_to_num(np.where(own["planned"] > 0, own["planned"], np.nanmax(own["max"], initial=0)))
+        self._is_base = own["is_imported"] & own["is_untrained"]  # it has no length: its values apply to every step
+        is_whole = is_done & ~np.isnan(own["max"]) & ~self._is_base
+        self._length: Ints = np.where(is_whole & own["is_imported"], own["max"], length).astype(np.int64)
+        self._is_score = is_whole & own["is_imported"] & (own["min"] == own["max"])
+        self._has_curves = is_whole & ~self._is_score & own["is_imported"].any()
+        self._horizon = self._shortest(self._has_curves)
+        self._last = np.where(self._is_base, self._length, last)
+        self._ended_early = np.isin(self.states, keys.ENDED_EARLY)
         # Of the `done` runs that lack steps, only those that reached a target have a finish reason of their own.
-        reason = table["finish_reason"] if "finish_reason" in table else pd.Series(None, index=table.index)
-        short = (self.last < self.horizon) & (table["state"] == "done").astype(bool)
-        self.on_target = short & reason.notna() & ~reason.isin(["done"])
-        self.stopped = self.ended_early | self.on_target | (short & self.is_custom)
+        short = (self._last < self._horizon) & is_done
+        on_target = short & own["has_reason"]
+        self._stopped = self._ended_early | on_target | (short & own["is_custom"])
+        self.last, self.length, self.horizon = map(self._series, (self._last, self._length, self._horizon))
+        self.ended_early, self.on_target, self.stopped = map(
+            self._series, (self._ended_early, on_target, self._stopped)
+        )
+        self.is_custom, self.is_imported = self._series(own["is_custom"]), self._series(own["is_imported"])
+        self._are_imported, self._is_untrained = own["is_imported"], own["is_untrained"]
         return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
 
-    def _lengths(self, table: pd.DataFrame) -> pd.Series[int]:
-        """The last step of a complete run: the planned one, or else that of the longest run.
+    def _series(self, values: npt.NDArray[Any]) -> pd.Series[Any]:
+        return pd.Series(values, self._index)
 
-        A custom trainer may give each variant another length, so a point with a run that is done has its own.
-        """
-        planned = table["trainer.steps"] if "trainer.steps" in table else pd.Series(np.nan, index=table.index)
-        found = planned.astype(float).where(lambda steps: steps > 0).fillna(self.runs.metrics["step"].max())
-        if self.is_custom.any():
-            has_done = (table["state"] == "done").astype(bool).groupby(table["point"]).transform("any")
-            longest = self.last.groupby(table["point"]).transform("max")
-            found = found.mask(self.is_custom & has_done & longest.notna(), longest)
-        return found.fillna(0).astype(int)
+    def _shortest(self, chosen: Mask) -> Ints:
+        return np.where(self._is_score, self._length, self._length[chosen].min()) if chosen.any() else self._length
 
-    def _align(self, table: pd.DataFrame) -> None:
-        """Gives complete imported runs their own lengths, and all runs with curves the shortest one as horizon."""
-        steps = self.runs.step_ranges.reindex(table.index)
-        is_done = (table["state"] == "done").astype(bool) & steps["max"].notna()
-        is_base = self.is_imported & is_untrained(table.index)  # it has no length: its values apply to every step
-        own = self.is_imported & is_done & ~is_base
-        self.length = self.length.mask(own, steps["max"]).astype(int)
-        is_score = own & (steps["min"] == steps["max"])
-        self._is_score, self._has_curves = is_score, is_done & ~is_score & ~is_base
-        self.horizon = self._shortest(self._has_curves)
-        self.last = self.last.mask(is_base, self.length.astype(float))
-        self._is_uneven = bool((steps["max"] > self.horizon).any())
+    def logged(self, key: str, whole: bool = False) -> Logged:
+        """The values of a metric up to each run's horizon, with final results at it. whole: all, at their own steps."""
+        if (Logged, key, whole) not in self.cache:
+            self.cache[Logged, key, whole] = self._whole(key) if whole else self._until_horizon(key)
+        found: Logged = self.cache[Logged, key, whole]
+        return found
 
-    def _shortest(self, chosen: pd.Series[bool]) -> pd.Series[int]:
-        return self.length.where(self._is_score, self.length[chosen].min()) if chosen.any() else self.length
+    def _whole(self, key: str) -> Logged:
+        """For a prefix such as ``val/all/pass_at_``, the metric with the largest k that these runs have."""
+        names = [name for name in self.runs.logged if name.startswith(key)] if key.endswith("_at_") else []
+        for name in sorted(names, key=lambda name: -int(name.removeprefix(key))) or [key]:
+            found = self.runs.cached((Logged, name), lambda name=name: _read(self.runs, name)).of(self._rows)  # type: ignore[misc]
+            if len(found.steps):
+                break
+        return found
 
-    def horizon_of(self, key: str) -> pd.Series[int]:
-        """The horizon among the runs that have this metric.
+    def _cut_at(self, key: str) -> Ints:
+        """The horizon among the runs that have this metric."""
+        having = self._has_curves & (self.logged(key, whole=True).ends >= 0)
+        return self._shortest(having) if having.any() else self._horizon
 
-        If imported runs have all stopped logging it long before, this is the last step at which all of them have it.
-        """
-        if key not in self._compared_until:
-            self._compared_until[key] = self._last_shared(self.curve(key), self._horizons.get(key, self.horizon))
-        return self._compared_until[key]
+    def _until_horizon(self, key: str) -> Logged:
+        whole, horizon = self.logged(key, whole=True), self._cut_at(key)
+        if not self._are_imported.any() or (whole.ends <= horizon).all():
+            return whole
+        is_final = self._are_finals(key)
+        steps = np.union1d(whole.steps, horizon[is_final])
+        values = np.full((len(horizon), len(steps)), np.nan)
+        values[:, np.searchsorted(steps, whole.steps)] = np.where(whole.steps > horizon[:, None], np.nan, whole.values)
+        for row in np.flatnonzero(is_final):
+            values[row, np.searchsorted(steps, horizon[row])] = np.nanmax(whole.values[row])
+        return Logged(steps, values, np.where(whole.not_finite > horizon, np.nan, whole.not_finite)).of(
+            np.arange(len(horizon))
+        )
 
-    def _last_shared(self, wide: pd.DataFrame, horizon: pd.Series[int]) -> pd.Series[int]:
-        if not self.is_imported.all() or not wide.shape[1]:
-            return horizon
-        ends = np.where(wide.notna(), np.asarray(wide.columns, dtype=float), -1.0).max(axis=1)
-        complete, is_base = (ends > 0) & (self.last >= horizon).to_numpy(), is_untrained(horizon.index)
-        if complete.any() and not (ends > (1 - WINDOW_SHARE) * horizon).any():
-            horizon = horizon.clip(upper=int(ends[complete].min()))
-        return horizon.mask(is_base & (ends > 0) & (ends <= (1 - WINDOW_SHARE) * horizon), ends).astype(int)
+    def _are_finals(self, key: str) -> Mask:
+        """Which runs have only one value of this metric, late in the run and after their horizon."""
+        whole = self.logged(key, whole=True)
+        is_single = (~np.isnan(whole.values)).sum(axis=1) == 1
+        is_late = (whole.ends > self._cut_at(key)) & (whole.ends > (1 - WINDOW_SHARE) * self._length)
+        return np.asarray(is_single & is_late & self._are_imported.any())
 
     def has_finals(self, key: str) -> bool:
         """Whether any run has a final result of this metric from after its horizon."""
-        self._logged(key)
-        return self._finals.get(key, False)
+        return bool(self._are_finals(key).any())
+
+    def horizon_of(self, key: str) -> Ints:
+        """The last step at which this metric is compared [runs].
+
+        If imported runs have all stopped logging it long before their end, this is the last step that all of them have.
+        """
+        horizon, ends = self._cut_at(key), self.logged(key).ends
+        if not self._are_imported.all():
+            return horizon
+        complete, window = (ends > 0) & (self._last >= horizon), (1 - WINDOW_SHARE) * horizon
+        if complete.any() and not (ends > window)[~self._is_untrained].any():
+            horizon = np.minimum(horizon, int(ends[complete].min()))
+        is_before = self._is_untrained & (ends > 0) & (ends <= (1 - WINDOW_SHARE) * horizon)
+        return np.where(is_before, ends, horizon).astype(np.int64)
+
+    def curve(self, key: str, whole: bool = False) -> pd.DataFrame:
+        """`logged` with one row per run and one column per step. A metric that was never logged has no columns."""
+        steps, values, _ = self.logged(key, whole)
+        return pd.DataFrame(values, self._index, pd.Index(steps, name="step"))
 
     def measure(self, endpoint: Endpoint) -> pd.Series[float]:
         """The endpoint of each run, by run_id; NaN if missing."""
-        asked = "measure", self.after_stop, endpoint.key, endpoint.measure, endpoint.is_share
-        return self.runs.cached(asked, lambda: self._measure(endpoint)).copy(deep=False)
+        return self._series(self.values(endpoint))
 
-    def _measure(self, endpoint: Endpoint) -> pd.Series[float]:
-        found = [
-            pd.Series(endpoint.measure(self._curves(endpoint, part, horizon)), index=part.index)
-            for horizon, part in self._tables(endpoint)
-        ]
-        measured = pd.concat(found) if found else pd.Series(dtype=float)
-        return measured.reindex(self.last.index).astype(float)
+    def values(self, endpoint: Endpoint) -> Array:
+        """The same as an array [runs]. An endpoint with parts is their mean."""
+        asked = "values", self.after_stop, endpoint.key, endpoint.measure, endpoint.is_share, endpoint.parts
+        if asked not in self.cache and endpoint.parts:
+            self.cache[asked] = np.mean([self.values(part) for part in endpoint.each_part], axis=0)
+        if asked not in self.cache:
+            found = np.full(len(self.run_ids), np.nan)
+            for rows, curves in self.curves(endpoint):
+                found[rows] = endpoint.measure(curves)
+            self.cache[asked] = found
+        return np.array(self.cache[asked])
 
     def thin(self, endpoint: Endpoint) -> frozenset[str]:
-        """The run_ids of runs that lack so many steps of the endpoint's window that it is reported."""
-        found = [
-            part.index[thin(endpoint.measure, self._curves(endpoint, part, horizon))]
-            for horizon, part in self._tables(endpoint)
-        ]
-        return frozenset(str(run) for part in found for run in part)
+        """The run_ids of runs that lack so many steps of the endpoint's window, compared with their variant's other
+        runs, that it is reported."""
+        found: set[str] = set()
+        for rows, curves in self.curves(endpoint):
+            for point in {*self.points[rows]} if np.isnan(curves.values).any() else ():
+                own = self.points[rows] == point
+                found.update(self.run_ids[row] for row in rows[own][thin(endpoint.measure, curves.of(own))])
+        return frozenset(found)
 
-    def curve(self, key: str, whole: bool = False) -> pd.DataFrame:
-        """One row per run, one column per step. A metric that was never logged has no columns.
+    def curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
+        """The runs with one horizon, and their curves. The accuracy of a stopped run continues."""
+        asked = Curves, self.after_stop, endpoint.key, endpoint.is_share
+        if asked not in self.cache:
+            horizons = self.horizon_of(endpoint.key) if len(self.logged(endpoint.key).steps) else np.empty(0)
+            groups = {int(horizon): np.flatnonzero(horizons == horizon) for horizon in np.unique(horizons)}
+            self.cache[asked] = [(rows, self._continued(endpoint, rows, horizon)) for horizon, rows in groups.items()]
+        return list(self.cache[asked])
 
-        whole: also the steps after the horizon.
-        """
-        return self._logged(key, whole)[0].copy(deep=False)
-
-    def not_finite(self, key: str) -> pd.Series[float]:
-        """The last step at which each run has logged NaN or infinity for this metric; NaN if it never has."""
-        return self._logged(key)[1]
-
-    def _logged(self, key: str, whole: bool = False) -> tuple[pd.DataFrame, pd.Series[float]]:
-        cut = not whole and self._is_uneven
-        if (key, cut) not in self._read:
-            run, step, value = self.runs.values_of(self._full_key(key))
-            if cut:
-                part = pd.DataFrame({"run_id": self.runs.logged_runs[run], "run": run, "step": step, "value": value})
-                part = self._until_horizon(key, part)
-                run, step, value = (part[name].to_numpy() for name in ("run", "step", "value"))
-            finite, known = np.isfinite(value), self.runs.logged_runs
-            steps, column = np.unique(step[finite], return_inverse=True)
-            # The last row is for the runs that have logged nothing, whose place is -1.
-            wide, broken = np.full((len(known) + 1, len(steps)), np.nan), np.full(len(known) + 1, np.nan)
-            wide[run[finite], column] = value[finite]
-            np.fmax.at(broken, run[~finite], step[~finite])
-            index = self.last.index
-            places = known.get_indexer(index)
-            table = pd.DataFrame(wide[places], index, pd.Index(steps, name="step"))
-            self._read[key, cut] = table, pd.Series(broken[places], index, name="step")
-        return self._read[key, cut]
-
-    def _until_horizon(self, key: str, part: pd.DataFrame) -> pd.DataFrame:
-        """The values of a metric up to each run's horizon, with final results at it."""
-        having = self._has_curves & self.length.index.isin(part["run_id"].unique())
-        self._horizons[key] = self._shortest(having) if having.any() else self.horizon
-        horizon, length = (each.reindex(part["run_id"]).to_numpy() for each in (self._horizons[key], self.length))
-        is_later = part["step"] > horizon
-        if not is_later.any():
-            return part
-        is_final = is_later & ~part["run_id"].duplicated(keep=False) & (part["step"] > (1 - WINDOW_SHARE) * length)
-        self._finals[key] = bool(is_final.any())
-        return part.assign(step=part["step"].mask(is_final, horizon))[is_final | ~is_later]
-
-    def _tables(self, endpoint: Endpoint) -> list[tuple[int, pd.DataFrame]]:
-        wide = self.curve(endpoint.key)
-        if not wide.shape[1]:
-            return []
-        horizons, logged = self.horizon_of(endpoint.key).to_numpy(), ~np.isnan(wide.to_numpy())
-        groups = {int(horizon): horizons == horizon for horizon in np.unique(horizons)}
-        return [(horizon, wide.iloc[rows, logged[rows].any(axis=0)]) for horizon, rows in groups.items()]
-
-    def _curves(self, endpoint: Endpoint, part: pd.DataFrame, horizon: int) -> Curves:
-        last = np.asarray(self.last[part.index], dtype=np.float64)
-        stopped = self.stopped[part.index].to_numpy()
+    def _continued(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
+        (steps, values, _), last, stopped = self.logged(endpoint.key).of(rows), self._last[rows], self._stopped[rows]
         if endpoint.is_share and stopped.any():
-            if horizon not in part:  # all runs have stopped, so the last step has no column yet
-                part = part.reindex(columns=[*part.columns, horizon])
-            carried = part.ffill(axis=1)
-            # `done` runs that ended early had reached their target, so they keep their value.
-            if self.after_stop == "zero":
-                carried = carried.mask(self.ended_early[part.index].to_numpy()[:, None] & part.isna().to_numpy(), 0.0)
-            after = np.asarray(part.columns, dtype=float)[None, :] > last[:, None]
-            part = part.where(~(after & stopped[:, None] & part.isna().to_numpy()), carried)
+            if horizon not in steps:  # all runs have stopped, so the last step has no column yet
+                steps, values = np.append(steps, horizon), np.pad(values, ((0, 0), (0, 1)), constant_values=np.nan)
+            carried = pd.DataFrame(values).ffill(axis=1).to_numpy()
+            if self.after_stop == "zero":  # `done` runs that ended early had reached their target, and keep their value
+                carried = np.where(self._ended_early[rows, None], 0.0, carried)
+            values = np.where((steps > last[:, None]) & stopped[:, None] & np.isnan(values), carried, values)
             last = np.where(stopped, np.maximum(last, horizon), last)
-        return Curves(np.asarray(part.columns, dtype=float), part.to_numpy(dtype=float), last, horizon)
+        return Curves(steps.astype(float), values, last, horizon)
 
-    def _full_key(self, key: str) -> str:
-        return full_key(key, self.runs.logged)
+
+def _read(runs: Runs, key: str) -> Logged:
+    """The values of one metric, for all rows of the run table."""
+    run, step, value = runs.values_of(key)
+    finite, known = np.isfinite(value), runs.logged_runs
+    steps, column = np.unique(step[finite], return_inverse=True)
+    # The last row is for the runs that have logged nothing, whose place is -1.
+    wide, broken = np.full((len(known) + 1, len(steps)), np.nan), np.full(len(known) + 1, np.nan)
+    wide[run[finite], column] = value[finite]
+    np.fmax.at(broken, run[~finite], step[~finite])
+    places = known.get_indexer(pd.Index(runs.runs["run_id"]))
+    return Logged(steps, wide[places], broken[places])
+
+
+def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
+    """The run ids, and arrays with what is known about each run without other variants."""
+    names = ["trial_id", "point", "state", "finish_reason", "trainer.steps", "program.command"]
+    table = runs.runs.filter(["run_id", *names]).set_index("run_id")
+    is_imported = table["trial_id"].isna() if "trial_id" in table else pd.Series(False, table.index)
+    table = table.reindex(columns=names)
+    is_custom, last = table["program.command"].notna() & ~is_imported, runs.last_steps.reindex(table.index)
+    state, planned = table["state"].astype(object).fillna(""), table["trainer.steps"].astype(float)
+    if is_custom.any():  # a custom trainer may give each variant another length, which a run that is done shows
+        has_done = (state == "done").groupby(table["point"]).transform("any")
+        longest = last.groupby(table["point"]).transform("max")
+        planned = planned.mask(is_custom & has_done & longest.notna(), longest)
+    facts = {
+        **{"state": state, "point": table["point"].astype(object), "last": last, "planned": planned},
+        **{str(name): ends for name, ends in runs.step_ranges.reindex(table.index).astype(float).items()},
+        **{"is_custom": is_custom, "is_imported": is_imported, "is_untrained": is_untrained(table.index)},
+        "has_reason": table["finish_reason"].notna() & ~table["finish_reason"].isin(["done"]),
+    }
+    return table.index, {name: np.asarray(column) for name, column in facts.items()}
 
 
 def full_key(key: str, logged: Iterable[str]) -> str:
@@ -203,11 +251,3 @@ def full_key(key: str, logged: Iterable[str]) -> str:
     if not key.endswith("_at_"):
         return key
     return f"{key}{max((int(name.removeprefix(key)) for name in logged if name.startswith(key)), default=0)}"
-
-
-def _trainers(table: pd.DataFrame) -> tuple[pd.Series[bool], pd.Series[bool]]:
-    """Which runs a custom trainer has trained, and which were imported. Only trials have a trial id."""
-    no = pd.Series(False, index=table.index)
-    custom = table["program.command"].notna() if "program.command" in table else no
-    imported = table["trial_id"].isna() if "trial_id" in table else no
-    return custom & ~imported, imported

@@ -14,7 +14,8 @@ from minrl.analysis.claims.catalogue import Catalogue, Claim
 from minrl.analysis.claims.declared import confirmation_name, declared_in
 from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.pairs import Differences, has_value
+from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
+from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import RESPONSES
 from minrl.analysis.measures.cost import Cost, about, cost_of, later_evaluation
 from minrl.analysis.measures.x_axis import XAxis
@@ -40,15 +41,16 @@ class Advice:
         self._costs: dict[tuple[object, ...], Cost] = {}  # by the id of the source, and the variants
         self._unfinished: dict[int, set[str]] = {}  # variants with trials left, by the id of the source
 
-    def runs_for(self, claim: Claim, pairs: Sequence[Differences]) -> str:
+    def runs_for(self, claim: Claim, pairs: Sequence[Values]) -> str:
         """What to run for tests without runs: ``minrl sweep table1``, or the user's sweep with the missing variants.
 
         `pairs` belong to the claim's tests.
         """
-        if not any(each.absent for each in pairs) and not all(map(has_value, claim.tests)):
+        if not any(each.absent for each in pairs) and not all(test.has_value for test in claim.tests):
             return "a comparison at equal steps"
-        if not any(each.absent for each in pairs) and any(each.sparse for each in pairs):
-            return "a sweep with more evaluations"
+        if not any(each.absent for each in pairs) and (failures := [each.failure for each in pairs if each.failure]):
+            is_sparse = failures[0].mark == TOO_FEW_EVALUATIONS
+            return "a sweep with more evaluations" if is_sparse else "runs that can be compared"
         if any(map(is_imported, self._sources)):
             if any(each.absent for each in pairs):
                 return "the missing variants in your trainer"

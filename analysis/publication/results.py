@@ -54,7 +54,7 @@ class Results:
         if comparisons.budget is not XAxis.step:
             return self.printed
         found = [
-            Column(name, comparisons.level(self.against, name), ranked, family=len(names))
+            Column(name, comparisons.level(self.against, name, self.against), ranked, family=len(names))
             for name, ranked in rankings(comparisons, self.against, names).items()
         ]
         return found + [column for column in self.printed if column.is_headline]
@@ -92,7 +92,7 @@ class Results:
 
     def values(self, variant: str, column: Column) -> pd.Series[float]:
         """The values of a variant's finished runs at equal steps: one for each base model and seed."""
-        values = self.comparisons.values(variant, column.endpoint).dropna()
+        values = self.comparisons.values(variant, column.endpoint, self.against).dropna()
         if variant == base_variant(self.comparisons.runs):  # its runs are copies of one evaluation
             return values.drop_duplicates()
         units = self.comparisons.runs.runs.set_index("run_id").loc[values.index]

@@ -6,11 +6,12 @@ from collections.abc import Iterable, Sequence
 
 from minrl.analysis.compare.advice import closing_lines
 from minrl.analysis.compare.beside import beside_rows, findings, run_notes
+from minrl.analysis.compare.conditions import unchecked
 from minrl.analysis.compare.dependence import changes
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, spread, written
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.gate import Gate
-from minrl.analysis.compare.methods import collapse_lines, method_lines, not_excluded
+from minrl.analysis.compare.methods import collapse_lines, method_lines
 from minrl.analysis.compare.record import Record
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.markup import for_github
@@ -26,6 +27,8 @@ _VERDICTS = {
     "opposite": "the opposite is shown",
     "alarm": "alarm",
     "incomplete": "runs are not complete",
+    "collapsed": "runs have collapsed",
+    "not_comparable": "not comparable",
     "undecided": "undecided",
 }
 
@@ -62,6 +65,7 @@ def gate_summary(gate: Gate) -> str:
     notes = [
         *(f"not complete: {line}" for each, _ in pairs for line in each["incomplete"]),
         *(line for found in compared for line in (*found.notes, *collapse_lines([found]))),
+        *(f"cannot be checked: {line}" for found in compared if (line := unchecked(found.conditions))),
         *(_alarm(each, found) for each, found in pairs),
         *(f"warning: {line}" for line in record["warnings"]),
     ]
@@ -73,14 +77,14 @@ def gate_summary(gate: Gate) -> str:
         _table(head, [_requirement(*pair) for pair in pairs], "llr"),
         notes,
         [record["next_step"] and f"Next: {record['next_step']['text']}"],
-        [*method_lines(compared), one_sided * is_tested, not_excluded(compared), f"Exit code {gate.exit_code}."],
+        [*method_lines(compared), one_sided * is_tested, f"Exit code {gate.exit_code}."],
     )
 
 
 def _requirement(record: Record, found: PairedDifference) -> list[str]:
     """As in the terminal, runs that are not complete give no difference: it would be that of the survivors."""
     row = [f"{record['requirement']}{found.budget.at_equal}", _VERDICTS[record["verdict"]]]
-    if record["incomplete"]:
+    if record["incomplete"] or found.failure:
         return [*row, *"---"]
     interval = f"{written(found, found.low)} to {written(found, found.high)}" if found.is_tested else spread(found, 4)
     runs = f"{found.n} pairs" if found.method is Method.paired else "{} and {}".format(*found.counts)

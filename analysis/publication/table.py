@@ -127,7 +127,7 @@ def _ranked(column: Column, variant: str) -> Ranked | None:
 
 
 def _cell(results: Results, variant: str, column: Column, digits: _Digits, footnotes: _Footnotes) -> Cell:
-    level = digits(results.comparisons.level(variant, column.endpoint))
+    level = digits(results.comparisons.level(variant, column.endpoint, results.against))
     spread = digits(float(results.values(variant, column).std())) if level else ""
     ranked = _ranked(column, variant)
     if ranked is None and results.comparisons.budget is not XAxis.step:  # each pair of runs has its own level
@@ -144,7 +144,7 @@ def _footnote(ranked: Ranked) -> str:
     if ranked.is_in_doubt:
         return f"Not significant, because the difference depends on {found.doubt}."
     if found.untested is not None:
-        return "No test: evaluations are too far apart."
+        return f"No test: {found.failure.reason if found.failure else found.untested}."
     return _PROBLEMS if found.over_problems else _REPEATS if isfinite(found.repeat_range) else ""
 
 

@@ -16,7 +16,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import check_comparable, studied
 from minrl.analysis.runs.names import name_columns
-from minrl.analysis.selection import find_metric, find_variant, find_variants
+from minrl.analysis.selection import as_chosen, find_metric, find_variant, find_variants
 from minrl.analysis.tables.final import final_markdown, final_table, with_names
 from minrl.analysis.tables.late import late_report
 from minrl.analysis.tables.spread import spread_markdown
@@ -56,6 +56,7 @@ def draw(
         runs = runs.select(labels)
     check_comparable(runs, studied([runs]), accept_differences)
     extra = [metric_panels(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
+    [runs] = as_chosen([runs], None, metrics, accept_differences)
     drawings, left_out = draw_all(runs, x, against=against)
     return Drawn(runs, x, against, [*drawings, *extra], left_out)
 

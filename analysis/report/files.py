@@ -181,7 +181,7 @@ def _record(finding: Finding) -> dict[str, Any]:
 
 
 def _by_base(finding: Finding) -> dict[str, float]:
-    return {} if finding.pairs.cells is None else finding.pairs.by_base
+    return finding.pairs.by_base if finding.pairs.weights else {}
 
 
 def _width(finding: Finding) -> dict[str, float | None]:
@@ -239,7 +239,7 @@ def _with_differences(finding: Finding) -> dict[str, Any]:
     units = [
         {"base": base, "seed": seed, "difference": float(value)}
         for base, seed, value in zip(pairs.bases, pairs.seeds, pairs.values, strict=True)
-        if pairs.cells is not None  # runs without pairs have no differences of their own
+        if pairs.weights  # runs without pairs have no differences of their own
     ]
     return _record(finding) | former_test_columns(finding) | {"by_base": _by_base(finding), "units": units}
 

@@ -70,6 +70,8 @@ class Runs:
     unread: the metrics that the runs have logged, but that were not read.
     problems: for files that were read directly, makes the table of `analysis.runs.problems`.
     pooled_from: the sweeps of pooled runs, without their metrics. They show where each run's records are.
+    accepts_differences: the user has accepted that these runs differ in more than their variants.
+    baseline, main_metrics: the variant and the endpoints that the user has chosen for all views, the main one first.
     folders: the trial folders that were read, by run_id. The records of other runs are at `source`.
 
     Do not change the data frames in place, because results are cached. `dataclasses.replace` gives an empty cache.
@@ -90,6 +92,9 @@ class Runs:
     problems: Callable[[], pa.Table | None] | None = field(default=None, repr=False)
     pooled_from: tuple[Runs, ...] = field(default=(), repr=False)
     folders: Mapping[str, Path] = field(default_factory=dict, repr=False)
+    accepts_differences: bool = False
+    baseline: str | None = None
+    main_metrics: tuple[str, ...] = ()
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""

@@ -78,6 +78,9 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
         source=" and ".join(dict.fromkeys(source.source for source in sources if source.source)),
         pooled_looks=max((source.looks for source in sources), key=len),
         known_missing=_missing(sources, table),
+        baseline=sources[0].baseline,
+        main_metrics=sources[0].main_metrics,
+        accepts_differences=any(source.accepts_differences for source in sources),
         unread=tuple(dict.fromkeys(key for source in sources for key in source.unread)),
         pooled_from=tuple(
             replace(source, runs=own, metrics=source.metrics[:0].copy())

@@ -17,9 +17,11 @@ OF_LEVEL = 1 / 3  # of the height from which it falls
 OF_SCALE = 0.1  # ten points of an accuracy
 NOISES = 4.0  # standard deviations
 WINDOW = 0.1  # share of a curve's values over which peak and end are means
-LEAST_VALUES = 3
+OF_LEVEL_FOR_MOST = 1 / 2  # if at least half of the runs are low: the others may only have been lucky
+LEAST_VALUES = 2
 _LEAST_BENDS = 8  # second differences that show the noise, although a fall and a rise disturb four of them
 _LONE_NOISE = 0.05  # of the scale, if nothing shows the noise: a fall must then be 20 points
+_LAST = 1.25  # the noise of one last value counts more, because the peak is the highest of many means
 _MEDIAN_OF_NORMAL = 0.6745  # of absolute values
 
 
@@ -29,35 +31,48 @@ class Scale(NamedTuple):
     floor: float
     top: float
 
-    def is_far(self, high: float, low: float, noise: float | None = 0.0) -> bool:
+    def is_far(self, high: float, low: float, noise: float | None = 0.0, of_level: float = OF_LEVEL) -> bool:
         size = self.top - self.floor
         noise = _LONE_NOISE * size if noise is None else noise
-        return high - low > 0 and high - low >= max(OF_LEVEL * (high - self.floor), OF_SCALE * size, NOISES * noise)
+        return high - low > 0 and high - low >= max(of_level * (high - self.floor), OF_SCALE * size, NOISES * noise)
 
 
 class Shape(NamedTuple):
-    """A curve's highest running mean, the index of its middle, the last one, and the noise of their gap."""
+    """A curve's highest running mean, the index of its middle, its end, and whether that is far below the peak."""
 
     peak: float
     at: int
     end: float
-    noise: float | None
+    is_far: bool
 
 
-def shapes(curves: Sequence[Array]) -> list[Shape]:
+def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
     """curves: of one metric, each with at least `LEAST_VALUES` finite values.
 
+    The end is the last running mean. It is the last value if only that is far below the peak, for its larger noise.
+
     The noise comes from the median of the second differences, which neither a trend nor one fall raises. A short curve
-    takes it from all curves.
+    takes it from all curves, each without its largest fall: otherwise runs that all collapse would hide each other.
     """
-    bends, found = [np.abs(np.diff(values, 2)) for values in curves], []
-    for values, own in zip(curves, bends, strict=True):
+    pooled, found = np.concatenate([np.empty(0), *map(_bends_beside_fall, curves)]), []
+    for values in curves:
         width = max(1, round(WINDOW * len(values)))
         means = np.convolve(values, np.full(width, 1 / width), "valid")
-        used = own if len(own) >= _LEAST_BENDS else np.concatenate(bends)
-        noise = float(np.median(used) / _MEDIAN_OF_NORMAL / np.sqrt(3 * width)) if len(used) >= _LEAST_BENDS else None
-        found.append(Shape(float(means.max()), int(means.argmax()) + width // 2, float(means[-1]), noise))
+        bends = np.abs(np.diff(values, 2)) if len(values) - 2 >= _LEAST_BENDS else pooled
+        sd = float(np.median(bends)) / _MEDIAN_OF_NORMAL / np.sqrt(6) if len(bends) else 0.0
+        least = 0.0 if len(bends) >= _LEAST_BENDS else _LONE_NOISE * (scale.top - scale.floor)
+        peak, at = float(means.max()), int(means.argmax()) + width // 2
+        ends = ((means[-1], sd * np.sqrt(2 / width)), (values[-1], _LAST * sd * np.sqrt(1 + 1 / width)))
+        far = [float(end) for end, noise in ends if scale.is_far(peak, end, max(noise, least))]
+        found.append(Shape(peak, at, far[0] if far else float(means[-1]), bool(far)))
     return found
+
+
+def _bends_beside_fall(values: Array) -> Array:
+    """The sizes of the second differences, without the two that the largest fall is part of."""
+    steps = np.diff(values)
+    bends, fall = np.abs(np.diff(steps)), int(steps.argmin())
+    return np.delete(bends, [at for at in (fall - 1, fall) if 0 <= at < len(bends)]) if steps[fall] < 0 else bends
 
 
 def far_below(values: Array, scale: Scale) -> dict[int, float]:
@@ -69,7 +84,8 @@ def far_below(values: Array, scale: Scale) -> dict[int, float]:
     is_low = np.array([scale.is_far(float(np.quantile(values, 0.75, method="higher")), each) for each in values])
     rest = values[~is_low]
     usual, noise = float(np.median(rest)), float(rest.std(ddof=1)) if len(rest) > 2 else None
-    return {int(at): usual for at in np.flatnonzero(is_low) if scale.is_far(usual, values[at], noise)}
+    of_level = OF_LEVEL if len(rest) > is_low.sum() else OF_LEVEL_FOR_MOST
+    return {int(at): usual for at in np.flatnonzero(is_low) if scale.is_far(usual, values[at], noise, of_level)}
 
 
 def highest_rate(collapsed: int, runs: int) -> float:

@@ -13,8 +13,8 @@ on the side of the differences, and 1 on the other. The interval is then a singl
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 import numpy as np
@@ -46,11 +46,26 @@ class About(StrEnum):
 
 
 @dataclass(frozen=True)
+class Check:
+    """The same mean, estimated with other values in place of doubtful ones. doubt: which values these are.
+
+    above, below: whether it must also show a mean above a limit, or below one. is_for_sign: only for the limit 0.
+    """
+
+    doubt: str
+    estimate: Estimate
+    above: bool = True
+    below: bool = True
+    is_for_sign: bool = False
+
+
+@dataclass(frozen=True)
 class Estimate:
     """An estimated mean [...].
 
     se: its standard error [...]. df: degrees of freedom of se. n: the number of independent units. looks: the planned
     looks, for which p-values and intervals are corrected. spread: `sd`, if the units are no pairs.
+    checks: a p-value is the largest of its own and theirs. This can only lower the error rate.
     """
 
     mean: Array
@@ -59,6 +74,17 @@ class Estimate:
     n: int
     looks: Looks = ONE_LOOK
     spread: Array | None = field(default=None, kw_only=True)
+    checks: tuple[Check, ...] = field(default=(), kw_only=True)
+
+    @property
+    def unchecked(self) -> Estimate:
+        """The same estimate with the p-values of the measured differences alone."""
+        return replace(self, checks=())
+
+    def doubt(self, p_value: Callable[[Estimate], float | Array]) -> str | None:
+        """The doubt of the check that raises this p-value most; None if none raises it."""
+        raised = {as_float(p_value(replace(self, checks=(each,)))): each.doubt for each in self.checks}
+        return raised[max(raised)] if raised and max(raised) > p_value(self.unchecked) else None
 
     @property
     def is_shown(self) -> bool:
@@ -72,11 +98,16 @@ class Estimate:
 
     def above(self, null: float = 0.0) -> Array:
         """The one-sided p-value for a mean greater than `null`."""
-        return self._upper_tail(self.mean - null)
+        others = [each.estimate.above(null) for each in self._checks_at(null) if each.above]
+        return np.asarray(np.max([self._upper_tail(self.mean - null), *others], axis=0))
 
     def below(self, null: float = 0.0) -> Array:
         """The one-sided p-value for a mean less than `null`."""
-        return self._upper_tail(null - self.mean)
+        others = [each.estimate.below(null) for each in self._checks_at(null) if each.below]
+        return np.asarray(np.max([self._upper_tail(null - self.mean), *others], axis=0))
+
+    def _checks_at(self, null: float) -> list[Check]:
+        return [each for each in self.checks if null == 0 or not each.is_for_sign]
 
     def within(self, margin: float) -> Array:
         """The p-value for a mean between -margin and margin, from two one-sided tests (Schuirmann, 1987)."""

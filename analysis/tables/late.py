@@ -11,10 +11,10 @@ from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.findings import remarks
 from minrl.analysis.figures.panels import studied_panels
 from minrl.analysis.measures.benchmarks import MEAN
-from minrl.analysis.measures.conditions import marks
 from minrl.analysis.measures.endpoints import HELD_OUT, METRIC, endpoint_of
 from minrl.analysis.measures.numbers import LARGE, TINY, number, scale_of
 from minrl.analysis.measures.outcomes import has_single_runs, late_by_run
+from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.names import described
 from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases

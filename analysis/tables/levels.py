@@ -12,11 +12,11 @@ import pandas as pd
 
 from minrl.analysis.figures.style import looks, variant_of
 from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks, final_benchmarks, mean_name, with_mean
-from minrl.analysis.measures.conditions import marks
 from minrl.analysis.measures.endpoints import METRIC, endpoint_of
 from minrl.analysis.measures.headlines import leading
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.outcomes import base_values, bases_of_runs, end_keys, held_out_keys, late_by_run
+from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys

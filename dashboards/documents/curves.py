@@ -8,10 +8,10 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.curves import mean_differences, pairs_of_runs, single_differences
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.curves import curves as mean_curves
 from minrl.analysis.measures.curves import seed_tables
-from minrl.analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, bases

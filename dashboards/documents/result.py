@@ -13,15 +13,15 @@ import pandas as pd
 
 from minrl.analysis.compare.beside import Column, difference_text
 from minrl.analysis.compare.contrast import has_endpoints
-from minrl.analysis.compare.methods import method_lines, not_excluded
+from minrl.analysis.compare.methods import method_lines
 from minrl.analysis.compare.ranking import Ranked
 from minrl.analysis.measures.benchmarks import MEAN, base_variant
-from minrl.analysis.measures.conditions import Condition
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.ends import END, EVALUATED_AFTER
 from minrl.analysis.measures.headlines import headlines
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.outcomes import held_out_keys
+from minrl.analysis.measures.statuses import Status
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.completeness import RunState, completeness
 from minrl.analysis.statistics.means import LEAST
@@ -60,7 +60,7 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
         [
             names[variant],
             *[number(before.get(variant, math.nan), scale, 3)] * has_before,
-            _after(comparisons.level(variant, endpoint), newest.get(variant), scale),
+            _after(comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), scale),
             *([differences.get(variant, "")] if ranked else []),
         ]
         for variant in variants
@@ -74,7 +74,6 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     head += [f"minus {names[against]}"] if ranked else []
     notes = [PROVISIONAL] if any(line[1 + has_before].startswith("(") for line in lines) else []
     notes += method_lines([each.difference for each in ranked], names)
-    notes += filter(None, [not_excluded([each.difference for each in ranked])])
     method = " ".join(notes)
     if column and any(each.difference.is_tested for each in ranked):
         notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
@@ -110,7 +109,7 @@ def states(seen: Snapshot) -> dict[str, str]:
 
 def with_mark(state: str, mark: str) -> str:
     """Adds to a text of `states` what a comparison has found about the same runs, unless it is already there."""
-    new = [part for part in mark.split(", ") if part not in state and not part.endswith(Condition.unfinished)]
+    new = [part for part in mark.split(", ") if part not in state and not part.endswith(Status.unfinished)]
     return ", ".join([state, *new])
 
 

@@ -25,6 +25,7 @@ from minrl.analysis.runs.recorded import recorded_steps
 from minrl.analysis.runs.samples import SAMPLES, SOLVED
 from minrl.analysis.runs.settings import studied_settings
 from minrl.analysis.runs.source import split_archive, sweep_name
+from minrl.analysis.selection import as_chosen
 from minrl.analysis.stores.cache import Memory
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
@@ -41,7 +42,7 @@ class Snapshot:
 
     sources: tuple[Runs, ...]
     version: int
-    accept_differences: bool = False  # for verdicts; everything else only warns about differences
+    accept_differences: bool = False  # for verdicts and conditions; everything else only warns about differences
     _verdicts: dict[str | None, pd.DataFrame] = field(default_factory=dict, init=False)
 
     @cached_property
@@ -52,7 +53,7 @@ class Snapshot:
     @cached_property
     def comparisons(self) -> Comparisons:
         """Comparisons of any two variants. Raises `ConfigError` like `runs`."""
-        return Comparisons(self.sources, accept=True)
+        return Comparisons(self.sources, warns=True)
 
     @cached_property
     def settings(self) -> pd.DataFrame:
@@ -81,6 +82,7 @@ class Session:
     """The sources that a user has named. Sweeps come from `runs_dir` and `tracking_uri`, as in `open_sources`.
 
     given: the result of `find_sources`, or names of sweeps and archives.
+    against, metrics: the baseline, and the metrics to compare with the main one first; by default minrl chooses them.
     """
 
     def __init__(
@@ -89,12 +91,14 @@ class Session:
         runs_dir: Path,
         tracking_uri: str | None = None,
         accept_differences: bool = False,
+        against: str | None = None,
+        metrics: Sequence[str] = (),
     ) -> None:
         sources = given if isinstance(given, Sources) else Sources(tuple(given), runs_dir, arguments=tuple(given))
         self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
         self._own, self._study = sources.own, sources.others
         self.sent = False  # whether the page is a file for other users, which must not name folders of this machine
-        self._accept_differences = accept_differences
+        self._accept_differences, self._against, self._metrics = accept_differences, against, metrics
         self.tracking_uri = tracking_uri or default_uri(runs_dir)
         self._archives: dict[str, list[Runs]] = {}
         self._memories: defaultdict[str, Memory] = defaultdict(Memory)
@@ -161,7 +165,8 @@ class Session:
         marks = [(len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"])) for runs in sources]
         if self._seen is None or marks != self._marks:
             version = 1 if self._seen is None else self._seen.version + 1
-            self._seen = Snapshot(sources, version, self._accept_differences)
+            chosen = as_chosen(sources, self._against, self._metrics, self._accept_differences)
+            self._seen = Snapshot(tuple(chosen), version, self._accept_differences)
             self._marks = marks
         spent = time.monotonic() - begun
         self._rest_until = time.monotonic() + max(REST_S, REST_FACTOR * spent)

@@ -15,7 +15,8 @@ import pandas as pd
 import plotly.graph_objects as go
 
 from minrl.analysis.baselines import save_baseline
-from minrl.analysis.compare.beside import beside, beside_frame, everyone
+from minrl.analysis.compare.beside import beside, beside_frame, compared, everyone
+from minrl.analysis.compare.brief import Brief, brief
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
 from minrl.analysis.compare.gate import Gate, only_other
 from minrl.analysis.compare.require import judge, parse
@@ -39,7 +40,15 @@ from minrl.analysis.runs.recorded import Step
 from minrl.analysis.runs.replicates import seed_range
 from minrl.analysis.runs.samples import read_samples
 from minrl.analysis.runs.tuning import tuned
-from minrl.analysis.selection import find_variant, find_variants, logged_metric, narrowed, of_variants, only_seeds
+from minrl.analysis.selection import (
+    find_side,
+    find_variant,
+    find_variants,
+    logged_metric,
+    narrowed,
+    of_variants,
+    only_seeds,
+)
 from minrl.analysis.tables.benchmarks import benchmark_frame
 from minrl.api.arguments import PathLike, as_text, runs_folder
 from minrl.core import former
@@ -179,8 +188,8 @@ class Study:
 
     def compare(
         self,
-        of: str,
-        against: str,
+        of: str | Sequence[str],
+        against: str | Sequence[str],
         endpoint: str = "steady_score",
         at: Mapping[str, Any] | None = None,
         accept_differences: bool = False,
@@ -189,11 +198,12 @@ class Study:
     ) -> PairedDifference:
         """The mean difference `of` minus `against`, with its 95% interval and p, in the endpoint's unit.
 
+        of, against: a variant, or several for a contrast. A side is then their mean in each seed.
         endpoint: a name from `analysis.measures.endpoints.ENDPOINTS`, such as steady_score (held-out accuracy at the
         end, of the averaged weights if all runs have them), end_score (of the last policy), accuracy_late, entropy_late
-        or kl_late (nats). Any logged metric is compared by its mean over the last quarter of the steps.
+        or kl_late (nats; tested as a ratio). Any other metric is compared by its mean over the last quarter of steps.
         at: only runs at these values of axes.
-        accept_differences: allows runs that differ in settings that their sweep files do not vary.
+        accept_differences: allows runs that differ in settings that their sweep does not vary, or in their evaluation.
         budget: step, generated_tokens, trained_tokens, samples or time. Each pair of runs is compared at the largest
         amount that both have reached.
 
@@ -202,8 +212,8 @@ class Study:
         Raises `ConfigError` for an unknown variant or endpoint, if no runs can be compared, and for runs that differ in
         other settings.
         """
-        of, against = find_variant(self._sources, of), find_variant(self._sources, against)
-        return compare(self._sources, of, against, endpoint, at, accept_differences, budget_named(budget), unpaired)
+        sides = find_side(self._sources, of), find_side(self._sources, against)
+        return compare(self._sources, *sides, endpoint, at, accept_differences, budget_named(budget), unpaired)
 
     def compare_all(
         self,
@@ -217,7 +227,8 @@ class Study:
         Columns: endpoint, of, against (text), effect, low, high (the 95% interval, in unit), unit (text), p (corrected
         for the number of variants, Holm), n (pairs of runs), significant (bool), runs (those that are not complete or
         not used, such as "2 diverged"), notes (text), method, n_of, n_against, repeat_range, problems_low,
-        problems_high, without_collapsed (as in `PairedDifference`). A variant that cannot be compared has n = 0.
+        problems_high, without_collapsed (as in `PairedDifference`), verdict (better, worse, higher, lower or ""),
+        ratio, ratio_low and ratio_high (for KL). A variant that cannot be compared has n = 0.
 
         The baseline `against` is by default grpo, or else the first variant of the sweep file. `at`, `unpaired` and
         `accept_differences` are as in `compare`. Raises `ConfigError` like it, and if no variant can be compared.
@@ -229,6 +240,26 @@ class Study:
         )
 
     beside = compare_all
+
+    def brief(
+        self,
+        against: str | Sequence[str] | None = None,
+        *,
+        of: str | Sequence[str] | None = None,
+        metrics: str | Sequence[str] = (),
+        at: Mapping[str, Any] | None = None,
+        accept_differences: bool = False,
+        budget: str = "step",
+        unpaired: bool = False,
+    ) -> Brief:
+        """What `minrl compare` prints, with the fields answer, table, caveats and next_step.
+
+        of: only this side. metrics: the main one first. The other arguments and the errors are as in `compare_all`.
+        """
+        baseline = find_side(self._sources, against) if against else reference(slices.at(self._pooled, at or {}))
+        side = find_side(self._sources, of) if of else None
+        found, _ = self.comparisons(compared(self._sources, side, baseline), at, accept_differences, budget, unpaired)
+        return brief(found, beside(found, baseline, _several(metrics), side))
 
     def require(
         self,
@@ -433,7 +464,8 @@ class Study:
     ) -> dict[str, go.Figure]:
         """All figures that these runs allow, by name. Logs which are left out.
 
-        metrics: adds the figure "metrics" with their curves. The other arguments are as in `figure` and `compare`.
+        metrics: adds the figure "metrics" with their curves. The first is the main result.
+        The other arguments are as in `figure` and `compare`.
         Raises `ConfigError` for an unknown name, and for runs that differ in more than their variants.
         """
         runs, chosen = pool_runs(self._sources, accept_differences), None if variants is None else _several(variants)
@@ -479,15 +511,25 @@ class Study:
         folders = folders_of(sweeps, self._named.runs_dir, _path(out))
         return [write(each, folder, formats, width) for each, folder in zip(drawn, folders, strict=True)]
 
-    def report(self, out: PathLike | None = None, accept_differences: bool = False) -> Path:
+    def report(
+        self,
+        out: PathLike | None = None,
+        accept_differences: bool = False,
+        *,
+        against: str | None = None,
+        metrics: str | Sequence[str] = (),
+    ) -> Path:
         """Writes the dashboard as one HTML file, like `minrl report`, and returns its path.
 
         out: by default in reports/ of the runs folder. A running sweep is read again.
+        against, metrics: the baseline, and the metrics to compare with the main one first.
         """
         from minrl.dashboards.documents.session import Session  # only here, because they take a second to import
         from minrl.dashboards.report import report_file, write_page
 
-        shown = Session(self._named, self._named.runs_dir, self._named.tracking_uri, accept_differences)
+        shown = Session(
+            self._named, self._named.runs_dir, self._named.tracking_uri, accept_differences, against, _several(metrics)
+        )
         write_page(shown, file := report_file(shown, _path(out)))
         return file
 

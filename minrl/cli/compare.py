@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.cli.comparisons import print_all, print_switches, print_two
+from minrl.cli.comparisons import draw_two, print_all, print_brief, print_switches, print_two, write_csv
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import (
     AsJson,
@@ -32,11 +32,12 @@ from minrl.core.escapes import for_file_name
 from minrl.core.files import local_path, output_path
 
 if TYPE_CHECKING:
-    from minrl.analysis.compare.comparisons import Comparisons
+    from minrl.analysis.compare.comparisons import Comparisons, Side
     from minrl.analysis.compare.gate import Gate
     from minrl.analysis.opening import ReadOptions, Sources
     from minrl.analysis.publication.results import Results
     from minrl.analysis.runs import Runs
+    from minrl.api.study import Study
 
 
 def _file(flag: str, text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
@@ -45,17 +46,23 @@ def _file(flag: str, text: str, metavar: str = "FILE", panel: str | None = None)
 
 
 Of = Annotated[
-    str | None,
-    typer.Option(metavar="VARIANT", help="Variant to compare with --against; default: all.", show_default=False),
-]
-Against = Annotated[
-    str | None,
+    list[str] | None,
     typer.Option(
         metavar="VARIANT",
-        help="Baseline variant, a file from --save-baseline, or [bold]base[/] for the model before training.",
+        help="Variant to compare with --against; default: all. [bold]a,b[/] is the mean of two (a contrast).",
         show_default=False,
     ),
 ]
+Against = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="VARIANT",
+        help="Baseline variant, several for their mean, a file from --save-baseline, or [bold]base[/] for the model "
+        "before training.",
+        show_default=False,
+    ),
+]
+Details = Annotated[bool, typer.Option("--details", help="Print all metrics, the methods and the conditions.")]
 Metric = Annotated[
     list[str] | None,
     typer.Option(help="Compare this metric, by any name that it was logged under; repeatable.", show_default=False),
@@ -64,8 +71,9 @@ Require = Annotated[
     list[str] | None,
     typer.Option(
         metavar="'METRIC >= NUMBER'",
-        help="Test a requirement on --of minus --against. Exit code 0: shown; 3: the opposite is shown, or a "
-        "run of --of has failed or is missing; 4: undecided. One or two runs can give 3, but never 0.",
+        help="Test a requirement on --of minus --against. Exit code 0: shown; 3: the opposite is shown, the runs "
+        "are not comparable, or one of --of has failed, collapsed or is missing; 4: undecided. "
+        "One or two runs can give 3, but never 0.",
         show_default=False,
     ),
 ]
@@ -87,9 +95,13 @@ Out = Annotated[
         show_default=False,
     ),
 ]
-Markdown = Annotated[bool, typer.Option("--markdown", help="Print tables in Markdown.")]
+Markdown = Annotated[bool, typer.Option("--markdown", help="Print the details, with tables in Markdown.")]
 Accept = Annotated[
-    bool, typer.Option("--accept-differences", help="Allow runs that differ in more than their variants.")
+    bool,
+    typer.Option(
+        "--accept-differences",
+        help="Allow runs that differ in more than their variants, or in how they were evaluated.",
+    ),
 ]
 Csv = Annotated[Path | None, _file("--csv", "Also write the table of all variants as CSV; needs --against.")]
 _STORE = "Store the runs of --of in a small file, for a later --against. It has the main result and --metric."
@@ -128,14 +140,16 @@ def compare_command(
     table: Table = None,
     methods: Methods = None,
     summary: Summary = None,
+    details: Details = False,
     *,
     reading: ReadOptions,
 ) -> None:
     """Compare variants, with the strongest statement that their runs allow.
 
     [bold]minrl compare my_ablation --against grpo[/]               every variant minus GRPO
-    [bold]minrl compare my_ablation --of no_std --against grpo[/]   two variants in detail, with a figure
-    [bold]minrl compare my_ablation[/]                              pairs of variants that differ in one setting
+    [bold]minrl compare my_ablation --of no_std --against grpo[/]   two variants, with a figure
+    [bold]minrl compare my_ablation --of a,b --against c,d[/]       a contrast: the mean of two minus that of two others
+    [bold]minrl compare my_ablation --details[/]                    pairs of variants that differ in one setting
     [bold]minrl compare toy.zip --at rollout.n=4[/]
     [bold]minrl compare results/[/]                                 a folder with logs of another trainer
     [bold]minrl compare scores.csv --against grpo[/]                a table of scores: a row for each variant and seed
@@ -144,69 +158,131 @@ def compare_command(
 
     Runs are paired by seed and base model if possible. Several sources are pooled.
     """
-    from minrl.analysis.compare.beside import everyone
+    from minrl.analysis.compare.beside import beside, compared
     from minrl.analysis.compare.contrast import is_described
     from minrl.analysis.compare.record import of_table
-    from minrl.analysis.opening import is_baseline_file, lasting_warnings
+    from minrl.analysis.opening import is_baseline_file
     from minrl.analysis.publication.results import Results
     from minrl.analysis.runs.slices import read_values
-    from minrl.api.study import Study
 
-    if against is not None and is_baseline_file(against):
-        sweeps, against = [*sweeps, against], Path(against).stem
+    stored = [name for name in against or () if is_baseline_file(name)]
+    sweeps, against = [*sweeps, *stored], [Path(name).stem if name in stored else name for name in against or ()]
     _check_flags(of, against, bool(require), png or out is not None, csv, markdown, as_json, save_baseline)
     _check_requirements(require or (), expect_runs)
     files = {kind: it for kind, it in (("table", table), ("methods", methods), ("summary", summary)) if it is not None}
     _check_files(files, sweeps, bool(require), save_baseline)
-    values = read_values(at or [])
-    reading = replace(reading, metrics=tuple(metric or ()))
-    sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, to_stderr=markdown or as_json)
-    found, of, against = _read(sources, bool(metric or require), only_seeds, of, against, as_json)
-    warnings = [*sources.warnings, *lasting_warnings(found)]
-    study = Study(found, sources.lines, warnings, note=partial(typer.echo, err=as_json))
-    if save_baseline is not None:
-        saved = study.save_baseline(save_baseline, of, metric or (), values, accept_differences, budget)
-        typer.echo("\n".join(saved))
-        return
-    if require and against is not None:
-        gate = study.require(require, of, against, values, accept_differences, budget, unpaired, expect_runs)
-        with _published(gate, files, as_json):
-            typer.echo(_as_json(gate.record) if as_json else gate)
-        raise typer.Exit(gate.exit_code)
-    variants = None if against is None else [of, against] if of else everyone(found, against)
-    comparisons, warnings = study.comparisons(variants, values, accept_differences, budget, unpaired)
-    if against is None and not (as_json or files):  # files and JSON have a baseline, and the terminal must agree
-        print_switches(comparisons, markdown, metric)
-        return
-    against = against or _reference(comparisons)
-    results = Results(comparisons, against, metric or (), study.warnings, only_seeds, accept_differences)
-    with _published(results, files, markdown or as_json):
-        if as_json:
-            typer.echo(_as_json(of_table(comparisons, against, metric, warnings)))
-        elif of is None or metric or not is_described(comparisons):
-            print_all(comparisons, against, markdown, metric, csv)
-        else:
-            folder = out or runs_dir / "compare" / sources.label / for_file_name(f"{of}-{against}")
-            print_two(comparisons, of, against, folder, png, markdown)
+    values, is_short = read_values(at or []), not (details or markdown or as_json or save_baseline)
+    with _Notes(are_later=is_short, to_stderr=markdown or as_json) as notes:
+        reading = replace(reading, metrics=tuple(metric or ()))
+        sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, echo=notes.add)
+        study, found = _read(sources, bool(metric or require), only_seeds, notes)
+        side, baseline = _sides(found, of, against, bool(require or files or save_baseline or out or png))
+        if save_baseline is not None:
+            saved = study.save_baseline(save_baseline, _one(side), metric or (), values, accept_differences, budget)
+            typer.echo("\n".join(saved))
+            return
+        if require:
+            gate = study.require(
+                require, _one(side), _one(baseline), values, accept_differences, budget, unpaired, expect_runs
+            )
+            with _published(gate, files, as_json):
+                typer.echo(_as_json(gate.record) if as_json else gate.text(details or markdown))
+            raise typer.Exit(gate.exit_code)
+        variants = None if baseline is None else compared(found, side, baseline)
+        comparisons, warnings = study.comparisons(variants, values, accept_differences, budget, unpaired)
+        if baseline is None and not (
+            as_json or files or is_short
+        ):  # these have a baseline, and the terminal must agree
+            print_switches(comparisons, markdown, metric)
+            return
+        baseline = baseline or _reference(comparisons)
+        results = Results(comparisons, str(baseline), metric or (), study.warnings, only_seeds, accept_differences)
+        columns = beside(comparisons, baseline, metric, side)
+        is_pair = isinstance(side, str) and isinstance(baseline, str) and not metric and is_described(comparisons)
+        with _published(results, files, markdown or as_json):
+            if as_json:
+                typer.echo(_as_json(of_table(comparisons, columns, warnings)))
+                return
+            write_csv(columns, csv)
+            if is_short:
+                print_brief(comparisons, columns, notes.flush)
+            elif is_pair:
+                print_two(comparisons, columns, markdown)
+            else:
+                print_all(comparisons, columns, markdown, bool(metric))
+            if is_pair:
+                draw_two(
+                    comparisons,
+                    str(baseline),
+                    out or runs_dir / "compare" / sources.label / for_file_name(f"{side}-{baseline}"),
+                    png,
+                )
+            if csv is not None:
+                typer.echo(str(csv))
 
 
-def _read(
-    sources: Sources, all_metrics: bool, seeds: str | None, of: str | None, against: str | None, as_json: bool
-) -> tuple[list[Runs], str | None, str | None]:
-    """The runs, and their names of both variants. Prints the warnings about them."""
+@dataclass
+class _Notes:
+    """Prints how the runs were read. are_later: not before `flush` or the end, so that the answer comes first."""
+
+    are_later: bool
+    to_stderr: bool
+    waiting: list[tuple[str, bool]] = field(default_factory=list)
+
+    def add(self, text: str, err: bool = False) -> None:
+        self.waiting.append((text.strip() if self.are_later else text, err or self.to_stderr))
+        if not self.are_later:
+            self.flush()
+
+    def flush(self) -> None:
+        while self.waiting:
+            text, err = self.waiting.pop(0)
+            typer.echo(text, err=err)
+
+    def __enter__(self) -> _Notes:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.flush()
+
+
+def _read(sources: Sources, all_metrics: bool, seeds: str | None, notes: _Notes) -> tuple[Study, list[Runs]]:
+    """The study and its runs. Adds the warnings about them to `notes`."""
     from minrl.analysis.figures import METRIC_KEYS
+    from minrl.analysis.opening import lasting_warnings
     from minrl.analysis.runs import ALL_KEYS
-    from minrl.analysis.selection import find_variant
+    from minrl.api.study import Study
 
-    found = with_seeds(read_runs(sources, ALL_KEYS if all_metrics else METRIC_KEYS), seeds)
-    of, against = (name and find_variant(found, name) for name in (of, against))
-    if against and against.lower().endswith(".json") and not any(against in {*it.runs["variant"]} for it in found):
-        cause = "is not a baseline file" if Path(against).exists() else "not found"
-        raise ConfigError(f"--against {against} {cause}: write one with `minrl compare SOURCE --save-baseline FILE`")
+    found = with_seeds(read_runs(sources, ALL_KEYS if all_metrics else METRIC_KEYS, echo=notes.add), seeds)
     for runs in found:
-        warn_if_incomplete(runs, to_stderr=as_json)
-        warn_of_system_texts(runs)
-    return found, of, against
+        warn_if_incomplete(runs, echo=notes.add)
+        warn_of_system_texts(runs, notes.add)
+    return Study(found, sources.lines, [*sources.warnings, *lasting_warnings(found)], note=notes.add), found
+
+
+def _sides(
+    found: Sequence[Runs], of: Sequence[str] | None, against: Sequence[str], needs_single: bool
+) -> tuple[Side | None, Side | None]:
+    """The runs' names of both sides. Raises `ConfigError` for a contrast where only single variants make sense."""
+    from minrl.analysis.selection import find_side
+
+    side, baseline = (find_side(found, names) if names else None for names in (of, against))
+    if (
+        isinstance(baseline, str)
+        and baseline.lower().endswith(".json")
+        and not any(baseline in it.variants for it in found)
+    ):
+        cause = "is not a baseline file" if Path(baseline).exists() else "not found"
+        raise ConfigError(f"--against {baseline} {cause}: write one with `minrl compare SOURCE --save-baseline FILE`")
+    if needs_single and (isinstance(side, tuple) or isinstance(baseline, tuple)):
+        raise ConfigError(
+            "a contrast has no gate, baseline file, figure or file for a paper: name one variant on each side"
+        )
+    return side, baseline
+
+
+def _one(side: Side | None) -> str | None:
+    return None if side is None else str(side)
 
 
 def _reference(comparisons: Comparisons) -> str:
@@ -249,8 +325,8 @@ def _check_files(files: Mapping[str, Path], sources: Sequence[str], requires: bo
 
 
 def _check_flags(
-    of: str | None,
-    against: str | None,
+    of: Sequence[str] | None,
+    against: Sequence[str],
     requires: bool,
     draws: bool,
     csv: Path | None,
@@ -263,15 +339,15 @@ def _check_flags(
         raise ConfigError("--save-baseline only stores runs: compare them in a second command")
     if as_json and (draws or csv or markdown):
         raise ConfigError("--json prints no table and draws no figure: leave out --markdown, --csv, --png and --out")
-    if of is not None and against is None and baseline is None:
-        raise ConfigError(f"{of} is compared with which variant? name it by --against")
-    if of is None and draws:
+    if of and not against and baseline is None:
+        raise ConfigError(f"{' and '.join(of)} is compared with which variant? name it by --against")
+    if not of and draws:
         raise ConfigError("--png and --out are for the figure of two variants: name them by --of and --against")
-    if csv is not None and (against is None or of is not None or requires):
+    if csv is not None and (not against or of or requires):
         raise ConfigError(
             "--csv writes the table of all variants: add --against VARIANT, and leave out --of and --require"
         )
-    if requires and against is None:
+    if requires and not against:
         raise ConfigError("--require needs a baseline: name it with --against")
 
 

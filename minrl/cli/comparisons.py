@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,8 +21,29 @@ if TYPE_CHECKING:
 WIDEST = 250  # characters; in files and pipes, each row is one line
 
 
+def print_brief(comparisons: Comparisons, columns: Sequence[Column], print_notes: Callable[[], None]) -> None:
+    """The answer and its table, then how the runs were read, and the next step."""
+    from minrl.analysis.compare.brief import brief
+    from minrl.core.terminal import open_console
+
+    found, say = brief(comparisons, columns), partial(open_console().print, soft_wrap=True)
+    say(found.answer, style="bold")
+    say("\n".join(["", *found.table, "", *found.caveats]))
+    print_notes()
+    say(f"Next: {found.next_step} " * bool(found.next_step) + "More: --details")
+
+
+def write_csv(columns: Sequence[Column], path: Path | None) -> None:
+    from minrl.analysis.compare.beside import beside_frame
+    from minrl.core.text_table import to_csv
+
+    if path is not None:
+        write_atomically(path, to_csv(beside_frame(columns)))
+
+
 def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
     """The pairs of variants that differ in one setting, or `print_all` if there are none."""
+    from minrl.analysis.compare.beside import beside
     from minrl.analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
     from minrl.analysis.figures.differences import reference
     from minrl.analysis.measures.headlines import headlines, leading
@@ -37,7 +59,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     if (why is not None or not is_plain) and len(comparisons.variants) > 1:
         if why is not None and not is_imported(comparisons.runs):
             console.print(f"{why}; so here is every variant minus one:\n")
-        print_all(comparisons, reference(comparisons.runs), markdown, metrics)
+        print_all(comparisons, beside(comparisons, reference(comparisons.runs), metrics), markdown, bool(metrics))
         return
     found, left_out = switched(comparisons)
     console.print(f"Variants that differ in one setting, by {found[0][1].endpoint}:")
@@ -51,21 +73,19 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     _print_not_shown(comparisons, headlines(comparisons.runs)[:1], markdown)
 
 
-def print_all(
-    comparisons: Comparisons, against: str, markdown: bool, metrics: Sequence[str] | None, csv: Path | None = None
-) -> None:
-    """Every variant minus the baseline. Also writes the table to the file `csv`."""
-    from minrl.analysis.compare.beside import beside, beside_frame, beside_tables, findings, note, run_notes
+def print_all(comparisons: Comparisons, found: Sequence[Column], markdown: bool, are_named: bool) -> None:
+    """Every variant minus the baseline, in detail. are_named: the user has chosen the columns."""
+    from minrl.analysis.compare.beside import beside_tables, findings, note, run_notes
     from minrl.analysis.compare.dependence import changes
     from minrl.analysis.measures.benchmarks import MEAN
     from minrl.core.terminal import open_console
-    from minrl.core.text_table import to_csv
 
-    found = beside(comparisons, against, metrics)
-    names = {variant: variant for variant in comparisons.variants}
+    differences = [each.difference for each in found[0].ranked]
+    against, is_plain = differences[0].against, all(len(side) == 1 for each in differences for side in each.sides)
+    names = {name: name for name in (against, *comparisons.variants, *(each.of for each in differences))}
     console = open_console()
     width = WIDEST if markdown or not console.is_terminal else console.width
-    has_benchmarks = bool(comparisons.benchmarks) and not metrics and comparisons.budget is XAxis.step
+    has_benchmarks = bool(comparisons.benchmarks) and is_plain and not are_named and comparisons.budget is XAxis.step
     is_first = found[0].endpoint == MEAN
     if has_benchmarks and is_first:
         _print_benchmarks(comparisons, against, markdown, found)
@@ -73,7 +93,7 @@ def print_all(
         _print(table, markdown)
         console.print()
     _say("\n".join(findings(found, names)), markdown, "bold")
-    for line in filter(None, (changes(comparisons, against), *run_notes(found))):
+    for line in filter(None, (changes(comparisons, against) if is_plain else None, *run_notes(found))):
         _say(line, markdown)
     _print_next_step(
         comparisons,
@@ -86,11 +106,9 @@ def print_all(
     console.print()
     if has_benchmarks and not is_first:
         _print_benchmarks(comparisons, against, markdown, found)
-    _by_value(comparisons, against, found[0].endpoint, markdown)
-    _print_noise(comparisons, [each.difference.of for each in found[0].ranked if each.difference.is_tested], against)
-    if csv is not None:
-        write_atomically(csv, to_csv(beside_frame(found)))
-        console.print(str(csv), soft_wrap=True)
+    if is_plain:
+        _by_value(comparisons, against, found[0].endpoint, markdown)
+        _print_noise(comparisons, [each.of for each in differences if each.is_tested], against)
 
 
 def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[Column]) -> None:
@@ -139,8 +157,18 @@ def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) ->
     return beside_tables(columns, names, 1)
 
 
-def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png: bool, markdown: bool) -> None:
-    """Two variants in detail. Writes their figure to `folder`."""
+def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) -> None:
+    """Writes the figure of two variants, if they have curves to subtract."""
+    from minrl.analysis.figures.differences import differences, no_difference
+
+    if no_difference(comparisons.runs, against) is None:
+        write_figures(
+            [differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)], folder, png=png
+        )
+
+
+def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: bool) -> None:
+    """Two variants in detail."""
     from minrl.analysis.compare.contrast import (
         contrast,
         endpoints_table,
@@ -152,20 +180,15 @@ def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png
     )
     from minrl.analysis.compare.dependence import changes
     from minrl.analysis.compare.ranking import corrected
-    from minrl.analysis.figures.differences import differences, no_difference
     from minrl.analysis.runs.settings import differing, studied_settings
     from minrl.analysis.runs.untrained import has_untrained
     from minrl.core.terminal import open_console
 
     if not has_endpoints(comparisons.runs):
-        print_all(comparisons, against, markdown, None)
-        if no_difference(comparisons.runs, against) is None:
-            write_figures(
-                [differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)], folder, png=png
-            )
+        print_all(comparisons, columns, markdown, False)
         return
+    of, against = columns[0].ranked[0].difference.of, columns[0].ranked[0].difference.against
     found = contrast(comparisons, of, against)
-    drawing = differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
     keys = differing(studied_settings(comparisons.runs), of, against)
     console = open_console()
     equal = (
@@ -188,7 +211,6 @@ def print_two(comparisons: Comparisons, of: str, against: str, folder: Path, png
     console.print()
     _by_value(comparisons, against, next(iter(found)), markdown)
     _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
-    write_figures([drawing], folder, png=png)
 
 
 def _print_next_step(comparisons: Comparisons, ranked: Sequence[Ranked], markdown: bool) -> None:

@@ -13,7 +13,7 @@ import typer
 
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.result_options import AsJson, At, Png, warn_if_incomplete
+from minrl.cli.result_options import AsJson, At, Baseline, Png, warn_if_incomplete
 from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
 from minrl.core.errors import ConfigError
 from minrl.core.files import output_path
@@ -46,19 +46,12 @@ def figures_command(
     variants: Annotated[
         str | None, typer.Option(help="Draw only these variants, e.g. [bold]raftpp,grpo[/].", show_default=False)
     ] = None,
-    against: Annotated[
-        str | None,
-        typer.Option(
-            metavar="VARIANT",
-            help="Baseline of the differences; default: grpo, or the first variant of the file.",
-            show_default=False,
-        ),
-    ] = None,
+    against: Baseline = None,
     at: At = None,
     metric: Annotated[
         list[str] | None,
         typer.Option(
-            help="Also draw this metric, e.g. [bold]actor/grad_norm[/]; repeatable.",
+            help="Draw this metric, e.g. [bold]actor/grad_norm[/]; repeatable. The first one is the main result.",
             show_default=False,
         ),
     ] = None,

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from minrl.cli.options import RunsDir, TrackingUri
+from minrl.cli.result_options import Baseline
 from minrl.cli.sources import Sweeps, found_sources, warn_of_imports, with_reading_options
 from minrl.core.files import output_path
 from minrl.core.installation import require_full
@@ -35,6 +37,11 @@ def report_command(
         bool,
         typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
     ] = False,
+    against: Baseline = None,
+    metric: Annotated[
+        list[str] | None,
+        typer.Option(help="Compare this metric; repeatable. The first one is the main result.", show_default=False),
+    ] = None,
     runs_dir: RunsDir = Path("runs"),
     tracking_uri: TrackingUri = None,
     *,
@@ -43,7 +50,7 @@ def report_command(
     """Write the dashboard of one or more sweeps as one HTML file.
 
     [bold]minrl report demo[/]
-    [bold]minrl report results/[/]
+    [bold]minrl report results/ --against old --metric reward[/]
     [bold]minrl report paper_ablation positive_only --out both.html[/]
 
     Several sources are pooled. The file opens without a network.
@@ -54,8 +61,8 @@ def report_command(
 
     if log:
         require_full("minrl report --log")
-    sources = found_sources("report", sweeps, reading, runs_dir, tracking_uri)
-    shown = Session(sources, runs_dir, tracking_uri, accept_differences)
+    sources = found_sources("report", sweeps, replace(reading, metrics=tuple(metric or ())), runs_dir, tracking_uri)
+    shown = Session(sources, runs_dir, tracking_uri, accept_differences, against, metric or ())
     if log and len(shown.stored) < len(sweeps):
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
     warn_of_imports(shown.fixed)

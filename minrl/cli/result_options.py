@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from minrl.analysis.measures.x_axis import BUDGETS, XAxis, budget_named
+from minrl.cli.sources import Echo
 
 if TYPE_CHECKING:
     from minrl.analysis.figures.canvas import Drawing
@@ -21,6 +22,14 @@ At = Annotated[
         "--at",
         metavar="KEY=VALUE",
         help="Use only runs with this value of an axis: [bold]--at rollout.n=4[/].",
+        show_default=False,
+    ),
+]
+Baseline = Annotated[
+    str | None,
+    typer.Option(
+        metavar="VARIANT",
+        help="Baseline of the differences; default: grpo, or the first variant of the file.",
         show_default=False,
     ),
 ]
@@ -61,7 +70,7 @@ def with_seeds(sources: Sequence[Runs], seeds: str | None) -> list[Runs]:
     return found
 
 
-def warn_if_incomplete(runs: Runs, to_stderr: bool = False) -> None:
+def warn_if_incomplete(runs: Runs, to_stderr: bool = False, echo: Echo = typer.echo) -> None:
     """Prints which trials a sweep still lacks."""
     from minrl.analysis.measures.outcomes import has_single_runs
     from minrl.analysis.runs import is_imported
@@ -71,10 +80,10 @@ def warn_if_incomplete(runs: Runs, to_stderr: bool = False) -> None:
         return
     line = incomplete(runs)
     if line is not None:
-        typer.echo(line, err=to_stderr)
+        echo(line, err=to_stderr)
 
 
-def warn_of_system_texts(runs: Runs) -> None:
+def warn_of_system_texts(runs: Runs, echo: Echo = typer.echo) -> None:
     """Warns if the chat templates of the models add different system texts to the same prompts."""
     from minrl.analysis.runs.frames import SYSTEM_TEXT
 
@@ -83,7 +92,7 @@ def warn_of_system_texts(runs: Runs) -> None:
     variants = runs.runs.groupby(SYSTEM_TEXT)["variant"].unique()
     told = "; ".join(f"{', '.join(names)}: {text!r}" for text, names in variants.items())
     line = f"the models' chat templates add different system texts ({told}): a difference may come from there"
-    typer.echo(f"warning: {line}", err=True)
+    echo(f"warning: {line}", err=True)
 
 
 def write_figures(drawings: Sequence[Drawing], folder: Path, suffix: str = "", png: bool = True) -> None:

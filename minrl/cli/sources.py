@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from minrl.analysis.opening import ReadOptions, Sources
     from minrl.analysis.runs import Runs
 
+Echo = Callable[..., None]  # like `typer.echo`
 SOURCES = (
     "Files or folders of logged runs, [bold]wandb:TEAM/PROJECT[/], an MLflow server, names of sweeps or imported "
     "studies, sweep files, or archives ([bold]toy.zip[/], or [bold]toy.zip:demo[/] for one of its sweeps)."
@@ -79,32 +80,37 @@ def found_sources(
     runs_dir: Path,
     tracking_uri: str | None,
     to_stderr: bool = False,
+    echo: Echo = typer.echo,
 ) -> Sources:
     """Calls `find_sources`, and prints how the files were read. to_stderr: the standard output is for programs."""
     from minrl.analysis.opening import find_sources
 
     with progress_bar("reading runs") as progress:
         sources = find_sources(given, runs_dir, tracking_uri, reading, command, progress)
-    print_reading(sources.lines, sources.warnings, to_stderr)
+    print_reading(sources.lines, sources.warnings, to_stderr, echo)
     return sources
 
 
-def read_runs(sources: Sources, metric_keys: Sequence[str], environments: bool = False) -> list[Runs]:
+def read_runs(
+    sources: Sources, metric_keys: Sequence[str], environments: bool = False, echo: Echo = typer.echo
+) -> list[Runs]:
     """The runs of all sources. Prints the warnings that imported runs keep."""
     with progress_bar("reading runs") as progress:
         found = sources.runs(metric_keys, progress, environments)
-    warn_of_imports(found)
+    warn_of_imports(found, echo)
     return found
 
 
-def warn_of_imports(sources: Sequence[Runs]) -> None:
+def warn_of_imports(sources: Sequence[Runs], echo: Echo = typer.echo) -> None:
     from minrl.analysis.opening import lasting_warnings
 
-    print_reading((), lasting_warnings(sources))
+    print_reading((), lasting_warnings(sources), echo=echo)
 
 
-def print_reading(lines: Sequence[str], warnings: Sequence[str], to_stderr: bool = False) -> None:
+def print_reading(
+    lines: Sequence[str], warnings: Sequence[str], to_stderr: bool = False, echo: Echo = typer.echo
+) -> None:
     if lines:
-        typer.echo("\n".join([*lines, ""]), err=to_stderr)
+        echo("\n".join([*lines, ""]), err=to_stderr)
     for line in warnings:
-        typer.echo(f"warning: {line}", err=True)
+        echo(f"warning: {line}", err=True)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.escapes import for_markdown, for_spreadsheet
-from minrl.core.terminal import escape_controls
+from minrl.core.terminal import escape_all, escape_controls
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -100,6 +100,21 @@ class TextTable:
 
     def _right(self) -> list[bool]:
         return [side == "r" for side in self.align.ljust(len(self.head), self.align[-1])[: len(self.head)]]
+
+
+def aligned(rows: Sequence[Sequence[str]], align: str) -> list[str]:
+    """Rows as lines of plain text, without the columns that are empty. align: "l" or "r" for each column."""
+    from rich.cells import cell_len
+
+    cells = [[*map(escape_all, row)] for row in rows]
+    widths = [max(map(cell_len, column)) for column in zip(*cells, strict=True)]
+
+    def padded(cell: str, width: int, side: str) -> str:
+        space = " " * (width - cell_len(cell))
+        return space + cell if side == "r" else cell + space
+
+    lines = ([padded(*each) for each in zip(row, widths, align, strict=True) if each[1]] for row in cells)
+    return ["  ".join(line).rstrip() for line in lines]
 
 
 def to_csv(frame: pd.DataFrame) -> str:

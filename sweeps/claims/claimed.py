@@ -13,14 +13,14 @@ from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim
 from minrl.analysis.claims.reading import find_claims, load_claims
-from minrl.analysis.compare.pairs import SEED, Pairing
+from minrl.analysis.compare.selection import place as at_values
+from minrl.analysis.judging.judge import selection_of
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import studied
 from minrl.analysis.runs.planned import Planned, planned_runs
 from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.untrained import MARK
-from minrl.core.errors import ConfigError
+from minrl.analysis.runs.untrained import MARK, with_untrained
+from minrl.core.errors import ConfigError, nearest
 from minrl.core.text_table import TextTable
 from minrl.sweeps.estimate.needs import describe_cost
 from minrl.sweeps.plan import Trial, describe, expand
@@ -67,19 +67,22 @@ def print_asked(given: str, sweeps: Sequence[str], runs_dir: Path, console: Cons
 def asked(catalogue: Catalogue, sources: Sequence[Runs], place: str) -> list[ClaimTrials]:
     """What each claim needs from planned runs, including its secondary tests."""
     catalogue = catalogue.allowing(studied(sources))
-    pairing = Pairing(pool(sources), catalogue)
-    return [_asked(claim, pairing, f"{place}: claim {claim.id}") for claim in catalogue.claims]
+    runs = with_untrained(pool(sources), catalogue.roles.values())
+    return [_asked(claim, runs, catalogue, f"{place}: claim {claim.id}") for claim in catalogue.claims]
 
 
-def _asked(claim: Claim, pairing: Pairing, place: str) -> ClaimTrials:
+def _asked(claim: Claim, runs: Runs, catalogue: Catalogue, place: str) -> ClaimTrials:
     trials, units = set[str](), list[int]()
     for test in (*claim.tests, *claim.beside):
         try:
-            cells = pairing.compared(test, claim.may_differ or ())
+            selection = selection_of(runs, catalogue, claim, test)
+            if absent := selection.absent:
+                near = nearest(absent[0], runs.variants)
+                raise ConfigError(f"there is no trial of {', '.join(absent)}{at_values(test.at)}{near}")
         except ConfigError as error:
             raise ConfigError(f"{place}, {test.pair}: {error}") from error
-        trials.update(name for trial in cells.to_numpy().ravel() if not (name := str(trial)).endswith(MARK))
-        units.append(len(cells.groupby(level=[BASE_SEED, SEED])))
+        trials.update(trial for row in selection.pairs.values() for trial in row if not trial.endswith(MARK))
+        units.append(len({at.unit for at in selection.pairs}))
     return ClaimTrials(claim, frozenset(trials), min(units))
 
 

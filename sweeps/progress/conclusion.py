@@ -27,7 +27,6 @@ from minrl.trainer.tracking.parent import Results, finish_parent, mirror_sweep
 from minrl.trainer.tracking.store import Tracking
 
 SEEDS = 5  # enough to show a large difference
-LEGEND = "\N{PLUS-MINUS SIGN} half of the 95% interval. *: significant, corrected for all variants."
 
 
 def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], of: str, tracking: Tracking | None) -> None:
@@ -84,13 +83,9 @@ def print_end(
 
 
 def print_finding(outcome: Outcome, console: Console) -> None:
-    """Prints what the signs of the table mean, and what the table shows."""
-    if outcome.is_tested:
-        console.print(LEGEND, style="dim")
-    console.print(f"\n{outcome.finding}", style="bold")
-    if outcome.caveat is not None:
-        console.print(outcome.caveat)
-    console.print()
+    """Prints the answer and its table, as `minrl compare` does."""
+    console.print(f"\n{outcome.finding}", style="bold", soft_wrap=True)
+    console.print("\n".join(["", *outcome.lines]).rstrip() + "\n", soft_wrap=True)
 
 
 def with_error(row: TrialRow, error: str | None) -> TrialRow:
@@ -125,7 +120,7 @@ def next_steps(
     yield f"figures {sweep}", "figures as files"
     if len({row.variant for row in rows}) > 1:
         against = "" if outcome is None else f" --against {shlex.quote(outcome.against)}"
-        yield f"compare {sweep}{against}", "differences in detail"
+        yield f"compare {sweep}{against} --details", "all metrics, with the methods"
     if not tracked:
         yield f"sync {sweep}", "only to browse the results in MLflow"
 

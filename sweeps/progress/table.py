@@ -52,25 +52,22 @@ def _state(row: TrialRow) -> str:
 class Outcome:
     """The results of `minrl compare` for a sweep.
 
-    levels: accuracy, entropy and KL of each variant, as means over runs. differences: in accuracy from the variant
-    `against`. is_tested: whether there are enough seeds for intervals. caveat: where the finding does not hold.
+    levels: accuracy, entropy and KL of each variant, as means over runs. finding: the answer.
+    lines: the table of differences from `against`, and the caveats. is_tested: there are enough seeds for intervals.
     marks: what a variant's row must say about its runs.
     """
 
     against: str
     levels: Mapping[str, Sequence[float]]
-    differences: Mapping[str, str]
     finding: str
+    lines: Sequence[str]
     is_tested: bool
-    caveat: str | None = None
     marks: Mapping[str, str] = field(default_factory=dict)
 
 
 def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> TextTable:
     """One row per variant: means over finished seeds of held-out accuracy before and after, entropy and KL."""
     numbers = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
-    if outcome is not None:
-        numbers.insert(3, f"minus\n{outcome.against}")
     marks = {**not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
@@ -81,8 +78,7 @@ def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> TextTabl
         if outcome is None:
             values = [metric(mean(of_trials)) for of_trials in found.get(label, [[]] * len(SHOWN))]
         else:
-            accuracy, *others = map(metric, outcome.levels.get(label, [None] * len(SHOWN)))
-            values = [accuracy, outcome.differences.get(label, ""), *others]
+            values = [*map(metric, outcome.levels.get(label, [None] * len(SHOWN)))]
         mark = [marks.get(label, "")] if marks else []
         lines.append([label, str(len(ended)), metric(mean(map(_before, ended))), *values, *mark])
     return TextTable(["\nvariant", *numbers, *["\nruns"] * bool(marks)], lines, f"l{'r' * len(numbers)}l")

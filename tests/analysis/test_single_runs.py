@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from minrl.analysis.compare import comparisons
+from minrl.analysis.compare.beside import beside
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.pairs import Pairing
 from minrl.analysis.compare.ranking import SINGLE
 from minrl.analysis.figures import draw_all
 from minrl.analysis.figures.differences import reference
@@ -18,7 +19,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.tables.final import final_markdown
 from minrl.analysis.tables.late import late_report
-from minrl.cli.comparisons import print_all, print_two
+from minrl.cli.comparisons import draw_two, print_all, print_two
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import answer
 from minrl.dashboards.documents.session import Session, Snapshot
@@ -70,14 +71,16 @@ def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path,
     assert drawn.pop("result") == {"eval_acc"}
     assert drawn == {"differences": {"eval_acc", "kl_div"}, "learning_curves": {"eval_acc", "kl_div", "aux_loss"}}
     assert [each.name for each in draw_all(final(), XAxis.step)[0]] == ["result", "scores"]
-    print_two(Comparisons([curves()]), "ours", "Baseline", tmp_path, png=False, markdown=False)
+    two = Comparisons([curves()], ["ours", "Baseline"])
+    print_two(two, beside(two, "Baseline"), markdown=False)
+    draw_two(two, "Baseline", tmp_path, png=False)
     assert (tmp_path / "differences.html").is_file()
     assert "+1.00e-06" in capsys.readouterr().out
 
 
 def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path, monkeypatch) -> None:
-    usual = Pairing.differences
-    monkeypatch.setattr(Pairing, "differences", lambda *args: replace(usual(*args), remarks=("up to step 77",)))
+    usual = comparisons.values_of
+    monkeypatch.setattr(comparisons, "values_of", lambda *args: replace(usual(*args), remarks=("up to step 77",)))
     runs = curves()
     texts = [each.heading.finding for each in draw_all(runs, XAxis.step)[0]]
     texts += [

@@ -6,7 +6,6 @@ from scipy import stats
 
 from minrl.analysis.compare.beside import beside, beside_rows, findings, run_notes
 from minrl.analysis.compare.comparisons import Comparisons, compare
-from minrl.analysis.compare.methods import not_excluded
 from minrl.analysis.statistics.falls import highest_rate
 from tests.analysis.single import imported
 
@@ -50,6 +49,7 @@ def test_the_row_counts_collapses_and_the_difference_is_also_given_without_them(
         ([0.65, 0.64, 0.02, 0.1, 0.03], [2, 3, 4]),
         ([0.65, 0.64, 0.40, 0.66], [2]),
         ([0.65, 0.64, 0.55, 0.66], []),
+        ([0.50, 0.50, 0.75], []),  # one run was lucky
         ([0.10, 0.20, 0.23, 0.13, 0.27], []),  # 30 problems
         ([0.06, 0.06, 0.01], []),
         ([0.02, 0.03, 0.02], []),  # a bad variant has not collapsed
@@ -99,5 +99,19 @@ def test_noise_is_rarely_a_collapse(problems, values):
 def test_clean_runs_cannot_exclude_a_high_rate():
     assert [highest_rate(0, 5), highest_rate(0, 10)] == pytest.approx([1 - 0.05 ** (1 / 5), 1 - 0.05 ** (1 / 10)])
     assert stats.binom.cdf(1, 5, highest_rate(1, 5)) == pytest.approx(0.05)
-    assert "45%" in not_excluded([compare([study(OLD)], "new", "old")])
-    assert not_excluded([compare([study(OLD, metric="loss")], "new", "old")]) is None
+
+
+def test_a_fall_at_the_last_of_many_evaluations_is_a_collapse():
+    steady = 0.6 + 0.01 * np.random.default_rng(0).standard_normal((6, 101))
+    fallen = np.concatenate([steady[:3, :-1], [[0.2], [0.6], [0.6]]], axis=1)
+    assert collapsed(study(fallen, steady[3:])) == ["new-0"]
+
+
+@pytest.mark.parametrize("curve", [[0.75, 0.3], [0.75, 0.75, 0.3], [0.6, 0.6, 0.1, 0.1], [0.5, 0.6, 0.6, 0.3, 0.05]])
+def test_runs_that_all_collapse_do_not_hide_each_other(curve):
+    assert len(collapsed(study([curve] * 10, [[0.6] * len(curve)] * 3))) == 10
+
+
+def test_a_collapse_after_the_last_compared_step_counts():
+    found = compare([study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old")
+    assert (found.effect, found.runs["collapsed"].sum()) == (0, 3)

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.pairs import Cells, Differences
+from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.measures.evaluations import Drawn, by_problem
 from minrl.analysis.runs.archive import read_archive
@@ -61,11 +61,9 @@ def test_noise_and_its_remedy_are_told_of_a_sweep_and_of_an_archive(recorded: St
 def test_the_parts_are_those_of_the_interval(recorded: Store) -> None:
     runs = load(recorded.uri, "ours")
     found = Comparisons([runs]).difference("mine", "grpo", "score")
-    table = runs.runs.pivot(index="seed", columns="variant", values="run_id").assign(base=0)
-    cells = Cells(
-        table.set_index("base", append=True).swaplevel().rename_axis(["model.base_seed", "seed"]), ["mine"], ["grpo"]
-    )
-    pairs = Differences(found.units["difference"].to_numpy(), ("0",) * 4, tuple(range(4)), cells=cells)
+    table = runs.runs.pivot(index="seed", columns="variant", values="run_id")
+    weights = [{row.mine: 1.0, row.grpo: -1.0} for row in table.itertuples()]
+    pairs = Values(found.units["difference"].to_numpy(), ("0",) * 4, tuple(range(4)), weights=weights)
     width = Widths([runs]).of("score", pairs)
     assert width is not None
     assert (width.responses, width.problems) == (2 * K, PROBLEMS)

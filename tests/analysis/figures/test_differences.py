@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from minrl.analysis.compare.curves import mean_differences, pairs_of_runs, single_differences
 from minrl.analysis.figures import FIGURES, METRIC_KEYS, figures_against
 from minrl.analysis.figures.canvas import broken
 from minrl.analysis.figures.differences import reference
-from minrl.analysis.measures.differences import mean_differences, pairs_of_runs, single_differences
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
-from minrl.analysis.compare.pairs import Differences
+from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.judging.new_study import plans_for_new_study
 from minrl.analysis.measures.cost import Cost
@@ -34,7 +34,7 @@ def claims(*endpoints: str) -> Catalogue:
 def runs(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> Runs:
     """Nine tenths of the variance are noise, of 4 responses to each of 96 problems. A seed trains for 100 s."""
 
-    def of(self: Widths, endpoint: str, pairs: Differences, about: object = None) -> Width | None:
+    def of(self: Widths, endpoint: str, pairs: Values, about: object = None) -> Width | None:
         variance = float(np.var(pairs.values, ddof=1)) / len(pairs.values)
         return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96) if endpoint == "score" else None
 

@@ -14,7 +14,7 @@ from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
 from minrl.analysis.claims.chances import next_step
 from minrl.analysis.claims.sentences import corrected_p, sentence
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.pairs import Differences
+from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.cost import cost_of
@@ -55,7 +55,7 @@ def decided(runs: Runs, endpoint: str = "end_score") -> ClaimVerdict:
 def noisy(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nine tenths of the variance of every interval are noise, of 4 responses to each problem."""
 
-    def of(self: Widths, endpoint: str, pairs: Differences, about: object = None) -> Width:
+    def of(self: Widths, endpoint: str, pairs: Values, about: object = None) -> Width:
         variance = float(np.var(pairs.values, ddof=1)) / len(pairs.values)
         return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96)
 

@@ -1,14 +1,14 @@
-"""Finds the condition of each run: complete, or how it failed. docs/comparing.md has the definitions."""
+"""Finds the status of each run: complete, or how it failed. docs/comparing.md has the definitions."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
 from enum import StrEnum
+from typing import NamedTuple
 
 import numpy as np
 import numpy.typing as npt
-import pandas as pd
 
 from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint, early
 from minrl.analysis.measures.histories import NEARLY, Histories
@@ -21,7 +21,7 @@ from minrl.core import keys
 Mask = npt.NDArray[np.bool_]
 
 
-class Condition(StrEnum):
+class Status(StrEnum):
     """What became of a run, in the order used in messages.
 
     no_value: it has ended, but lacks the compared metric.
@@ -42,67 +42,81 @@ class Condition(StrEnum):
     complete = "complete"
 
 
-FAILED = (Condition.diverged, Condition.stopped, Condition.ended_early, Condition.no_value)
+FAILED = (Status.diverged, Status.stopped, Status.ended_early, Status.no_value)
 
 
-def run_conditions(histories: Histories) -> pd.Series[str]:
-    """The condition of each run by run_id, as far as it does not depend on a metric."""
-    state = histories.runs.runs["state"].to_numpy(dtype=object)
+class Ending(NamedTuple):
+    """What became of a run, as far as one endpoint is concerned.
+
+    step: its last one, or the metric's if that ends earlier. failed: before the endpoint was measured.
+    gaps: it lacks a value that the endpoint would use.
+    """
+
+    status: Status
+    step: int | None
+    failed: bool
+    gaps: bool
+
+
+def run_statuses(histories: Histories) -> dict[str, Status]:
+    """The status of each run by run_id, as far as it does not depend on a metric."""
+    state, last = histories.states, histories.last.to_numpy()
     has_ended = np.isin(state, ("done", "failed")) | histories.is_imported.to_numpy()
     rules = {
-        Condition.diverged: state == "diverged",
-        Condition.on_target: histories.on_target.to_numpy(),
-        Condition.stopped: histories.stopped.to_numpy(),
-        Condition.unfinished: ~has_ended,
-        Condition.no_value: histories.last.isna().to_numpy(),
-        Condition.ended_early: (state != "done") | (histories.last < histories.horizon).to_numpy(),
+        Status.diverged: state == "diverged",
+        Status.on_target: histories.on_target.to_numpy(),
+        Status.stopped: histories.stopped.to_numpy(),
+        Status.unfinished: ~has_ended,
+        Status.no_value: np.isnan(last),
+        Status.ended_early: (state != "done") | (last < histories.horizon.to_numpy()),
     }
-    found = np.select([np.asarray(rule, dtype=bool) for rule in rules.values()], [*rules], Condition.complete)
-    return pd.Series(found, index=histories.last.index, dtype=object)
+    found = np.select([np.asarray(rule, dtype=bool) for rule in rules.values()], [*rules], Status.complete)
+    return dict(zip(histories.run_ids, map(Status, found), strict=True))
 
 
-def conditions(histories: Histories, endpoint: Endpoint, everywhere: bool = False) -> pd.DataFrame:
-    """The condition of each run for this endpoint, by run_id. A run can be complete, and still lack one metric.
+def statuses(histories: Histories, endpoint: Endpoint) -> dict[str, Status]:
+    """The status of each run for this endpoint, by run_id. A run can be complete, and still lack one metric."""
+    return {run: each.status for run, each in endings(histories, endpoint).items()}
 
-    Columns: condition; step (its last one, or the metric's if that ends earlier); failed (it failed before the endpoint
-    was measured); gaps (it lacks a value in the endpoint's window, or with `everywhere` at any step).
-    """
-    condition = run_conditions(histories).to_numpy(copy=True)
-    wide = histories.curve(endpoint.key)
-    steps, logged = np.asarray(wide.columns, dtype=float), wide.notna().to_numpy(dtype=bool)
-    horizon, is_early = np.asarray(histories.horizon_of(endpoint.key), dtype=np.int64), endpoint.measure is early
-    last = np.where(logged, steps, -1.0).max(axis=1, initial=-1.0)
-    not_finite = histories.not_finite(endpoint.key).to_numpy()
-    lacking = _lacking(histories, horizon, steps, logged)
+
+def endings(histories: Histories, endpoint: Endpoint, everywhere: bool = False) -> dict[str, Ending]:
+    """By run_id. everywhere: all steps count, and not only those of the endpoint's window."""
+    asked = Ending, endpoint.key, endpoint.measure, endpoint.is_share, everywhere
+    if asked not in histories.cache:
+        histories.cache[asked] = _endings(histories, endpoint, everywhere)
+    return dict(histories.cache[asked])
+
+
+def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict[str, Ending]:
+    status = np.array([*run_statuses(histories).values()], dtype=object)
+    metric, horizon = histories.logged(endpoint.key), histories.horizon_of(endpoint.key)
+    steps, last = metric.steps.astype(float), metric.ends
+    lacking = _lacking(histories, horizon, steps, ~np.isnan(metric.values))
     window = _windows(endpoint, steps, horizon, everywhere)
-    complete, is_own = condition == Condition.complete, ~(histories.is_custom | histories.is_imported).to_numpy()
+    is_imported = histories.is_imported.to_numpy()
+    complete, is_own = status == Status.complete, ~(histories.is_custom.to_numpy() | is_imported)
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
     is_cut = (lacking & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_own)
-    if histories.is_imported.any() and histories.length.nunique() > 1:
+    if is_imported.any() and len({*histories.length}) > 1:
         # The horizon is the end of one run. Others may evaluate at other steps, or count from another one.
-        whole = histories.curve(endpoint.key, whole=True)
-        ends = np.where(whole.notna(), np.asarray(whole.columns, dtype=float), -1.0).max(axis=1, initial=-1.0)
-        is_cut &= ends < NEARLY * horizon
-    is_optional = is_own & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(not_finite)
+        is_cut &= histories.logged(endpoint.key, whole=True).ends < NEARLY * horizon
+    is_optional = is_own & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(metric.not_finite)
     changes = {
-        Condition.ended_early: is_cut,
-        Condition.diverged: not_finite > last,
-        Condition.no_value: last < 0,
-        Condition.not_evaluated: (last < 0) & is_optional,
+        Status.ended_early: is_cut,
+        Status.diverged: metric.not_finite > last,
+        Status.no_value: last < 0,
+        Status.not_evaluated: (last < 0) & is_optional,
     }
     for new, where in changes.items():
-        condition[complete & where] = new
+        status[complete & where] = new
     step = np.where(complete & (last >= 0), last, histories.last.to_numpy())
-    is_through = is_early & (step >= np.where(window, steps, 0.0).max(axis=1, initial=0.0)) & (last >= 0)
-    return pd.DataFrame(
-        {
-            "condition": condition,
-            "step": step,
-            "failed": np.isin(condition, FAILED) & ~(is_through & ~everywhere),
-            "gaps": complete & (lacking & window).any(axis=1),
-        },
-        index=wide.index,
-    )
+    is_through = (step >= np.where(window, steps, 0.0).max(axis=1, initial=0.0)) & (last >= 0)
+    failed = np.isin(status, FAILED) & ~(is_through & (endpoint.measure is early and not everywhere))
+    gaps = complete & (lacking & window).any(axis=1)
+    return {
+        run: Ending(Status(status[row]), None if np.isnan(step[row]) else int(step[row]), *map(bool, flags))
+        for row, (run, *flags) in enumerate(zip(histories.run_ids, failed, gaps, strict=True))
+    }
 
 
 def _windows(endpoint: Endpoint, steps: Array, horizon: npt.NDArray[np.int64], everywhere: bool) -> Mask:
@@ -121,7 +135,7 @@ def _lacking(histories: Histories, horizon: npt.NDArray[np.int64], steps: Array,
     of them has it at the last step, or if any run has it at a step that continues this run's own interval.
     """
     found = np.zeros_like(logged)
-    points = histories.runs.runs["point"].to_numpy()
+    points = histories.points
     anywhere = {length: logged[horizon == length].any(axis=0) for length in np.unique(horizon)}
     shares: dict[object, Array] = {}
     for run in np.flatnonzero(~logged.all(axis=1)):
@@ -145,20 +159,20 @@ def _continuing(steps: Array, own: Array) -> Mask:
 
 
 def counted(found: Iterable[str]) -> str:
-    """``2 diverged, 1 missing`` for these conditions; "" if all are complete."""
+    """``2 diverged, 1 missing`` for these statuses; "" if all are complete."""
     counts = Counter(found)
-    return ", ".join(f"{counts[each]} {each}" for each in Condition if counts[each] and each is not Condition.complete)
+    return ", ".join(f"{counts[each]} {each}" for each in Status if counts[each] and each is not Status.complete)
 
 
 def marks(runs: Runs, endpoint: Endpoint | None = None) -> dict[str, str]:
     """`counted` for each point that has a run which is not complete, or a missing trial."""
     histories = Histories(runs)
-    found = run_conditions(histories) if endpoint is None else conditions(histories, endpoint)["condition"]
+    found = run_statuses(histories) if endpoint is None else statuses(histories, endpoint)
     by_point: dict[str, list[str]] = {}
-    for point, condition in zip(runs.runs["point"], found, strict=True):
-        by_point.setdefault(str(point), []).append(condition)
+    for point, status in zip(runs.runs["point"], found.values(), strict=True):
+        by_point.setdefault(str(point), []).append(status)
     for trial in runs.missing:
-        by_point.setdefault(planned_point(runs, trial["variant"], trial["axes"]), []).append(Condition.missing)
+        by_point.setdefault(planned_point(runs, trial["variant"], trial["axes"]), []).append(Status.missing)
     return {point: mark for point, each in by_point.items() if (mark := counted(each))}
 
 

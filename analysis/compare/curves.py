@@ -16,15 +16,14 @@ import numpy.typing as npt
 import pandas as pd
 from scipy.special import stdtrit
 
+from minrl.analysis.compare.selection import Selection, select
 from minrl.analysis.measures.curves import COLUMNS, run_tables
 from minrl.analysis.measures.outcomes import bases_of_runs
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, without_seed
-from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.untrained import is_untrained
+from minrl.analysis.runs import MARK, Runs
 from minrl.analysis.statistics.intervals import paired_intervals
 from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import LEAST, LEVEL, About, Array, estimate
+from minrl.analysis.statistics.means import LEVEL, About, Array, estimate
 from minrl.analysis.statistics.unpaired import are_confounded, pooled_error, subject_of_both
 
 PAIRS = ["point", "base", "seed", "run_id", "against"]
@@ -42,31 +41,30 @@ def pairs_of_runs(runs: Runs, reference: str, unpaired: bool = False) -> pd.Data
 
 
 def _pairs(runs: Runs, reference: str, unpaired: bool) -> pd.DataFrame:
-    logged = runs.runs["run_id"].isin(runs.metrics["run_id"].unique())
-    table = runs.runs.loc[logged, [*dict.fromkeys(["run_id", "variant", "point", "seed", *runs.axes])]]
-    table = table.assign(base=runs.runs.get(BASE_SEED, 0))
-    unit = list(dict.fromkeys(["base", "seed", *runs.axes]))
-    mine = table["variant"] == reference
-    theirs = table.loc[mine, [*unit, "run_id"]].rename(columns={"run_id": "against"})
-    pairs = table.loc[~mine, ["point", "run_id", *unit]].merge(theirs, on=unit, validate="many_to_one")[PAIRS]
-    made_up, by_point, apart = without_seed(runs), dict(list(pairs.groupby("point"))), []
-    for point, own in table[~mine].groupby("point", sort=False):
-        place = [axis for axis in runs.axes if axis != BASE_SEED]
-        there = theirs.merge(own[place].iloc[:1], on=place) if place else theirs
-        others = there["against"]
-        if are_confounded([*map(str, own["base"])], [*map(str, there["base"])]):
-            continue
-        paired = by_point.get(point, pairs.iloc[:0])
-        is_real = not (unpaired or made_up & {*own["run_id"], *others})
-        is_whole = len(paired) == len(own) == len(others) and (is_real or len(own) == 1)
-        has_untrained = is_untrained(pd.Index([*own["run_id"], *others])).any()
-        if len(others) and not (is_whole or has_untrained or (is_real and len(paired) >= LEAST)):
-            apart.append(own.assign(against=pd.Series([tuple(others)] * len(own), own.index))[PAIRS])
-    if not apart:
-        return pairs
-    return pd.concat(
-        [pairs[~pairs["point"].isin([each["point"].iloc[0] for each in apart])], *apart], ignore_index=True
-    )
+    logged, rows = {*runs.metrics["run_id"].unique()}, []
+    for variant in (name for name in dict.fromkeys(runs.runs["variant"]) if name != reference):
+        # Curves are also drawn while they grow, so every run with a value counts as ended.
+        chosen = [
+            run._replace(has_ended=True) for run in select(runs, [variant], [reference]).runs if run.run_id in logged
+        ]
+        for axes in dict.fromkeys(run.place.axes for run in chosen if run.variant == variant):
+            there = tuple(run for run in chosen if run.place.axes == axes)
+            rows += _rows(Selection((variant,), (reference,), there), unpaired)
+    table = pd.DataFrame(rows, columns=PAIRS)
+    return table.astype({"point": "string", "run_id": "string", "base": "int64", "seed": "int64"})
+
+
+def _rows(selection: Selection, unpaired: bool) -> list[tuple[object, ...]]:
+    """The rows of `PAIRS` for one point. Too few pairs for a test are still drawn as pairs if they use all runs."""
+    own, others = ([run for run in selection.runs if run.variant in side] for side in (selection.of, selection.against))
+    pairs, may_pair = selection.pairs, selection.may_pair(unpaired)
+    is_whole = len(pairs) == len(own) == len(others) and (may_pair or len(own) == 1)
+    has_untrained = any(run.endswith(MARK) for run in selection.run_ids)
+    if selection.is_paired(pairs, unpaired) or is_whole or has_untrained or not others:
+        return [(own[0].point, *at.unit, *row) for at, row in pairs.items()]
+    if are_confounded(*([str(run.place.base) for run in side] for side in (own, others))):
+        return []
+    return [(run.point, *run.place.unit, run.run_id, tuple(each.run_id for each in others)) for run in own]
 
 
 def without_pairs(pairs: pd.DataFrame) -> dict[str, int]:

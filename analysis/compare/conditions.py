@@ -1,0 +1,299 @@
+"""What must hold before two variants are compared.
+
+Each condition holds, fails, or cannot be checked because the files do not record it. A comparison carries all five. If
+one fails, it has no interval, no star and no verdict, and the gate does not pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+import numpy as np
+
+from minrl.analysis.compare.provenance import (
+    NOT_SET,
+    OF_PROBLEMS,
+    Provenance,
+    counts_problems,
+    guessed_axes,
+    problem_sets,
+    provenance,
+)
+from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.headlines import Meaning, direction, is_accuracy, meaning
+from minrl.analysis.measures.histories import Histories, full_key
+from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.measures.shared_steps import Measurement
+from minrl.analysis.runs import MARK
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.stores.points import matches
+from minrl.core import keys
+from minrl.core.values import few
+
+MEASURE, PROBLEMS, STEPS = "same measure", "same problems", "same steps"
+ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
+TOO_FEW_EVALUATIONS = "too few evaluations"
+_ACCEPT = "or add --accept-differences"
+_CLOSE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
+_HELD_OUT_PROBLEMS = ("task.name", "task.params.eval*", "task.params.*heldout*", "evaluation.tuning")
+
+
+class State(StrEnum):
+    """accepted: it fails, and the user has accepted that."""
+
+    holds = "holds"
+    fails = "fails"
+    unknown = "cannot be checked"
+    accepted = "accepted"
+
+
+@dataclass(frozen=True)
+class Condition:
+    """reason: why it does not hold. remedy: what to do if it fails. mark: both in a few words, for a row of a table."""
+
+    name: str
+    state: State = State.holds
+    reason: str = ""
+    remedy: str = ""
+    mark: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.reason}: {self.remedy}" if self.state is State.fails else self.reason
+
+    def accepting(self) -> Condition:
+        return replace(self, state=State.accepted) if self.remedy.endswith(_ACCEPT) else self
+
+
+@dataclass(frozen=True)
+class Compared:
+    """The runs behind a difference.
+
+    names, sides: the variants, and the ids of the used runs, of `of` and of `against`. groups: the runs that are
+    subtracted from each other. measurements: at equal steps, those of the complete runs.
+    """
+
+    histories: Histories
+    endpoint: Endpoint
+    names: tuple[str, str]
+    sides: tuple[Sequence[str], Sequence[str]]
+    groups: Sequence[Sequence[str]]
+    measurements: Mapping[str, Measurement]
+
+    @property
+    def metrics(self) -> list[str]:
+        return [full_key(part.key, self.histories.runs.logged) for part in self.endpoint.each_part]
+
+    @property
+    def is_held_out(self) -> bool:
+        """Whether it is a score, and not known to be one of training."""
+        of_training = (Meaning.training_accuracy, Meaning.mean_reward, Meaning.other_accuracy)
+        return bool(direction(self.endpoint)) and meaning(self.endpoint.key) not in of_training
+
+    def known(self, side: int) -> list[Provenance]:
+        found = provenance(self.histories.runs)
+        return [found[run] for run in self.sides[side] if run in found]
+
+    def curves(self, key: str) -> dict[str, list[float]]:
+        """All values of this metric, for each used run that has any."""
+        rows = dict(zip(self.histories.run_ids, self.histories.logged(key, whole=True).values, strict=True))
+        return {run: own for side in self.sides for run in side if (own := rows[run][~np.isnan(rows[run])].tolist())}
+
+    def both(self, of: Iterable[object], against: Iterable[object]) -> str:
+        """``new: 30, old: 200``."""
+        values = (few([*map(str, dict.fromkeys(each))], 3) for each in (of, against))
+        return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
+
+    def differing(self, is_chosen: Callable[[str], bool]) -> str | None:
+        """The first of the chosen settings that both sides record, with other values: ``shots (new: 5; old: 0)``."""
+        sides = self.known(0), self.known(1)
+        are_minrls = all(each.is_minrls for side in sides for each in side)
+        for name in filter(is_chosen, dict.fromkeys(name for side in sides for each in side for name in each.settings)):
+            absent = NOT_SET if are_minrls and name.startswith("task.params.") else ""
+            of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
+            if of and against and of != against:
+                return f"{name} ({self.both(of, against)})"
+        return None
+
+    @property
+    def are_planned(self) -> bool:
+        """Whether all runs are trials. Their sweep files then vary every setting in which they may differ."""
+        return all(each.is_planned for side in (0, 1) for each in self.known(side))
+
+    @property
+    def are_minrls(self) -> bool:
+        return all(each.is_minrls for side in (0, 1) for each in self.known(side))
+
+
+def same_measure(runs: Compared) -> Condition:
+    """The same definition and unit. Both sides have one metric, and so one direction."""
+
+    def defines(name: str) -> bool:
+        if not runs.are_minrls:
+            return runs.is_held_out and not words_of(name) & OF_PROBLEMS
+        if name.startswith("evaluation.t"):
+            return runs.is_held_out and name != "evaluation.tuning"
+        is_reward = runs.endpoint.key == keys.REWARD_MEAN or not runs.are_planned
+        return bool(direction(runs.endpoint)) and name.startswith(("task.correct_", *["task.reward"] * is_reward))
+
+    if setting := runs.differing(defines):
+        reason = f"the runs were measured with another {setting}"
+        return Condition(MEASURE, State.fails, reason, f"measure both alike, {_ACCEPT}", "measured differently")
+    if mixed := next(filter(None, (_mixed_units(runs, key) for key in runs.metrics)), None):
+        return Condition(MEASURE, State.fails, mixed, f"write all in one unit, {_ACCEPT}", "other unit")
+    if runs.are_minrls:
+        return Condition(MEASURE)
+    of, against = ([it.logged_as.get(key, key) for it in runs.known(side) for key in runs.metrics] for side in (0, 1))
+    if of and against and {*of} != {*against}:
+        return Condition(MEASURE, State.unknown, f"the metric was logged under other names ({runs.both(of, against)})")
+    return Condition(MEASURE, State.unknown, "the files do not define the metric")
+
+
+def _mixed_units(runs: Compared, key: str) -> str | None:
+    """Shares next to percentages. A score other than an accuracy may pass 1, so it must be many times as large."""
+    tops = {run: max(map(abs, values)) for run, values in runs.curves(key).items()}
+    low, high = ([run for run, top in tops.items() if a < top <= b] for a, b in ((0, 1), (1, 100)))
+    if not low or not high or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}:
+        return None
+    factor = np.median([tops[run] for run in high]) / np.median([tops[run] for run in low])
+    are_sides = all({*low}.isdisjoint(side) or {*high}.isdisjoint(side) for side in runs.sides)
+    if factor < (1 if are_sides and (runs.endpoint.is_share or is_accuracy(meaning(key))) else 20):
+        return None
+    ranges = ([f"{tops[run]:.3g}" for run in side if run in tops] for side in runs.sides)
+    return f"some values look like shares, and others like percentages ({runs.both(*ranges)})"
+
+
+def same_problems(runs: Compared) -> Condition:
+    """Shown by the ids of the problems, or by the settings of minrl's trainer. Their number can only disprove it."""
+
+    def failure(evidence: str) -> Condition:
+        reason = f"the runs were evaluated on different problems: {evidence}"
+        return Condition(PROBLEMS, State.fails, reason, f"evaluate all on the same ones, {_ACCEPT}", "other problems")
+
+    have_ids = False
+    for key in runs.metrics:
+        sets = {run: _sets_of(runs, key, run) for side in runs.sides for run in side}
+        if any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
+            sizes = ([each.partition(":")[0] for run in side for each in sorted(sets[run])] for side in runs.sides)
+            return failure(f"results for other ids, or empty ones ({runs.both(*sizes)} problems)")
+        have_ids = all(sets.values())
+    if not direction(runs.endpoint):
+        return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
+    if evidence := _other_counts(runs) or runs.differing(lambda name: _chooses_problems(runs, name)):
+        return failure(evidence)
+    if runs.are_minrls and (setting := runs.differing(lambda name: name.startswith("task.params."))):
+        return Condition(PROBLEMS, State.unknown, f"{setting} may change the held-out problems")
+    return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
+
+
+_NO_IDS = Condition(PROBLEMS, State.unknown, "the files do not name the problems")
+
+
+def _sets_of(runs: Compared, key: str, run: str) -> frozenset[str]:
+    """The sets of problems at the compared steps, or else the last one."""
+    by_step = problem_sets(runs.histories.runs, key).get(run, {})
+    steps = [int(step) for step in runs.measurements[run].steps if step in by_step] if run in runs.measurements else []
+    return frozenset(by_step[step] for step in steps or sorted(by_step)[-1:])
+
+
+def _chooses_problems(runs: Compared, name: str) -> bool:
+    if not runs.are_minrls:
+        return runs.is_held_out and bool(words_of(name) & OF_PROBLEMS)
+    if name == "heldout":
+        return runs.endpoint.key.startswith("val/")
+    if runs.is_held_out and runs.are_planned:
+        return matches(name, _HELD_OUT_PROBLEMS)
+    return matches(name, ("task.name", "task.params.*"))
+
+
+def _other_counts(runs: Compared) -> str | None:
+    logged, section = runs.histories.runs.logged, runs.endpoint.key.partition("/")[0]
+    names = [keys.final(keys.VAL_ALL, keys.PROBLEMS)] if runs.endpoint.key.startswith(keys.AFTER_TRAINING) else []
+    if runs.is_held_out and not runs.are_planned and section not in ("final", "averaged"):
+        names += [name for name in logged if counts_problems(name) and not name.startswith(keys.AFTER_TRAINING)]
+    for name in names:
+        last = {run: as_written(values[-1]).removesuffix(".0") for run, values in runs.curves(name).items()}
+        if any(len({last[run] for run in group if run in last}) > 1 for group in runs.groups):
+            return f"{name} ({runs.both(*([last[run] for run in side if run in last] for side in runs.sides))})"
+    return None
+
+
+def same_steps(runs: Compared) -> Condition:
+    """The values are from the same steps, unless a sweep file has planned different lengths."""
+    if runs.are_planned and runs.are_minrls and len({*runs.histories.length}) > 1:
+        return Condition(STEPS)
+    steps = {run: each.steps for run, each in runs.measurements.items() if not run.endswith(MARK)}
+    for group in runs.groups:
+        middles = [steps[run].mean() for run in group if run in steps]
+        if middles and np.ptp(middles) > _CLOSE * max(middles):
+            spans = ([_span(steps[run]) for run in side if run in group and run in steps] for side in runs.sides)
+            reason = f"the runs were evaluated at different steps ({runs.both(*spans)})"
+            return Condition(STEPS, State.fails, reason, f"evaluate all at the same step, {_ACCEPT}", "other steps")
+    if not runs.are_planned and max(runs.histories.length) <= 1:
+        return Condition(STEPS, State.unknown, "the files have no steps")
+    return Condition(STEPS)
+
+
+def _span(steps: Iterable[float]) -> str:
+    return " to ".join(f"{step:.0f}" for step in dict.fromkeys((min(steps), max(steps))))
+
+
+def too_sparse(reason: str, remedy: str) -> Condition:
+    """At another budget than steps, the values are between evaluations that are too far apart."""
+    return Condition(STEPS, State.fails, reason, remedy, TOO_FEW_EVALUATIONS)
+
+
+def one_value_each(runs: Compared) -> Condition:
+    """No value is a mean of several results of one run, and no run counts twice."""
+    pool = runs.histories.runs
+    for axis in (axis for axis in guessed_axes(pool) if axis in pool.axes):
+        table = pool.runs[pool.runs["run_id"].isin([*runs.sides[0], *runs.sides[1]])]
+        if values := [*map(as_written, averaged_axes(replace(pool, runs=table)).get(axis, ()))]:
+            reason = f"each seed has several values, for {axis} = {few(values, 4)}"
+            remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
+            return Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
+    for side, name in enumerate(runs.names):
+        if runs.is_held_out and any(each.is_averaged for each in runs.known(side)):
+            reason = f"runs of {name} have several different results at one step"
+            return Condition(ONE_VALUE, State.fails, reason, f"keep one row for each, {_ACCEPT}", "several values")
+        curves = runs.curves(runs.metrics[0])
+        varied = [tuple(curves[run]) for run in runs.sides[side] if len({*curves.get(run, ())}) >= _VARIED]
+        if not runs.are_planned and len({*varied}) < len(varied):
+            reason = f"runs of {name} have identical curves, so they may be copies of one run"
+            return Condition(ONE_VALUE, State.fails, reason, f"check that the seed is used, {_ACCEPT}", "copies")
+    return Condition(ONE_VALUE)
+
+
+_VARIED = 8  # different values of a curve; fewer may agree by chance
+
+
+def not_positive() -> Condition:
+    """A ratio is asked for, and a run has no logarithm."""
+    reason = "a run has a value that is not above 0, so there is no ratio"
+    return Condition(ONE_VALUE, State.fails, reason, "compare the difference instead", "no ratio")
+
+
+def all_runs(is_counted: bool, flaws: Sequence[str] = ()) -> Condition:
+    """Every run is used or named (`accounts`). Only a plan or a count shows that none is missing without a trace.
+
+    flaws: the runs that must be in the test, and are not. Only the gate has such runs.
+    """
+    if flaws:
+        return Condition(ALL_RUNS, State.fails, "; ".join(flaws), "find out why", "runs not complete")
+    return (
+        Condition(ALL_RUNS)
+        if is_counted
+        else Condition(ALL_RUNS, State.unknown, "the files do not list the planned runs")
+    )
+
+
+def failing(conditions: Iterable[Condition]) -> Condition | None:
+    """The first condition that fails."""
+    return next((each for each in conditions if each.state is State.fails), None)
+
+
+def unchecked(conditions: Iterable[Condition]) -> str:
+    """The conditions that cannot be checked, each with its reason; "" if there are none."""
+    return "; ".join(f"{each.name} ({each.reason})" for each in conditions if each.state is State.unknown)

@@ -1,0 +1,31 @@
+"""Writes differences of scores in points: 0.037 of an accuracy is 3.7 points."""
+
+from __future__ import annotations
+
+from math import isfinite
+
+from minrl.analysis.compare.difference import PairedDifference, written
+from minrl.analysis.measures.endpoints import SHARE, endpoint_of
+from minrl.analysis.measures.headlines import is_accuracy, meaning
+
+
+def per_point(found: PairedDifference) -> float | None:
+    """The size of one point: 0.01 for an accuracy as a share, and 1 for one in percent. None for other metrics."""
+    if found.unit == SHARE:
+        return 0.01
+    if found.unit or not is_accuracy(meaning(endpoint_of(found.metric).key)):
+        return None
+    largest = max((abs(value) for value in found.by_run.values() if isfinite(value)), default=0.0)
+    return 0.01 if largest <= 1 else 1.0 if largest <= 100 else None
+
+
+def unit_of(found: PairedDifference) -> str:
+    """The unit of `in_points`; "" if the metric has none."""
+    return found.unit if per_point(found) is None else "points"
+
+
+def in_points(found: PairedDifference, value: float, sign: str = "+") -> str:
+    """A number of this comparison with one decimal, or with two if it would look like 0. Others keep their unit."""
+    if (point := per_point(found)) is None:
+        return written(found, value, 3, sign)
+    return f"{value / point:{sign}.{2 if 0.005 <= abs(value / point) < 0.05 else 1}f}"

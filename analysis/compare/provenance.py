@@ -1,0 +1,143 @@
+"""What the files record about how each run was evaluated. The conditions of a comparison rest on this."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple
+
+import pandas as pd
+
+from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.runs import IMPORTED, Runs, is_custom, is_imported
+from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
+from minrl.analysis.runs.problems import PROBLEMS
+from minrl.analysis.runs.recorded import recorded_table
+from minrl.analysis.stores.points import matches
+
+NOT_SET = as_written(None)
+# minrl's settings that decide which problems there are, how responses are sampled in evaluations, and how they count.
+_OWN = (
+    *("task.name", "task.params.*", "task.reward*", "task.correct_*"),
+    *("evaluation.temperature", "evaluation.top_p", "evaluation.tuning", "heldout"),
+)
+# Other tools' settings that describe an evaluation have a word of the first two sets, and none of the third.
+OF_PROBLEMS = {"dataset", "benchmark", "split", "subset", "limit", "problems", "questions", "difficulty", "testset"}
+_OF_MEASURE = {
+    *("eval", "evaluation", "val", "validation", "test", "heldout", "judge", "grader", "scorer", "accuracy"),
+    *("shot", "shots", "fewshot", "metric", "unit", "units", "checkpoint", "ckpt", "decoding"),
+}
+_WITHOUT_EFFECT = {
+    *("train", "training", "step", "steps", "every", "freq", "frequency", "interval", "strategy", "delay", "batch"),
+    *(
+        "workers",
+        "save",
+        "log",
+        "logging",
+        "resume",
+        "init",
+        "best",
+        "do",
+        "before",
+        "on",
+        "gpu",
+        "gpus",
+        "time",
+        "seed",
+    ),
+}
+_COUNT = re.compile(
+    r"(.*[/.])?((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
+    r"|(n|num|nb|number_of|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"
+    r"|(?<=eval_|test_)(n_|num_)?samples)",
+    re.IGNORECASE,
+)
+
+
+class Provenance(NamedTuple):
+    """What is known about one run.
+
+    settings: those that describe its evaluation, as text. is_planned: it is a trial, whose sweep file sets them.
+    logged_as: another tool's name for each of minrl's metrics.
+    reported: a status such as "failed" that its files give it, although it has all steps.
+    is_averaged: an evaluation has several values at one step, whose mean counts.
+    """
+
+    settings: Mapping[str, str]
+    is_planned: bool
+    logged_as: Mapping[str, str]
+    reported: str = ""
+    is_averaged: bool = False
+
+    @property
+    def is_minrls(self) -> bool:
+        """Whether the settings are those of minrl's trainer."""
+        return "task.name" in self.settings
+
+
+def provenance(pool: Runs) -> Mapping[str, Provenance]:
+    """By run_id. Copies of the untrained model that minrl has added have none."""
+    sources = pool.pooled_from or (pool,)
+    return pool.cached(Provenance, lambda: {run: each for it in sources for run, each in _of_source(it).items()})
+
+
+def _of_source(source: Runs) -> dict[str, Provenance]:
+    plan, is_own = _plan(source), not is_imported(source) and not is_custom(source)
+    names = [name for name in source.runs.columns if (matches(name, _OWN) if is_own else describes_evaluation(name))]
+    logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
+    rows = zip(source.runs["run_id"], *(source.runs[name].tolist() for name in names), strict=True)
+    found = {}
+    for run, *values in rows:
+        known = {
+            name: as_written(value) for name, value in zip(names, values, strict=True) if is_own or pd.notna(value)
+        }
+        flags = plan.get("reported", {}).get(run, ""), run in plan.get("averaged", ())
+        found[run] = Provenance({**known, **plan.get("settings", {})}, not is_imported(source), logged_as, *flags)
+    return found
+
+
+def describes_evaluation(name: str) -> bool:
+    """Whether a setting of another tool may change what a score means, by its name."""
+    words = words_of(name)
+    is_named = bool(words & (OF_PROBLEMS | _OF_MEASURE)) and not words & _WITHOUT_EFFECT
+    return name not in NOT_CONFIGURATION and not matches(name, ("evaluation.*", "program.*")) and is_named
+
+
+def counts_problems(name: str) -> bool:
+    """Whether a metric is the number of evaluated problems, by its name."""
+    return _COUNT.fullmatch(name) is not None
+
+
+def guessed_axes(pool: Runs) -> Collection[str]:
+    """The axes that the import has added to tell rows apart. Nothing shows that such rows are different runs."""
+    return {axis for source in pool.pooled_from or (pool,) for axis in _plan(source).get("guessed_axes", ())}
+
+
+def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
+    """For imported runs, the problems behind a metric by run_id and step, as ``200:3f2a9c1d``: number and hash."""
+
+    def read() -> dict[str, dict[int, str]]:
+        found = {
+            run: {int(step): name for name, steps in by_key[key].items() for step in steps}
+            for source in pool.pooled_from or (pool,)
+            for run, by_key in _plan(source).get("problem_sets", {}).items()
+            if key in by_key
+        }
+        rows = pool.cached(PROBLEMS, lambda: _problems(pool))
+        for (run, step), ids in rows[rows["key"] == key].groupby(["run_id", "step"])["problem_id"]:
+            unique = sorted({*ids})
+            digest = hashlib.sha256("\n".join(unique).encode(errors="replace")).hexdigest()
+            found.setdefault(str(run), {})[int(str(step))] = f"{len(unique)}:{digest[:8]}"
+        return found
+
+    return pool.cached((problem_sets, key), read) if is_imported(pool) else {}
+
+
+def _problems(pool: Runs) -> pd.DataFrame:
+    table, columns = recorded_table(PROBLEMS, pool), ["key", "problem_id", "step", "run_id"]
+    return pd.DataFrame(columns=columns) if table is None else table.select(columns).to_pandas()
+
+
+def _plan(source: Runs) -> Mapping[str, Any]:
+    return (source.plan or {}).get(IMPORTED) or {}

@@ -1,0 +1,235 @@
+"""Which runs: the first of the three steps of a comparison. `values` and `difference` follow.
+
+A unit is a seed on one base model. Runs form a pair if base model, seed and the values of all axes agree. A unit with
+runs at several values of an axis counts once, with the mean of its differences, because its runs share their prompts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+import pandas as pd
+
+from minrl.analysis.compare.accounts import Account
+from minrl.analysis.measures.statuses import Status, planned_point
+from minrl.analysis.runs import MARK, Runs, is_imported, without_seed
+from minrl.analysis.runs.comparability import check_comparable
+from minrl.analysis.runs.frames import means
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.slices import would_be_at
+from minrl.analysis.statistics.means import LEAST
+from minrl.core import keys
+
+
+class Place(NamedTuple):
+    """What the runs of a pair have in common. axes: the values of the axes, other than seed and base model."""
+
+    base: int
+    seed: int
+    axes: tuple[Any, ...]
+
+    @property
+    def unit(self) -> tuple[int, int]:
+        return self.base, self.seed
+
+
+class Run(NamedTuple):
+    """has_seed: its files record the seed. Otherwise the seed only numbers the run."""
+
+    run_id: str
+    variant: str
+    point: str
+    place: Place
+    has_ended: bool
+    has_seed: bool
+
+
+Rows = Mapping[Place, tuple[str, ...]]  # the ids of one run for each of some variants
+
+
+@dataclass(frozen=True)
+class Selection:
+    """All runs of the variants on both sides, and no others. planned: their trials that have not started."""
+
+    of: tuple[str, ...]
+    against: tuple[str, ...]
+    runs: tuple[Run, ...]
+    planned: tuple[Account, ...] = ()
+
+    @property
+    def variants(self) -> tuple[str, ...]:
+        return self.of + self.against
+
+    @property
+    def run_ids(self) -> list[str]:
+        return [run.run_id for run in self.runs]
+
+    @cached_property
+    def absent(self) -> tuple[str, ...]:
+        """The variants without a run that has ended."""
+        ended = {run.variant for run in self.runs if run.has_ended}
+        return tuple(name for name in dict.fromkeys(self.variants) if name not in ended)
+
+    @cached_property
+    def grid(self) -> dict[Place, dict[str, Run]]:
+        """The run of each variant at each place, sorted by unit. A run that has ended replaces one that has not."""
+        found: dict[Place, dict[str, Run]] = {}
+        for run in sorted(self.runs, key=lambda run: (run.place.unit, not run.has_ended)):
+            found.setdefault(run.place, {}).setdefault(run.variant, run)
+        return found
+
+    def rows(self, variants: Sequence[str]) -> dict[Place, tuple[str, ...]]:
+        """The places at which all of these variants have a run that has ended."""
+        return {
+            place: tuple(there[name].run_id for name in variants)
+            for place, there in self.grid.items()
+            if all(name in there and there[name].has_ended for name in variants)
+        }
+
+    @cached_property
+    def pairs(self) -> Rows:
+        """The rows with a run of every variant, those of `of` first."""
+        return self.rows(self.variants)
+
+    def may_pair(self, unpaired: bool) -> bool:
+        """Whether equal seeds are a reason to pair runs. The untrained model is the same for any seed."""
+        paired = {run for row in self.pairs.values() for run in row}
+        if any(run.endswith(MARK) for run in paired):
+            return True
+        return not unpaired and all(run.has_seed for run in self.runs if run.run_id in paired)
+
+    def is_paired(self, places: Iterable[Place], unpaired: bool) -> bool:
+        """The rule for pairs: whether the pairs at these places are tested as pairs, and not as two samples."""
+        return self.may_pair(unpaired) and len({place.unit for place in places}) >= LEAST
+
+    def compared(self, unpaired: bool) -> list[str]:
+        """The ids of the runs that are compared if all of them have a value."""
+        if self.is_paired(self.pairs, unpaired):
+            return [run for row in self.pairs.values() for run in row]
+        return [run.run_id for run in self.runs if run.has_ended]
+
+    def without(self, run_ids: Collection[str | None]) -> Selection:
+        return replace(self, runs=tuple(run for run in self.runs if run.run_id not in run_ids))
+
+    def base_name(self, base: int) -> str | None:
+        """The base model in an `Account`: None if all runs have the same."""
+        return str(base) if len({place.base for place in self.grid}) > 1 else None
+
+    def gaps(self, pool: Runs) -> list[Account]:
+        """The planned trials, and the other places at which only some of the variants have a run."""
+        found, planned = list(self.planned), {(each.point, each.seed) for each in self.planned}
+        for variant in sorted({run.variant for run in self.runs}):
+            for place in (place for place, there in self.grid.items() if variant not in there):
+                point = planned_point(pool, variant, dict(zip(_axes(pool), place.axes, strict=True)))
+                if (point, place.seed) not in planned:
+                    found.append(Account(None, variant, point, self.base_name(place.base), place.seed, Status.not_run))
+        return [replace(each, unused=each.condition) for each in found]
+
+
+def select(
+    pool: Runs,
+    of: Sequence[str],
+    against: Sequence[str],
+    at: Mapping[str, Any] | None = None,
+    reference: Mapping[str, Any] | None = None,
+) -> Selection:
+    """The runs of these variants at the values in `at`.
+
+    reference: for these other settings, it takes only the runs at this value, if every variant has ended runs there.
+    """
+    asked = Selection, tuple(of), tuple(against), repr(at or {}), repr(reference or {})
+    return pool.cached(asked, lambda: _select(pool, tuple(of), tuple(against), dict(at or {}), reference or {}))
+
+
+def _select(
+    pool: Runs, of: tuple[str, ...], against: tuple[str, ...], held: dict[str, Any], reference: Mapping[str, Any]
+) -> Selection:
+    by_variant = pool.cached(Run, lambda: _by_variant(pool))
+    chosen = dict(sorted(each for name in {*of, *against} for each in by_variant.get(name, {}).items()))
+    for key, value in held.items():
+        chosen = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
+    for key, value in reference.items():
+        if key in pool.runs and key not in held:
+            there = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
+            if len({frozenset(run.variant for run in it.values() if run.has_ended) for it in (there, chosen)}) == 1:
+                chosen, held[key] = there, value
+    planned = tuple(
+        Account(None, variant, planned_point(pool, variant, trial["axes"]), None, trial["seed"], Status.missing)
+        for trial in pool.missing
+        if (variant := trial["variant"]) in (*of, *against) and would_be_at(trial, held, pool.runs)
+    )
+    return Selection(of, against, tuple(chosen.values()), planned)
+
+
+def _axes(pool: Runs) -> list[str]:
+    return [axis for axis in pool.axes if axis not in (BASE_SEED, "seed")]
+
+
+def _by_variant(pool: Runs) -> dict[str, dict[int, Run]]:
+    """The runs of each variant, by their row in the run table."""
+    table, numbered = pool.runs, without_seed(pool)
+    bases = table[BASE_SEED].fillna(0) if BASE_SEED in table else [0] * len(table)
+    columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *_axes(pool)))
+    found: dict[str, dict[int, Run]] = {}
+    for row, (base, run, variant, point, state, seed, *values) in enumerate(zip(bases, *columns, strict=True)):
+        place = Place(int(base), int(seed), tuple(None if pd.isna(value) else value for value in values))
+        found.setdefault(variant, {})[row] = Run(
+            run, variant, point, place, str(state) in keys.ENDED, run not in numbered
+        )
+    return found
+
+
+def _having(pool: Runs, key: str, value: Any) -> npt.NDArray[np.bool_]:
+    """Which runs have this value of a setting."""
+    if key not in pool.runs:
+        return np.zeros(len(pool.runs), dtype=bool)
+    return pool.cached((means, key, repr(value)), lambda: means(pool.runs[key], value).to_numpy(dtype=bool))
+
+
+def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str], accept: bool) -> None:
+    """Raises `ConfigError` if settings differ within a variant, or between two variants and not in `may_differ`.
+
+    accept: only warns, once for the same runs.
+    """
+    if selection.absent:
+        return
+    trained = [run for run in selection.runs if run.has_ended and not run.run_id.endswith(MARK)]
+    variants = sorted({run.variant for run in trained})
+    groups = [([variant], pool.axes) for variant in variants]
+    if not is_imported(pool):  # the import has already warned about the settings of another trainer
+        groups.append((variants, (*pool.axes, *may_differ)))
+    for members, allowed in groups:
+        run_ids = [run.run_id for run in trained if run.variant in members]
+
+        def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> None:
+            table = pool.cached(_varying, lambda: _varying(pool.runs))
+            if len(table.columns) > len({*_NAMING} & {*table}) + 1:
+                check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
+
+        pool.cached((check_settings, accept, *run_ids, *allowed), check)  # many claims use the same runs
+
+
+_NAMING = ("variant", "point", "sweep", "seed", "model", "task")
+
+
+def _varying(table: pd.DataFrame) -> pd.DataFrame:
+    """The columns in which ended runs differ, and those that identify a run. Fewer columns make comparisons faster.
+
+    The hashes of the code are removed, because `judge` warns about them once.
+    """
+    table = table[table["state"].isin(keys.ENDED)].set_index("run_id")
+    differing = [name for name in table if name not in _NAMING and table[name].nunique(dropna=False) > 1]
+    return table[[*(name for name in _NAMING if name in table), *differing]].assign(code_hash=None)
+
+
+def no_run_of(labels: Collection[str], where: str) -> str:
+    return f"no finished run of {', '.join(labels)}{where}"
+
+
+def place(at: Mapping[str, Any]) -> str:
+    return "".join(f" at {key} = {value}" for key, value in at.items())

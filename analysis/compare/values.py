@@ -1,0 +1,484 @@
+"""Which values: measures the selected runs, subtracts them, and checks the conditions. `difference` estimates the mean.
+
+A result must not rest on a value that nobody has measured. So there are also the same differences with other values in
+such places (`Alternative`). A test must hold for them, too. The mean and its interval do not change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+import numpy as np
+
+from minrl.analysis.compare import conditions
+from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out, notes
+from minrl.analysis.compare.conditions import Compared, Condition, State, failing
+from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample, Samples
+from minrl.analysis.compare.provenance import provenance
+from minrl.analysis.compare.request import Comparison, Options
+from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, place
+from minrl.analysis.measures.budget import AT_THE_END, budget_of
+from minrl.analysis.measures.collapses import Collapses
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
+from minrl.analysis.measures.ends import Ends
+from minrl.analysis.measures.headlines import more_is_better
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.metric_words import named_like
+from minrl.analysis.measures.pair_endpoints import PairEndpoint
+from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
+from minrl.analysis.measures.statuses import Status, endings
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import MARK, Runs
+from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.means import LEAST, About, Array, Check, Estimate, estimate, subject
+from minrl.analysis.statistics.rounding import are_equal_fractions
+from minrl.analysis.statistics.unpaired import are_confounded
+from minrl.core.values import plural
+
+
+@dataclass(frozen=True)
+class Values:
+    """The differences of one comparison.
+
+    values: float [units]. bases, seeds: [units].
+    samples: both sides, if they are not compared in pairs. `values` are then the runs of `of` minus their partners if
+    all have one, and otherwise minus the mean of `against`.
+    accounts: every run of the compared variants. by_run: the value of each that has one, at equal steps.
+    weights: for each unit, the weight of every run in its difference, if all used runs form pairs.
+    without: the same comparison without the collapsed runs, if there are any, and others remain.
+    ratio: the same comparison of logarithms, for KL.
+    absent, missing: if there is no unit, the variants without a finished run, and the reason as text.
+    remarks: what else readers must know.
+    """
+
+    values: Array
+    bases: tuple[str, ...]
+    seeds: tuple[int, ...]
+    accounts: tuple[Account, ...] = ()
+    alternatives: tuple[Alternative, ...] = ()
+    conditions: tuple[Condition, ...] = ()
+    absent: tuple[str, ...] = ()
+    missing: str | None = None
+    remarks: tuple[str, ...] = ()
+    by_run: Mapping[str, float] = field(default_factory=dict, repr=False, compare=False)
+    weights: Sequence[Mapping[str, float]] = field(default=(), repr=False, compare=False)
+    samples: Samples | None = None
+    without: Values | None = None
+    ratio: Values | None = None
+
+    @property
+    def method(self) -> Method:
+        """`Method.problems` is not decided here, because it needs further files."""
+        if self.samples is not None:
+            return self.samples.method
+        return Method.paired if len(self.values) >= LEAST else Method.numbers
+
+    @property
+    def counts(self) -> tuple[int, int]:
+        """The number of units of `of`, and of `against`."""
+        if self.samples is None:
+            return len(self.values), len(self.values)
+        return len(self.samples.of.values), len(self.samples.against.values)
+
+    @property
+    def n(self) -> int:
+        """The number of pairs, or of runs on the smaller side."""
+        return min(self.counts)
+
+    @property
+    def failure(self) -> Condition | None:
+        """The first condition that fails. The values then allow no test."""
+        return failing(self.conditions)
+
+    @property
+    def lost(self) -> tuple[str, ...]:
+        """The runs that are not used, with the reasons."""
+        return left_out(self.accounts)
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """Lines about accepted conditions, all runs that are not used or not complete, and the `remarks`."""
+        accepted = (f"accepted: {each}" for each in self.conditions if each.state is State.accepted)
+        return (*accepted, *notes(self.accounts), *self.remarks)
+
+    @property
+    def variants(self) -> tuple[str, ...]:
+        """The compared variants."""
+        return tuple(dict.fromkeys(each.variant for each in self.accounts if each.used))
+
+    @cached_property
+    def by_base(self) -> dict[str, float]:
+        """The mean difference on each base model."""
+        return {base: float(self.values[np.array(self.bases) == base].mean()) for base in sorted({*self.bases})}
+
+    def estimate(self, looks: Looks, about: About | None = None) -> Estimate:
+        """The mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
+
+        def mean(each: Values | Alternative) -> Estimate:
+            if each.samples is not None:
+                return each.samples.estimate(looks)
+            return estimate(each.values, each.bases, about or subject(each.bases), looks)
+
+        checks = [Check(it.doubt, mean(it), it.above, it.below, it.is_for_sign) for it in self.alternatives]
+        if self.ratio is not None:
+            checks.append(Check(Doubt.skew, self.ratio.estimate(looks, about), is_for_sign=True))
+        return replace(mean(self), checks=tuple(checks))
+
+
+def settled(pool: Runs, selection: Selection, comparison: Comparison, options: Options) -> Comparison:
+    """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`Ends`)."""
+    ends = Ends(Histories(pool).among(selection.run_ids)) if selection.runs else Ends(Histories(pool))
+    return replace(comparison, endpoint=ends.endpoint(comparison.endpoint, selection.compared(options.unpaired)))
+
+
+def values_of(pool: Runs, selection: Selection, comparison: Comparison, options: Options) -> Values:
+    """`of` minus `against`, in pairs or as two samples. Runs that are not selected have no influence on it."""
+    asked = Values, selection, comparison.measured, comparison.budget, repr(comparison.at), options
+    return pool.cached(asked, lambda: _values_of(pool, selection, comparison, options))  # claims share tests
+
+
+def _values_of(pool: Runs, selection: Selection, comparison: Comparison, options: Options) -> Values:
+    if not selection.runs:
+        missing = no_run_of(selection.absent, place(comparison.at))
+        return Values(np.empty(0), (), (), tuple(selection.gaps(pool)), absent=selection.absent, missing=missing)
+    histories = Histories(pool, options.after_stop).among(selection.run_ids)
+    runs = _Measured(histories, selection, comparison, options)
+    if absent := selection.absent:
+        begun = sorted({*absent} & {run.variant for run in selection.runs})
+        missing = no_run_of(absent, place(comparison.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
+        return Values(np.empty(0), (), (), runs.accounts(set()), absent=absent, missing=missing)
+    if not comparison.has_value:
+        return Values(np.empty(0), (), (), missing=f"{comparison.measured.words} is not defined")
+    found = runs.values()
+    if collapsed := [each.run_id for each in found.accounts if each.collapse and each.used]:
+        without = replace(runs, selection=selection.without(collapsed)).values()
+        found = replace(found, without=without if without.n else None)
+    if found.n and not runs.is_log and _is_kl(comparison.measured):
+        ratio = replace(runs, is_ratio=True).values()
+        found = replace(found, ratio=ratio if ratio.counts == found.counts and not ratio.failure else None)
+    return found
+
+
+def _is_kl(endpoint: Endpoint | PairEndpoint) -> bool:
+    """KL is skewed: a few runs are far above the others, which gives a t test of differences too many stars."""
+    return isinstance(endpoint, Endpoint) and bool(named_like("kl", [endpoint.key]))
+
+
+@dataclass(frozen=True)
+class _Measured:
+    """The arguments that the steps of `values_of` share. is_ratio: it takes logarithms, whatever the endpoint."""
+
+    histories: Histories
+    selection: Selection
+    comparison: Comparison
+    options: Options
+    is_ratio: bool = False
+
+    @cached_property
+    def endpoint(self) -> Endpoint:
+        return self.comparison.of_one_run
+
+    @property
+    def is_log(self) -> bool:
+        return self.is_ratio or self.comparison.measured.unit == LOG_RATIO
+
+    @property
+    def at_steps(self) -> bool:
+        return isinstance(self.comparison.measured, Endpoint) and self.comparison.budget is XAxis.step
+
+    def values(self) -> Values:
+        """As pairs if the rule for pairs allows it, and otherwise as two samples if that is possible."""
+        selection, first = self.selection, len(self.selection.of)
+        measured = self._measure(selection.pairs.values())
+        differences = self._subtract(selection.pairs, measured)
+        pairs = {at: selection.pairs[at] for at in differences}
+        by_unit, used = _by_unit(differences), {run for row in pairs.values() for run in row}
+        is_paired = selection.is_paired(pairs, self.options.unpaired) and not self._has_doubtful_copies(measured)
+        if not is_paired and (found := self._as_samples()) is not None:
+            is_whole = used == {it.run_id for it in found.accounts if it.used} and self.at_steps
+            if is_whole and selection.may_pair(self.options.unpaired):
+                return replace(found, **vars(by_unit), weights=_weights(pairs, first))
+            return found
+        if not pairs:
+            accounts = self.accounts(set())
+            missing = f"no seed has all of its runs with this measured: {'; '.join(left_out(accounts))}"
+            return Values(np.empty(0), (), (), accounts, missing=missing)
+        sides = [{at: row[part] for at, row in pairs.items()} for part in (slice(first), slice(first, None))]
+        levels = [_means(side, self._numbers(measured)) for side in sides]
+        if self.at_steps and not self.is_log and are_equal_fractions(*(_by_unit(each).values for each in levels)):
+            by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
+        artefact, sparse = self._bending(*([*side.values()] for side in sides))
+        alternatives = [*self._failed_pairs(differences), *self._unpartnered(by_unit, used)]
+        alternatives += [Alternative(Doubt.interpolation, by_unit.values - artefact, by_unit.bases)] if artefact else []
+        found = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
+        return self._checked(replace(found, weights=_weights(pairs, first)), sides, [*pairs.values()], measured, sparse)
+
+    def _as_samples(self) -> Values | None:
+        """None if a side has no measured run, or if the runs cannot be compared without pairs."""
+        if not isinstance(self.comparison.measured, Endpoint):
+            return None
+        sides: list[Rows] = [self.selection.rows(side) for side in (self.selection.of, self.selection.against)]
+        measured = self._measure([_ids(*sides)])
+        numbers = self._numbers(measured)
+        sides = _on_common_axes([{at: row for at, row in it.items() if {*row} <= numbers.keys()} for it in sides])
+        if not all(sides):
+            return None
+        levels = [_means(side, numbers) for side in sides]
+        samples = _samples(levels, sides)
+        if are_confounded(samples.of.bases, samples.against.bases):
+            return None
+        artefact, sparse = self._bending(*([_ids(side)] for side in sides))
+        shifted = replace(samples, of=replace(samples.of, values=samples.of.values - artefact))
+        alternatives = [
+            *self._failed_samples(levels, sides),
+            *[shifted.alternative(Doubt.interpolation)] * bool(artefact),
+        ]
+        accounts = tuple(each for each in self.accounts({*_ids(*sides)}) if each.condition is not Status.not_run)
+        found = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
+        by_axes = [
+            _ids(*({at: row for at, row in side.items() if at.axes == axes} for side in sides))
+            for axes in dict.fromkeys(at.axes for at in sides[0])
+        ]
+        return self._checked(replace(found, samples=samples), sides, by_axes, measured, sparse)
+
+    def _measure(self, groups: Iterable[Sequence[str]]) -> dict[str, Measurement]:
+        """The runs of each group, at the steps or the budget that all of them have."""
+        if self.comparison.budget is XAxis.step:
+            return at_shared_steps(self.histories, self.endpoint, groups)
+        budget = budget_of(self.histories, self.comparison.budget)
+        levels = (budget.levels(self.endpoint, group) for group in groups)
+        return {run: Measurement(value, np.empty(0)) for each in levels for run, value in each.items()}
+
+    def _numbers(self, measured: Mapping[str, Measurement]) -> dict[str, float]:
+        """The numbers that are subtracted. A value that is not above 0 has no logarithm."""
+        if self.is_log:
+            return {run: float(np.log(each.value)) for run, each in measured.items() if each.value > 0}
+        return {run: each.value for run, each in measured.items() if not np.isnan(each.value)}
+
+    def _subtract(self, pairs: Rows, measured: Mapping[str, Measurement]) -> dict[Place, float]:
+        """The difference of each pair that has one."""
+        endpoint, first, numbers = self.comparison.measured, len(self.selection.of), self._numbers(measured)
+        if isinstance(endpoint, PairEndpoint):
+            values = endpoint.measure(self.histories, *([row[side] for row in pairs.values()] for side in (0, 1)))
+            return {at: float(value) for at, value in zip(pairs, values, strict=True) if not np.isnan(value)}
+        rows = {at: [numbers[run] for run in row] for at, row in pairs.items() if {*row} <= numbers.keys()}
+        return {at: _mean(row[:first]) - _mean(row[first:]) for at, row in rows.items()}
+
+    def _has_doubtful_copies(self, measured: Mapping[str, Measurement]) -> bool:
+        """Whether the import has copied one result to every seed because of its name, and that is not trusted."""
+        known = provenance(self.histories.runs)
+        copies = {each.value for run, each in measured.items() if run.endswith(MARK) and run in known}
+        return not self.options.trusts_names and len(copies) == 1 and bool(self.histories.is_imported.all())
+
+    def _bending(self, of: Sequence[Sequence[str]], against: Sequence[Sequence[str]]) -> tuple[float, Condition | None]:
+        """The difference that straight lines between evaluations cause, or that these are too far apart."""
+        measured = self.comparison.measured
+        x, window = (
+            (measured.budget, AT_THE_END) if isinstance(measured, PairEndpoint) else (self.comparison.budget, None)
+        )
+        if x is XAxis.step:
+            return 0.0, None
+        budget = budget_of(self.histories, x)
+        if reached := budget.too_sparse(self.endpoint, of, against, window):
+            first = min(reached, key=reached.__getitem__)
+            variant = next(run.variant for run in self.selection.runs if run.run_id == first)
+            return 0.0, _too_sparse(variant, reached[first], x)
+        artefact = budget.artefact(self.endpoint, of, against, window)
+        if self.is_log and artefact:  # a small change of a logarithm is the change divided by the value
+            artefact /= _mean([each.value for each in self._measure([[*of[0], *against[0]]]).values()])
+        return artefact, None
+
+    @cached_property
+    def _failed(self) -> set[str]:
+        return {run for run, each in endings(self.histories, self.endpoint, not self.at_steps).items() if each.failed}
+
+    def _extremes(self, numbers: Iterable[float]) -> tuple[float, float]:
+        """What a failed run counts as: 0 or the lowest value of any run, and the highest."""
+        known = [*numbers, *([] if self.is_log else [0.0])]
+        return min(known), max(known)
+
+    def _failed_pairs(self, differences: Mapping[Place, float]) -> Iterator[Alternative]:
+        """The differences again, with failed runs counted against each side in turn.
+
+        A failed run of that side counts as the lowest value. If less can be better, a failed run of the other side
+        counts as the highest. Otherwise it is left as it is: a result against a variant must not go because the variant
+        has also failed.
+        """
+        selection = self.selection
+        if self._failed.isdisjoint(selection.run_ids):
+            return
+        own = self._numbers(at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids)))
+        lowest, highest = self._extremes(own.values() or [0.0])
+        for low, high, sign in ((selection.of, selection.against, 1), (selection.against, selection.of, -1)):
+            worst, is_changed = {at: sign * value for at, value in differences.items()}, False
+            for at, there in selection.grid.items():
+                lows, highs = ([there[name].run_id if name in there else "" for name in side] for side in (low, high))
+                changes = dict.fromkeys(self._failed.intersection(lows), lowest)
+                changes |= dict.fromkeys(() if more_is_better(self.endpoint) else self._failed & {*highs}, highest)
+                if changes:
+                    first, second = ([changes.get(run, own.get(run, np.nan)) for run in it] for it in (lows, highs))
+                    lead = _mean(first) - _mean(second)
+                    if self.comparison.measured.unit != self.endpoint.unit:  # a step at which curves cross has no sides
+                        lead = min(0.0, *(sign * value for value in differences.values()))
+                    worst[at], is_changed = float(np.fmin(lead, worst.get(at, np.nan))), True
+            if is_changed:
+                found = _by_unit({at: sign * value for at, value in worst.items() if not np.isnan(value)})
+                yield Alternative(Doubt.failed_runs, found.values, found.bases, above=sign > 0, below=sign < 0)
+
+    def _failed_samples(self, levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Iterator[Alternative]:
+        """The same for two samples."""
+        axes, variants = {at.axes for at in sides[0]}, (self.selection.of, self.selection.against)
+        runs = [run for run in self.selection.runs if run.run_id in self._failed and run.place.axes in axes]
+        failed = [[run.place for run in runs if run.variant in side] for side in variants]
+        lowest, highest = self._extremes(value for side in levels for value in side.values())
+        for low, high in ((0, 1), (1, 0)):
+            changes = {low: lowest} | ({} if more_is_better(self.endpoint) else {high: highest})
+            if any(failed[side] for side in changes):
+                worst = [
+                    {**levels[side], **(dict.fromkeys(failed[side], changes[side]) if side in changes else {})}
+                    for side in (0, 1)
+                ]
+                yield _samples(worst, sides).alternative(Doubt.failed_runs, above=not low, below=bool(low))
+
+    def _unpartnered(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
+        """The differences moved to that of all runs, if the runs without a partner reverse its sign."""
+        selection = self.selection
+        is_extra = (
+            run.has_ended and run.run_id not in used and run.run_id not in self._failed for run in selection.runs
+        )
+        if not any(is_extra) or (found := self._as_samples()) is None or found.samples is None:
+            return
+        of_all, of_pairs = float(found.samples.differences.mean()), float(pairs.values.mean())
+        if of_all * of_pairs < 0:
+            yield Alternative(Doubt.unpartnered, pairs.values + of_all - of_pairs, pairs.bases, is_for_sign=True)
+
+    def accounts(self, used: set[str]) -> tuple[Account, ...]:
+        """Every selected run, and every place without one."""
+        histories, selection = self.histories, self.selection
+        ends, known = endings(histories, self.endpoint, not self.at_steps), provenance(histories.runs)
+        thin = histories.thin(self.endpoint) if self.at_steps else frozenset()
+        collapses = Collapses(histories).with_those_of(self.endpoint)
+        complete = {run for run, each in ends.items() if each.status is Status.complete}
+        paired = {run for row in selection.pairs.values() if {*row} <= complete for run in row}
+        lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
+        is_other = histories.is_custom.to_numpy() | histories.is_imported.to_numpy()
+        others = {run for run, flag in zip(histories.run_ids, is_other, strict=True) if flag}
+        found = []
+        for run, variant, point, at, *_ in selection.runs:
+            status, step, _, gaps = ends[run]
+            why = (NOT_MEASURED if run in paired else NO_PARTNER) if run in complete else status
+            facts = "" if run in used else why, gaps, run in thin, lengths[run], run not in others, collapses.get(run)
+            reported = known[run].reported if run in known else ""
+            found.append(
+                Account(run, variant, point, selection.base_name(at.base), at.seed, status, step, *facts, reported)
+            )
+        return (*found, *selection.gaps(histories.runs))
+
+    def _checked(
+        self,
+        found: Values,
+        sides: Sequence[Rows],
+        groups: Sequence[Sequence[str]],
+        measured: Mapping[str, Measurement],
+        sparse: Condition | None,
+    ) -> Values:
+        """Adds the conditions, the remarks and the value of each run."""
+        complete = {each.run_id for each in found.accounts if each.used and each.condition is Status.complete}
+        at_steps = {run: each for run, each in measured.items() if run in complete and self.at_steps}
+        names = " and ".join(self.selection.of), " and ".join(self.selection.against)
+        runs = Compared(self.histories, self.endpoint, names, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
+        checked = (
+            conditions.same_measure(runs),
+            conditions.same_problems(runs),
+            sparse or (conditions.same_steps(runs) if self.at_steps else Condition(conditions.STEPS)),
+            conditions.not_positive()
+            if self.is_log and len(self._numbers(measured)) < len(measured)
+            else conditions.one_value_each(runs),
+            conditions.all_runs(is_counted=runs.are_planned),
+        )
+        own = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
+        return replace(
+            found,
+            conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
+            remarks=self._steps_remark(found.accounts, at_steps) if self.comparison.budget is XAxis.step else (),
+            by_run=own | {run: each.value for run, each in measured.items() if self.at_steps},
+        )
+
+    def _steps_remark(self, accounts: Sequence[Account], measured: Mapping[str, Measurement]) -> tuple[str, ...]:
+        """Says so if the runs have different numbers of steps, or were evaluated at different intervals."""
+        trained = [each for each in accounts if each.used and not each.is_untrained]
+        lengths = {
+            name: sorted({it.length for it in trained if it.variant == name}) for name in self.selection.variants
+        }
+        lengths = {name: each for name, each in lengths.items() if each}
+        by_run = dict(zip(self.histories.run_ids, self.histories.horizon_of(self.endpoint.key).tolist(), strict=True))
+        horizons = {by_run[str(each.run_id)] for each in trained}
+        is_cut = len(horizons) == 1 and max(horizons) < max(each.length for each in trained)
+        if is_cut and not self.histories.has_finals(self.endpoint.key):
+            return (f"compared up to step {max(horizons)}: the last step at which all complete runs can be compared",)
+        if len({*map(tuple, lengths.values())}) > 1:
+            both = ", ".join(f"{variant} {' or '.join(map(str, each))}" for variant, each in lengths.items())
+            return (f"compared after different numbers of steps: {both}",)
+        denser = {it.variant for it in trained if it.run_id in measured and measured[str(it.run_id)].omitted}
+        if denser and denser < {*lengths}:
+            return (f"compared at the steps that both have: {' and '.join(sorted(denser))} was evaluated more often",)
+        return ()
+
+
+def _ids(*sides: Rows) -> list[str]:
+    return [run for side in sides for row in side.values() for run in row]
+
+
+def _mean(values: Sequence[float]) -> float:
+    return sum(values) / len(values)
+
+
+def _means(rows: Rows, numbers: Mapping[str, float]) -> dict[Place, float]:
+    return {at: _mean([numbers.get(run, np.nan) for run in row]) for at, row in rows.items()}
+
+
+def _by_unit(values: Mapping[Place, float]) -> Sample:
+    """The mean over the axes for each unit, sorted by base model and seed."""
+    units: dict[tuple[int, int], list[float]] = {}
+    for at, value in values.items():
+        units.setdefault(at.unit, []).append(value)
+    order = sorted(units)
+    means = np.array([_mean(units[unit]) for unit in order], dtype=np.float64)
+    return Sample(means, tuple(str(base) for base, _ in order), tuple(seed for _, seed in order))
+
+
+def _weights(pairs: Rows, first: int) -> list[dict[str, float]]:
+    """For each unit, the weight of every run in its difference. The weights of each side sum to 1 or -1."""
+    units: dict[tuple[int, int], list[tuple[str, ...]]] = {}
+    for at, row in pairs.items():
+        units.setdefault(at.unit, []).append(row)
+    return [
+        {run: 1 / len(rows) / (first if at < first else first - len(row)) for row in rows for at, run in enumerate(row)}
+        for _, rows in sorted(units.items())
+    ]
+
+
+def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
+    """Keeps the values of the axes that both sides have, and the units with all of them. Others have another mean."""
+    common = {at.axes for at in sides[0]} & {at.axes for at in sides[1]}
+    return [
+        {at: row for at, row in side.items() if at.axes in common and all(Place(*at.unit, it) in side for it in common)}
+        for side in sides
+    ]
+
+
+def _samples(levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Samples:
+    of, against = map(_by_unit, levels)
+    is_untrained = [all(row[0].endswith(MARK) for row in side.values()) for side in sides]
+    of = of.as_one(against.bases) if is_untrained[0] else of
+    return Samples(of, against.as_one(of.bases) if is_untrained[1] else against)
+
+
+def _too_sparse(variant: str, step: float, x: XAxis) -> Condition:
+    """With four evaluations up to this step, the last quarter has one of its own."""
+    every = max(1, int(step / 4))
+    often = "after every step" if every == 1 else f"at least every {plural(every, 'step')}"
+    reason = f"{variant} is compared{x.at_equal} near step {step:.0f}, between distant evaluations"
+    return conditions.too_sparse(reason, f"evaluate it {often} (evaluation.every={every})")

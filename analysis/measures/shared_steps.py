@@ -1,0 +1,85 @@
+"""Measures the runs of a comparison at the steps that all of them have.
+
+On a rising curve, the mean of steps 80 and 100 is below the value at step 100. So a run that is evaluated more often
+would look worse than an equal one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import reduce
+from typing import NamedTuple
+
+import numpy as np
+
+from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.runs import MARK
+from minrl.analysis.statistics.means import Array
+
+
+class Measurement(NamedTuple):
+    """The endpoint of one run, and the steps behind it. omitted: how many of its steps other runs lack."""
+
+    value: float
+    steps: Array
+    omitted: int = 0
+
+
+def at_shared_steps(
+    histories: Histories, endpoint: Endpoint, groups: Iterable[Sequence[str]]
+) -> dict[str, Measurement]:
+    """The runs of these groups that have a value, by run_id. If a group shares no step, each run keeps its own."""
+    groups = list(groups)
+    parts = [_of_metric(histories, part, groups) for part in endpoint.each_part]
+    if len(parts) == 1:
+        return parts[0]
+    return {
+        run: Measurement(
+            float(np.mean([part[run].value for part in parts])),
+            np.concatenate([part[run].steps for part in parts]),
+            sum(part[run].omitted for part in parts),
+        )
+        for run in parts[0]
+        if all(run in part for part in parts)
+    }
+
+
+def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequence[str]]) -> dict[str, Measurement]:
+    own, curves = _own(histories, endpoint)
+    has_own_lengths = not histories.is_imported.to_numpy().any()
+    found: dict[str, Measurement] = {}
+    for group in groups:
+        found |= {run: own[run] for run in group if run in own}
+        trained = [run for run in group if run in own and not run.endswith(MARK)]
+        if len({own[run].steps.tobytes() for run in trained}) < 2:
+            continue
+        if has_own_lengths and len({curves[run][0].horizon for run in trained}) > 1:
+            continue  # their sweep has planned different lengths, so each run counts at its end
+        shared = reduce(np.intersect1d, (own[run].steps for run in trained))
+        if len(shared) >= (1 if endpoint.measure in WINDOWS else 2):
+            for run in trained:
+                value = _measured_at(endpoint, *curves[run], shared) if len(own[run].steps) > 1 else own[run].value
+                found[run] = Measurement(value, shared, len(own[run].steps) - len(shared))
+    return {run: each for run, each in found.items() if not np.isnan(each.value)}
+
+
+def _own(histories: Histories, endpoint: Endpoint) -> tuple[dict[str, Measurement], dict[str, tuple[Curves, int]]]:
+    """Each run at its own steps, and where its curve is."""
+    values, whole = histories.values(endpoint), histories.logged(endpoint.key, whole=True)
+    is_single, ends = ((~np.isnan(whole.values)).sum(axis=1) == 1) & ~histories.stopped.to_numpy(), whole.ends
+    measured, places = {}, {}
+    for rows, curves in histories.curves(endpoint):
+        used = ~np.isnan(curves.values) & (WINDOWS[endpoint.measure](curves) if endpoint.measure in WINDOWS else True)
+        for at, row in enumerate(rows):
+            if not np.isnan(values[row]):
+                steps = ends[[row]] if is_single[row] else curves.steps[used[at]]  # `Histories` moves final results
+                run = histories.run_ids[row]
+                measured[run], places[run] = Measurement(float(values[row]), steps), (curves, at)
+    return measured, places
+
+
+def _measured_at(endpoint: Endpoint, curves: Curves, row: int, steps: Array) -> float:
+    columns = np.isin(curves.steps, steps)
+    part = Curves(curves.steps[columns], curves.values[[row]][:, columns], curves.last[[row]], curves.horizon)
+    return float(endpoint.measure(part)[0])

@@ -1,0 +1,34 @@
+"""Recognises differences that vary only because their values were rounded.
+
+With 30 problems, one more correct answer in each seed is written as 0.0333, 0.0334 and 0.0333. A t test would take this
+for a spread near 0, and give a star that the exact fractions do not get.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from minrl.analysis.statistics.means import ALPHA, Array
+
+_MOST_DECIMALS = 6  # further ones may be the noise of 32-bit numbers
+_MOST_PROBLEMS = 5000
+
+
+def are_equal_fractions(of: Array, against: Array) -> bool:
+    """Whether these shares or percentages [pairs] are rounded fractions k/N, with the same difference in every pair."""
+    values = np.concatenate([of, against])
+    if len(of) < 2 or not np.ptp(of - against) or values.min() < 0 or values.max() > 100:
+        return False
+    decimals = next(
+        (d for d in range(_MOST_DECIMALS) if np.allclose(values, values.round(d), 0, 1e-12)), _MOST_DECIMALS
+    )
+    scale = 100 if values.max() > 1 else 1
+    unit, shares = 10.0**-decimals / scale, np.unique(values) / scale
+    if np.ptp(of - against) / scale > 2.001 * unit:
+        return False
+    # Any value is near a multiple of 1/N with a probability of N * unit. Only N for which this is rare are tried.
+    sizes = np.arange(2, min(_MOST_PROBLEMS, int(1 / unit)) + 1)
+    sizes = sizes[np.cumsum((sizes * unit) ** len(shares)) <= ALPHA]
+    counts = sizes[:, None] * shares
+    fitting = sizes[(np.abs(counts - counts.round()) <= 0.5001 * unit * sizes[:, None]).all(axis=1)]
+    return any(not np.ptp((size * of / scale).round() - (size * against / scale).round()) for size in fitting)
