@@ -18,7 +18,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.provenance import counts_problems, problem_sets, provenance
+from minrl.analysis.compare.provenance import counts_problems, counts_shots, problem_sets, provenance
 from minrl.analysis.compare.require import Fit, fit_for
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.baseline_file import FORMAT, is_baseline
@@ -56,7 +56,7 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
     sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which end is compared
     kept = [key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)]
-    kept = [key for key in kept if key != MEAN]
+    kept = [key for key in runs.logged if (key in kept or counts_shots(key)) and key != MEAN]
     content = {
         **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
         **{name: next(iter(runs.runs[name].dropna()), None) for name in _DESCRIBED if name in runs.runs},

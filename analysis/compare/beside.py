@@ -11,7 +11,7 @@ import pandas as pd
 
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons, NoPairError, Side, variants_of
-from minrl.analysis.compare.difference import TIMES, PairedDifference, side_name, written
+from minrl.analysis.compare.difference import PairedDifference, ratio_text, side_name, written
 from minrl.analysis.compare.methods import collapse_lines, condition_lines, method_lines
 from minrl.analysis.compare.ranking import (
     PLUS_MINUS,
@@ -115,6 +115,7 @@ def note(columns: Sequence[Column]) -> str:
     text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
     text = "\n".join(
         [
+            *ratio_lines(columns),
             *method_lines(found),
             *condition_lines(each.difference for each in columns[0].ranked),
             f"{text} from the baseline",
@@ -125,11 +126,19 @@ def note(columns: Sequence[Column]) -> str:
         scope = f"the first {family} columns together, and for each other column" if family > 1 else "the whole column"
         scope = "the whole table" if family == len(columns) > 1 else scope
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
-    if any(each.ratio and each.is_tested for each in found):
-        text += f". {TIMES}: the ratio, which decides the star"
     if budget is not XAxis.step:
         return f"{text}. {explained(budget)}"
     return f"{text}. {LATE_NOTE}" if any(each.endpoint.startswith("late ") for each in found) else f"{text}."
+
+
+def ratio_lines(columns: Sequence[Column]) -> list[str]:
+    """The ratios that decide the stars of a column."""
+    lines = []
+    for column in columns:
+        tested = [each.difference for each in column.ranked if each.difference.ratio and each.difference.is_tested]
+        ratios = "; ".join(" ".join((each.of, *ratio_text(each))) for each in tested)
+        lines += [f"Tested as a ratio, {column.words}: {ratios}."] if tested else []
+    return lines
 
 
 def run_notes(columns: Sequence[Column]) -> list[str]:

@@ -12,7 +12,7 @@ from minrl.analysis.compare.advice import most_useful
 from minrl.analysis.compare.beside import NO_HEADLINE, Column
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.dependence import caveat
-from minrl.analysis.compare.difference import PLUS_MINUS, TIMES, PairedDifference
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, ratio_text
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.points import in_points, unit_of
 from minrl.analysis.compare.ranking import Ranked, are_single
@@ -122,7 +122,9 @@ def _runs(found: Sequence[PairedDifference]) -> str:
     are_pairs = all(each.method is not Method.welch and len({*each.counts}) == 1 for each in found)
     text = f"{' to '.join(map(str, dict.fromkeys((counts[0], counts[-1]))))} {'seeds' if are_pairs else 'runs'}"
     collapsed = len({run.run_id for each in found for run in each.accounts if run.collapse})
-    return f"{text} with {plural(collapsed, 'collapse')}" if collapsed else text
+    text += f" with {plural(collapsed, 'collapse')}" if collapsed else ""
+    ends = [each.until for each in found if each.until is not None]
+    return text + (f"{', some' * (len(ends) < len(found))} up to step {min(ends)}" if ends else "")
 
 
 # --- the table --------------------------------------------------------------------------------------------------------
@@ -152,8 +154,7 @@ def _size(found: PairedDifference, is_ratio: bool) -> tuple[str, str]:
     if not found.n or found.failure:
         return "-", ""
     if is_ratio and found.ratio is not None:
-        value, low, high = found.ratio
-        return f"{TIMES}{value:.2f}", f"({low:.2f} to {high:.2f})" * found.is_tested
+        return ratio_text(found)
     return in_points(found, found.effect), f"{PLUS_MINUS} {in_points(found, found.half_width, '')}" * found.is_tested
 
 
@@ -164,11 +165,11 @@ def _remark(ranked: Ranked, column: Column) -> str:
         verdict = "not compared"
     elif found.is_tested:
         verdict = ranked.verdict or (f"depends on {found.doubt}" if ranked.is_in_doubt else "unclear")
+    elif found.n > 1 and found.has_pairs:
+        verdict = f"by seed: {few([in_points(found, each) for each in found.units['difference']], LEAST)}"
     elif isfinite(found.half_width):
         what = "other problems" if found.over_problems else f"repeats of {found.repeated}"
         verdict = f"no test; {what} could move it by {in_points(found, found.half_width, '')}"
-    elif found.n > 1 and len({*found.counts}) == 1:
-        verdict = f"by seed: {few([in_points(found, each) for each in found.units['difference']], LEAST)}"
     else:
         verdict = ""
     other = found.n and found.endpoint.removesuffix(found.budget.at_equal) != column.words

@@ -25,7 +25,7 @@ from minrl.analysis.compare.selection import check_settings, select
 from minrl.analysis.compare.values import Values, settled, values_of
 from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
-from minrl.analysis.measures.budget import budget_of, check_budget
+from minrl.analysis.measures.budget import Budget, check_budget
 from minrl.analysis.measures.collapses import Collapses
 from minrl.analysis.measures.cost import cost_of
 from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, SHARE, Endpoint, endpoint_of, late
@@ -150,7 +150,7 @@ class Comparisons:
 
     def _checked(self, budget: XAxis) -> XAxis:
         if budget is not XAxis.step:
-            budget_of(self.histories, budget)
+            Budget(self.histories, budget)
         return budget
 
     @property

@@ -17,6 +17,7 @@ from minrl.analysis.compare.provenance import (
     OF_PROBLEMS,
     Provenance,
     counts_problems,
+    counts_shots,
     guessed_axes,
     problem_sets,
     provenance,
@@ -117,6 +118,14 @@ class Compared:
                 return f"{name} ({self.both(of, against)})"
         return None
 
+    def differing_numbers(self, names: Iterable[str]) -> str | None:
+        """The same for settings that a table has as columns of numbers, and that are therefore read as metrics."""
+        for name in names:
+            last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
+            if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
+                return f"{name} ({self.both(*([last[run] for run in side if run in last] for side in self.sides))})"
+        return None
+
     @property
     def are_planned(self) -> bool:
         """Whether all runs are trials. Their sweep files then vary every setting in which they may differ."""
@@ -138,7 +147,8 @@ def same_measure(runs: Compared) -> Condition:
         is_reward = runs.endpoint.key == keys.REWARD_MEAN or not runs.are_planned
         return bool(direction(runs.endpoint)) and name.startswith(("task.correct_", *["task.reward"] * is_reward))
 
-    if setting := runs.differing(defines):
+    shots = [name for name in runs.histories.runs.logged if runs.is_held_out and counts_shots(name)]
+    if setting := runs.differing(defines) or runs.differing_numbers(shots):
         reason = f"the runs were measured with another {setting}"
         return Condition(MEASURE, State.fails, reason, f"measure both alike, {_ACCEPT}", "measured differently")
     if mixed := next(filter(None, (_mixed_units(runs, key) for key in runs.metrics)), None):
@@ -213,16 +223,12 @@ def _other_counts(runs: Compared) -> str | None:
     names = [keys.final(keys.VAL_ALL, keys.PROBLEMS)] if runs.endpoint.key.startswith(keys.AFTER_TRAINING) else []
     if runs.is_held_out and not runs.are_planned and section not in ("final", "averaged"):
         names += [name for name in logged if counts_problems(name) and not name.startswith(keys.AFTER_TRAINING)]
-    for name in names:
-        last = {run: as_written(values[-1]).removesuffix(".0") for run, values in runs.curves(name).items()}
-        if any(len({last[run] for run in group if run in last}) > 1 for group in runs.groups):
-            return f"{name} ({runs.both(*([last[run] for run in side if run in last] for side in runs.sides))})"
-    return None
+    return runs.differing_numbers(names)
 
 
 def same_steps(runs: Compared) -> Condition:
     """The values are from the same steps, unless a sweep file has planned different lengths."""
-    if runs.are_planned and runs.are_minrls and len({*runs.histories.length}) > 1:
+    if runs.are_planned and not runs.histories.is_custom.any() and len({*runs.histories.length}) > 1:
         return Condition(STEPS)
     steps = {run: each.steps for run, each in runs.measurements.items() if not run.endswith(MARK)}
     for group in runs.groups:

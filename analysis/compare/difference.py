@@ -62,8 +62,9 @@ class PairedDifference:
     metric: the name of the endpoint. direction: 1 if higher values are better, -1 if lower ones are, 0 if unknown.
     ratio: for KL and for endpoints such as length_ratio: value, low and high. p is then that of the ratio.
     worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
-    accounts, by_run, found, scale: the records behind `runs`, the value of each run, the estimate, and the size of the
-    compared values. These may change between releases.
+    has_pairs: whether all used runs form pairs. until: the last compared step, if some runs are longer.
+    accounts, by_run, found, unchecked, scale: the records behind `runs`, the value of each run, the estimate, its p
+    without `doubt`, and the size of the compared values. These may change between releases.
 
     With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
     models only, or to all models trained the same way, depending on the design (`analysis.statistics.means`).
@@ -102,6 +103,8 @@ class PairedDifference:
     by_run: Mapping[str, float] = field(default_factory=dict, compare=False)
     sides: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
     unchecked: float = field(default=1.0, compare=False)
+    has_pairs: bool = False
+    until: int | None = None
 
     @property
     def failure(self) -> Condition | None:
@@ -200,9 +203,15 @@ def size(found: PairedDifference, digits: int = 3) -> str:
     if not found.n:
         return "-"
     if found.is_tested:
-        ratio = f" ({TIMES}{found.ratio.value:.2f})" if found.ratio else ""
-        return f"{written(found, found.effect, digits)} {_half(found, found.high - found.low, digits)}{ratio}"
+        return f"{written(found, found.effect, digits)} {_half(found, found.high - found.low, digits)}"
     return written(found, found.effect, digits) + (f" ({told})" if (told := spread(found, digits)) else "")
+
+
+def ratio_text(found: PairedDifference) -> tuple[str, str]:
+    """The ratio and its interval, which is "" without a test."""
+    assert found.ratio is not None
+    value, low, high = found.ratio
+    return f"{TIMES}{value:.2f}", f"({low:.2f} to {high:.2f})" * found.is_tested
 
 
 def spread(found: PairedDifference, digits: int = 3) -> str:
@@ -271,6 +280,8 @@ def paired_difference(
         by_run=values.by_run,
         sides=(tuple(of), tuple(against)),
         unchecked=unchecked,
+        has_pairs=bool(values.weights),
+        until=values.until,
     )
 
 

@@ -109,6 +109,11 @@ def counts_problems(name: str) -> bool:
     return _COUNT.fullmatch(name) is not None
 
 
+def counts_shots(name: str) -> bool:
+    """Whether a metric is the number of examples in the prompt of an evaluation, by its name."""
+    return re.fullmatch(r"(.*[/.])?(eval_)?((n|num|k)_?)?(few_?)?shots?", name, re.IGNORECASE) is not None
+
+
 def guessed_axes(pool: Runs) -> Collection[str]:
     """The axes that the import has added to tell rows apart. Nothing shows that such rows are different runs."""
     return {axis for source in pool.pooled_from or (pool,) for axis in _plan(source).get("guessed_axes", ())}

@@ -19,7 +19,7 @@ from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample,
 from minrl.analysis.compare.provenance import provenance
 from minrl.analysis.compare.request import Comparison, Options
 from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, place
-from minrl.analysis.measures.budget import AT_THE_END, budget_of
+from minrl.analysis.measures.budget import AT_THE_END, Budget
 from minrl.analysis.measures.collapses import Collapses
 from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
 from minrl.analysis.measures.ends import Ends
@@ -50,7 +50,7 @@ class Values:
     without: the same comparison without the collapsed runs, if there are any, and others remain.
     ratio: the same comparison of logarithms, for KL.
     absent, missing: if there is no unit, the variants without a finished run, and the reason as text.
-    remarks: what else readers must know.
+    until: the last compared step, if some runs are longer. remarks: what else readers must know.
     """
 
     values: Array
@@ -67,6 +67,7 @@ class Values:
     samples: Samples | None = None
     without: Values | None = None
     ratio: Values | None = None
+    until: int | None = None
 
     @property
     def method(self) -> Method:
@@ -247,7 +248,7 @@ class _Measured:
         """The runs of each group, at the steps or the budget that all of them have."""
         if self.comparison.budget is XAxis.step:
             return at_shared_steps(self.histories, self.endpoint, groups)
-        budget = budget_of(self.histories, self.comparison.budget)
+        budget = Budget(self.histories, self.comparison.budget)
         levels = (budget.levels(self.endpoint, group) for group in groups)
         return {run: Measurement(value, np.empty(0)) for each in levels for run, value in each.items()}
 
@@ -280,7 +281,7 @@ class _Measured:
         )
         if x is XAxis.step:
             return 0.0, None
-        budget = budget_of(self.histories, x)
+        budget = Budget(self.histories, x)
         if reached := budget.too_sparse(self.endpoint, of, against, window):
             first = min(reached, key=reached.__getitem__)
             variant = next(run.variant for run in self.selection.runs if run.run_id == first)
@@ -399,25 +400,35 @@ class _Measured:
             conditions.all_runs(is_counted=runs.are_planned),
         )
         own = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
+        trained = [each for each in found.accounts if each.used and not each.is_untrained]
+        until = self._until(trained)
         return replace(
             found,
             conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
-            remarks=self._steps_remark(found.accounts, at_steps) if self.comparison.budget is XAxis.step else (),
+            until=until,
+            remarks=self._steps_remark(trained, at_steps, until) if self.comparison.budget is XAxis.step else (),
             by_run=own | {run: each.value for run, each in measured.items() if self.at_steps},
         )
 
-    def _steps_remark(self, accounts: Sequence[Account], measured: Mapping[str, Measurement]) -> tuple[str, ...]:
+    def _until(self, trained: Sequence[Account]) -> int | None:
+        histories, key = self.histories, self.endpoint.key
+        by_run = dict(zip(histories.run_ids, histories.horizon_of(key).tolist(), strict=True))
+        horizons = {by_run[str(each.run_id)] for each in trained}
+        is_cut = len(horizons) == 1 and max(horizons) < max(each.length for each in trained)
+        return (
+            max(horizons) if is_cut and self.comparison.budget is XAxis.step and not histories.has_finals(key) else None
+        )
+
+    def _steps_remark(
+        self, trained: Sequence[Account], measured: Mapping[str, Measurement], until: int | None
+    ) -> tuple[str, ...]:
         """Says so if the runs have different numbers of steps, or were evaluated at different intervals."""
-        trained = [each for each in accounts if each.used and not each.is_untrained]
+        if until is not None:
+            return (f"compared up to step {until}: the last step at which all complete runs can be compared",)
         lengths = {
             name: sorted({it.length for it in trained if it.variant == name}) for name in self.selection.variants
         }
         lengths = {name: each for name, each in lengths.items() if each}
-        by_run = dict(zip(self.histories.run_ids, self.histories.horizon_of(self.endpoint.key).tolist(), strict=True))
-        horizons = {by_run[str(each.run_id)] for each in trained}
-        is_cut = len(horizons) == 1 and max(horizons) < max(each.length for each in trained)
-        if is_cut and not self.histories.has_finals(self.endpoint.key):
-            return (f"compared up to step {max(horizons)}: the last step at which all complete runs can be compared",)
         if len({*map(tuple, lengths.values())}) > 1:
             both = ", ".join(f"{variant} {' or '.join(map(str, each))}" for variant, each in lengths.items())
             return (f"compared after different numbers of steps: {both}",)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import weakref
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from itertools import compress
 
 import numpy as np
 import pandas as pd
@@ -50,19 +49,19 @@ class Budget:
 
     def __init__(self, histories: Histories, x: XAxis) -> None:
         """x: any but the step. Raises `ConfigError` if no run has logged it."""
-        # Not `histories` itself: the runs cache this object, and a cycle would keep old readings in memory.
-        self._read, self._after_stop = (
-            partial(_curve_of, weakref.ref(histories.runs), histories.run_ids),
-            histories.after_stop,
-        )
-        self._ended_early = {*histories.ended_early.index[histories.ended_early.to_numpy(dtype=bool)]}
-        self._spent = spending(histories.runs, x).reindex(columns=histories.last.index)
+        self._histories = histories
+        if (asked := (Budget, histories.after_stop, x)) not in histories.cache:  # all budgets of these runs share this
+            histories.cache[asked] = spending(histories.runs, x).reindex(columns=histories.last.index), {}, {}, {}
+        self._spent: pd.DataFrame
+        self._curves: dict[str, dict[str, Curve]]
+        self._splines: dict[tuple[str, str], Spline]
+        self._amounts: dict[tuple[object, ...], float]
+        self._spent, self._curves, self._splines, self._amounts = histories.cache[asked]
         if self._spent.empty:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
-        self._curves: dict[str, dict[str, Curve]] = {}
-        self._splines: dict[tuple[str, str], Spline] = {}
-        self._amounts: dict[tuple[object, ...], float] = {}
-        self._stopped = {*histories.stopped.index[histories.stopped.to_numpy(dtype=bool)]}
+        self._stopped, self._ended_early = (
+            {*compress(histories.run_ids, flags)} for flags in (histories.stopped, histories.ended_early)
+        )
 
     def levels(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:
         """The endpoint of each run that has it, at the largest amount that all of these have spent."""
@@ -126,9 +125,9 @@ class Budget:
 
     def _curve(self, endpoint: Endpoint, run: str) -> Curve:
         if endpoint.key not in self._curves:
-            self._curves[endpoint.key] = by_cost(self._read(endpoint.key).T, self._spent)
+            self._curves[endpoint.key] = by_cost(self._histories.curve(endpoint.key, whole=True).T, self._spent)
         cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
-        if len(cost) and endpoint.is_share and self._after_stop == "zero" and run in self._ended_early:
+        if len(cost) and endpoint.is_share and self._histories.after_stop == "zero" and run in self._ended_early:
             return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
         return cost, values
 
@@ -145,20 +144,6 @@ class Budget:
         if run in self._stopped:
             return float("inf") if endpoint.is_share else float("nan")
         return float(cost[-1])
-
-
-def _curve_of(runs: Callable[[], Runs | None], run_ids: Sequence[str], key: str) -> pd.DataFrame:
-    alive = runs()
-    assert alive is not None
-    return Histories(alive).among(run_ids).curve(key, whole=True)
-
-
-def budget_of(histories: Histories, x: XAxis) -> Budget:
-    """The `Budget` of these runs. Raises `ConfigError` if none has logged `x`."""
-    if (asked := (Budget, histories.after_stop, x)) not in histories.cache:
-        histories.cache[asked] = Budget(histories, x)
-    found: Budget = histories.cache[asked]
-    return found
 
 
 def has_logged(runs: Runs, x: XAxis) -> bool:

@@ -59,11 +59,10 @@ def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
         width = max(1, round(WINDOW * len(values)))
         means = np.convolve(values, np.full(width, 1 / width), "valid")
         bends = np.abs(np.diff(values, 2)) if len(values) - 2 >= _LEAST_BENDS else pooled
-        sd = float(np.median(bends)) / _MEDIAN_OF_NORMAL / np.sqrt(6) if len(bends) else 0.0
-        least = 0.0 if len(bends) >= _LEAST_BENDS else _LONE_NOISE * (scale.top - scale.floor)
+        sd = float(np.median(bends)) / _MEDIAN_OF_NORMAL / np.sqrt(6) if len(bends) >= _LEAST_BENDS else None
         peak, at = float(means.max()), int(means.argmax()) + width // 2
-        ends = ((means[-1], sd * np.sqrt(2 / width)), (values[-1], _LAST * sd * np.sqrt(1 + 1 / width)))
-        far = [float(end) for end, noise in ends if scale.is_far(peak, end, max(noise, least))]
+        ends = ((means[-1], np.sqrt(2 / width)), (values[-1], _LAST * np.sqrt(1 + 1 / width)))
+        far = [float(end) for end, share in ends if scale.is_far(peak, end, None if sd is None else share * sd)]
         found.append(Shape(peak, at, far[0] if far else float(means[-1]), bool(far)))
     return found
 

@@ -190,9 +190,8 @@ def compare_command(
             raise typer.Exit(gate.exit_code)
         variants = None if baseline is None else compared(found, side, baseline)
         comparisons, warnings = study.comparisons(variants, values, accept_differences, budget, unpaired)
-        if baseline is None and not (
-            as_json or files or is_short
-        ):  # these have a baseline, and the terminal must agree
+        needs_baseline = (as_json or files or is_short) and len(comparisons.variants) > 1
+        if baseline is None and not needs_baseline:
             print_switches(comparisons, markdown, metric)
             return
         baseline = baseline or _reference(comparisons)

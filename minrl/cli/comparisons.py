@@ -26,7 +26,8 @@ def print_brief(comparisons: Comparisons, columns: Sequence[Column], print_notes
     from minrl.analysis.compare.brief import brief
     from minrl.core.terminal import open_console
 
-    found, say = brief(comparisons, columns), partial(open_console().print, soft_wrap=True)
+    console = open_console()
+    found, say = brief(comparisons, columns), partial(console.print, soft_wrap=not console.is_terminal)
     say(found.answer, style="bold")
     say("\n".join(["", *found.table, "", *found.caveats]))
     print_notes()

@@ -96,11 +96,12 @@ def test_all_sources_and_options_reach_one_reading(
 
 @pytest.mark.usefixtures("results", "noted")
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_command_first_prints_how_it_read_a_folder(minrl: Minrl, command: str) -> None:
+def test_a_command_prints_how_it_read_a_folder(minrl: Minrl, command: str) -> None:
     log(Path("results/log.csv"), {"grpo": 0.3, "raftpp": 0.5})
     done = minrl(command, "results", *COMMANDS[command])
     assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith("HOW\n")
+    assert done.stdout.splitlines().count("HOW") == 1
+    assert done.stdout.startswith("HOW\n") is (command not in ("compare", "claims")), "these begin with their answer"
     assert re.findall("PASSING|LASTING", done.stderr) == ["PASSING", "LASTING"]
 
 
@@ -223,7 +224,7 @@ def test_files_pool_with_a_sweep_whether_or_not_each_seed_has_its_base(tmp_path:
     file = log(tmp_path / "log.csv", {"Mine": 0.5}, steps=(40, 50))
     file.write_text(file.read_text().replace("accuracy", "reward/accuracy"))
     study = open_study([file, str(BUILT_IN / sweep)], tmp_path / "runs")
-    late = study.metrics.query("variant == 'grpo' and key == 'reward/accuracy' and step > 37 and seed < 3")
+    late = study.metrics.query("variant == 'grpo' and key == 'reward/accuracy' and step in (40, 50) and seed < 3")
     found = study.compare("mine", "grpo", "accuracy_late")
     assert (found.n, found.effect) == (3, pytest.approx(0.55 - late["value"].mean()))
 

@@ -48,7 +48,7 @@ def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
 
 @pytest.mark.parametrize("runs", [curves(), final()])
 def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_path: Path, monkeypatch) -> None:
-    print_all(Comparisons([runs]), "Baseline", False, None)
+    print_all(every := Comparisons([runs]), beside(every, "Baseline"), False, False)
     summary = answer(shown(runs, tmp_path, monkeypatch), "summary", {})
     drawings, missing = draw_all(runs, XAxis.step)
     texts = [

@@ -120,6 +120,6 @@ def test_a_mistake_in_figures_writes_nothing(scores: pd.DataFrame) -> None:
 
 def test_imported_runs_are_found_by_their_name(scores: pd.DataFrame, minrl) -> None:
     assert len(import_runs(scores, "mine").runs) == 8
-    assert "+0.05" in minrl("compare", "mine", "--against", "old").stdout
+    assert "by 5.0 points" in minrl("compare", "mine", "--against", "old").stdout
     with pytest.raises(ConfigError, match="exists"):
         import_runs(scores, "mine")

@@ -52,9 +52,9 @@ def test_a_variant_that_leads_only_by_its_tokens_is_named(runs: Runs) -> None:
 def test_the_first_result_that_users_see_names_it_too(empty_store: Store) -> None:
     found = outcome("costs", empty_store.runs_dir, empty_store.uri)
     assert found is not None
-    assert found.caveat == "At equal generated tokens instead of steps, the result changes for dear."
+    assert "At equal generated tokens instead of steps, the result changes for dear." in found.lines
     [shown] = summary(Session(["costs"], empty_store.runs_dir))["mind"]
-    assert shown == found.caveat
+    assert shown in found.lines
 
 
 def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: Store) -> None:
@@ -70,8 +70,8 @@ def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: S
             empty_store.trial("noisy", variant, seed, history)
     found = outcome("noisy", empty_store.runs_dir, empty_store.uri)
     assert found is not None
-    assert found.differences["dear"].endswith("*")
-    assert found.caveat == "At equal generated tokens instead of steps, the result changes for dear."
+    assert found.finding.startswith("dear is better than grpo")
+    assert "At equal generated tokens instead of steps, the result changes for dear." in found.lines
 
 
 def claims(*tests: Comparison) -> Catalogue:

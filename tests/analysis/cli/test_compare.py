@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 def compare(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> int:
     """`minrl compare` with these arguments in this process; returns its exit code."""
-    monkeypatch.setattr(sys, "argv", ["minrl", "compare", *arguments])
+    monkeypatch.setattr(sys, "argv", ["minrl", "compare", *arguments, "--details"])
     with pytest.raises(SystemExit) as ended:
         minrl.main()
     return int(ended.value.code or 0)

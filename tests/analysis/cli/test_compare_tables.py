@@ -14,7 +14,7 @@ SCORES = str(DATA / "final_scores.csv")
 
 def test_a_table_of_final_scores_is_compared_by_seed(minrl: Minrl) -> None:
     asked = ("--variant", "variant", "--seed", "seed", "--metric", "accuracy", "--against", "grpo")
-    done = minrl("compare", SCORES, *asked)
+    done = minrl("compare", SCORES, *asked, "--details")
     assert done.returncode == 0, done.stderr
     rows = [line.split() for line in done.stdout.splitlines()]
     assert ["minus", "grpo", "held-out", "accuracy"] in rows
@@ -23,7 +23,7 @@ def test_a_table_of_final_scores_is_compared_by_seed(minrl: Minrl) -> None:
 
 
 def test_a_table_without_settings_is_compared_with_grpo(minrl: Minrl) -> None:
-    done = minrl("compare", SCORES)
+    done = minrl("compare", SCORES, "--details")
     assert done.returncode == 0, done.stderr
     assert "\nminus grpo" in done.stdout
 

@@ -23,7 +23,7 @@ def test_a_study_is_found_by_its_name(minrl: Minrl, tmp_path: Path) -> None:
         ["grpo", *["30"] * 4],
     ]
     assert "accuracy is val/all/average_at_1" in done.stdout
-    compared = minrl("compare", "my_study", "--against", "grpo", "--metric", "accuracy", "--metric", "kl")
+    compared = minrl("compare", "my_study", "--against", "grpo", "--metric", "accuracy", "--metric", "kl", "--details")
     assert "late held-out accuracy" in compared.stdout
     status = json.loads(minrl("status", "my_study", "--json").stdout)
     assert {(row["standing"], row["steps"]) for row in status} == {("done", 30)}

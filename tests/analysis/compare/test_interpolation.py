@@ -50,7 +50,7 @@ def test_a_claim_is_not_tested_there(endpoint: str, budget: XAxis) -> None:
     assert "evaluation.every" in verdict.missing[0]
 
 
-def test_a_requirement_is_undecided_there() -> None:
+def test_a_requirement_fails_there() -> None:
     [found] = require.judge(Comparisons(study(8), budget=TOKENS), "cheap", "dear", [require.parse("score >= 0")])
-    assert found.answer is require.Answer.undecided
-    assert "evaluation.every" in require.lines(found)[1]
+    assert found.answer is require.Answer.opposite
+    assert "evaluation.every" in require.lines(found)[0]

@@ -94,7 +94,7 @@ def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) 
     finding = study.figure("differences", ["grpo", "trl"], against="trl").layout.meta["finding"]
     assert f"({found.effect:+.3f} {PM} {(found.high - found.low) / 2:.3f})" in finding
 
-    printed = minrl("compare", *sweeps, "--of", "grpo", "--against", "trl", "--accept-differences").stdout
+    printed = minrl("compare", *sweeps, "--of", "grpo", "--against", "trl", "--accept-differences", "--details").stdout
     rows = {line.partition("  ")[0]: line for line in printed.splitlines()}
     assert f"{found.low:+.4f} to {found.high:+.4f}" in rows["final held-out accuracy"]
     assert "trl: 5 without a value" in rows["late KL to the base, nats"]  # TRL logs another estimator

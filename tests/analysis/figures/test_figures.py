@@ -171,6 +171,7 @@ def test_the_caption_names_sweep_seeds_band_and_commit(pair: Runs) -> None:
 
 
 def test_the_caption_tells_of_unfinished_trials_and_uncommitted_code(pair: Runs) -> None:
+    pair = replace(pair, runs=pair.runs.copy())
     pair.runs.loc[0, "state"] = "running"
     pair.runs.loc[1, "git_dirty"] = True
     text = caption(pair)

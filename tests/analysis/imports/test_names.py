@@ -79,7 +79,7 @@ def test_names_stay_apart_and_intact_in_figures() -> None:
 def test_cells_that_give_no_value_are_named(minrl: Minrl, tmp_path: Path, cells: list[str], cause: str) -> None:
     rows = [f"{'ab'[n // 3]},{n % 3},{cell},0.{n * n},{('0.2', 'off')[n // 3]}" for n, cell in enumerate(cells)]
     (tmp_path / "t.csv").write_text("\n".join(["variant,seed,accuracy,reward,clip", *rows]))
-    done = minrl("compare", str(tmp_path / "t.csv"), "--against", "a")
+    done = minrl("compare", str(tmp_path / "t.csv"), "--against", "a", "--details")
     (warning,) = [line for line in done.stderr.split("warning: ") if "accuracy" in line]
     assert (done.returncode, cause in " ".join(warning.split())) == (0, True)
     assert ("held-out accuracy" in done.stdout) is ("0.1" in cells)
@@ -88,4 +88,4 @@ def test_cells_that_give_no_value_are_named(minrl: Minrl, tmp_path: Path, cells:
 def test_lists_in_a_table_are_text(minrl: Minrl, tmp_path: Path) -> None:
     rows = [{"variant": v, "seed": s, "accuracy": len(v) / 4, "tags": [v, s]} for v in ("a", "bb") for s in range(3)]
     (tmp_path / "t.json").write_text(json.dumps(rows))
-    assert "+0.2500" in minrl("compare", str(tmp_path / "t.json"), "--against", "a").stdout
+    assert "+0.2500" in minrl("compare", str(tmp_path / "t.json"), "--against", "a", "--details").stdout

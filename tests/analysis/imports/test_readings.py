@@ -189,14 +189,17 @@ def test_runs_are_compared_at_the_last_step_that_all_have(tmp_path: Path) -> Non
     study = of_lengths(tmp_path, {"a-s0": 100, "a-s1": 100, "b-s0": 60, "b-s1": 58, "c-s0": 80, "c-s1": 80})
     table = study.beside("a")
     assert (table["effect"].tolist(), table["n"].tolist()) == ([0, 0], [2, 2])
-    assert all("step 58" in notes for notes in table["notes"])
-    assert "step 80" in study.compare("c", "a").notes[0]
+    assert {row.of: re.findall(r"step (\d+)", row.notes) for row in table.itertuples()} == {"b": ["58"], "c": ["80"]}
     assert study.curves("val/all/average_at_1")["x"].max() == 100
 
 
-@pytest.mark.parametrize("lengths", [{"a-s1": 100, "b-s1": 20}, {"c-s0": 10}])
-def test_a_run_that_ended_long_before_the_others_shortens_nothing(tmp_path: Path, lengths: dict[str, int]) -> None:
-    table = of_lengths(tmp_path, {"a-s0": 100, "b-s0": 100, **lengths}).beside("a")
+def test_a_short_variant_shortens_only_its_own_comparison(tmp_path: Path) -> None:
+    notes = of_lengths(tmp_path, {"a-s0": 100, "b-s0": 100, "c-s0": 10}).beside("a").set_index("of")["notes"]
+    assert (notes["b"], "up to step 10" in notes["c"]) == ("", True)
+
+
+def test_a_run_that_ended_long_before_the_others_shortens_nothing(tmp_path: Path) -> None:
+    table = of_lengths(tmp_path, {"a-s0": 100, "b-s0": 100, "a-s1": 100, "b-s1": 20}).beside("a")
     assert ("ended early" in " ".join(table["runs"]), "compared up to" in " ".join(table["notes"])) == (True, False)
 
 
@@ -312,7 +315,7 @@ def test_every_advice_works_when_it_is_followed(minrl: Minrl, tmp_path: Path, na
     first = minrl("compare", "my results")
     advice = [shlex.split(each) for each in re.findall(r"`([^`]+)`", first.stdout + first.stderr)]
     commands = [each[1:] if each[0].endswith("minrl") else ["compare", "my results", *each] for each in advice]
-    followed = [minrl(*each) for each in commands]
+    followed = [minrl(*each, "--details") for each in commands]
     assert [done.returncode for done in followed] == [0] * len(expected), first.stdout + first.stderr
     assert [
         text for text, done in zip(expected, followed, strict=True) if text not in done.stdout.splitlines()[0]

@@ -48,7 +48,7 @@ def history(
     reason: str | None = None,
 ) -> Runs:
     """Runs from run id: key: step: value."""
-    table = pd.DataFrame({"run_id": list(curves), "state": state, "finish_reason": reason})
+    table = pd.DataFrame({"run_id": list(curves), "point": "one", "state": state, "finish_reason": reason})
     if steps is not None:
         table["trainer.steps"] = steps
     points = [(run, k, s, v) for run, by_key in curves.items() for k, line in by_key.items() for s, v in line.items()]
@@ -235,6 +235,8 @@ def test_endpoints_are_named_in_claims_and_told_in_tables_by_these_words() -> No
         "entropy_early": ("early entropy", "nats", entropy, early, False),
         "entropy_auc": ("entropy AUC", "nats", entropy, area, False),
         "entropy_half_step": ("steps to half of the entropy", "steps", entropy, half_step, False),
+        "kl_ratio": ("ratio of late KL to the base", "log ratio", kl, late, False),
+        "length_ratio": ("ratio of late response length", "log ratio", keys.RESPONSE_LENGTH_MEAN, late, False),
         "kl_early": ("early KL to the base", "nats", kl, early, False),
         "kl_late": ("late KL to the base", "nats", kl, late, False),
         "wrong_length_late": ("late length of wrong responses", "tokens", length, late, False),

@@ -13,7 +13,7 @@ import pytest
 
 from minrl.analysis.baselines import save_baseline
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
-from minrl.analysis.compare.beside import beside
+from minrl.analysis.compare.beside import beside, marks
 from minrl.analysis.compare.comparisons import Comparisons, compare
 from minrl.analysis.compare.contrast import contrast, sentence
 from minrl.analysis.figures.findings import difference_from
@@ -64,12 +64,18 @@ def test_one_run_without_it_or_with_other_problems_is_enough_for_the_late_accura
     assert compare([other], "mine", "grpo").endpoint == "late held-out accuracy"
 
 
-def test_a_column_reads_one_evaluation_for_all_variants(runs: Runs) -> None:
+def test_each_row_of_a_column_reads_the_evaluation_that_its_pair_has(runs: Runs) -> None:
     all_of_them = beside(Comparisons([evaluated(runs, ["mine", "grpo", "far"])]), "grpo")
     assert [column.endpoint for column in all_of_them][:2] == ["final_score", "accuracy_late"]
     assert "score" not in [column.endpoint for column in all_of_them]
     some = beside(Comparisons([evaluated(runs, ["mine", "grpo"])]), "grpo")
-    assert [column.endpoint for column in some][::4] == ["score", "final_score"]
+    assert {each.difference.of: each.difference.metric for each in some[0].ranked} == {
+        "mine": "final_score",
+        "far": "score",
+    }
+    assert "held-out accuracy" in marks(some[:1])[some[0].ranked[1].difference.of], (
+        "the heading is that of the other row"
+    )
     assert [(each.difference.of, each.difference.n) for each in some[-1].ranked] == [("mine", 4), ("far", 0)]
 
 
@@ -157,7 +163,8 @@ def test_runs_without_the_same_average_are_compared_by_their_last_policies(runs:
     mixed = averaged(mixed, ["far"], power) if power else mixed
     assert compare([mixed], "mine", "grpo").endpoint == OF_AVERAGED
     assert compare([mixed], "far", "grpo").endpoint == "final held-out accuracy"
-    assert beside(Comparisons([mixed]), "grpo")[0].endpoint == "final_score"
+    ranked = beside(Comparisons([mixed]), "grpo")[0].ranked
+    assert {it.difference.of: it.difference.metric for it in ranked} == {"mine": "averaged_score", "far": "final_score"}
     assert end_key(mixed, SCORE) == FINAL
     rows = contrast(Comparisons([mixed], ["far", "grpo"]), "far", "grpo").values()
     assert [each.endpoint for each in rows].count("final held-out accuracy") == 1

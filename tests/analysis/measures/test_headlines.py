@@ -18,7 +18,7 @@ def compared(minrl: Minrl, folder: Path, metrics: list[str]) -> str:
         for seed in range(4)
     ]
     (folder / "t.csv").write_text("\n".join([",".join(["variant", "seed", *metrics]), *rows]))
-    done = minrl("compare", str(folder / "t.csv"), "--against", "grpo")
+    done = minrl("compare", str(folder / "t.csv"), "--against", "grpo", "--details")
     assert done.returncode == 0, done.stderr
     return " ".join(done.stdout.split())
 

@@ -26,7 +26,7 @@ def write(folder, **variants) -> None:
 
 def test_the_files_have_the_texts_of_python_and_leave_the_output_as_it_is(minrl, tmp_path) -> None:
     write(tmp_path, old=OLD, new=NEW, same=OLD[::-1])
-    asked = ("compare", "scores.csv", "--against", "old", "--csv", "all.csv")
+    asked = ("compare", "scores.csv", "--against", "old", "--csv", "all.csv", "--details")
     done = minrl(*asked, "--table", "paper/main.tex", "--methods", "methods.md", "--summary", "summary.md")
     assert (done.returncode, done.stdout) == (0, minrl(*asked).stdout + "paper/main.tex\nmethods.md\nsummary.md\n")
     publication = open_study(tmp_path / "scores.csv").publication("old")
@@ -44,7 +44,7 @@ def test_the_files_are_written_although_the_reader_of_the_output_has_gone(minrl,
         raise typer.Exit(1)
 
     write(tmp_path, old=OLD, new=NEW)
-    monkeypatch.setattr("minrl.cli.compare.print_all", closed)
+    monkeypatch.setattr("minrl.cli.compare.print_brief", closed)
     assert minrl("compare", "scores.csv", "--table", "table.md").returncode == 1
     assert "new" in Page((tmp_path / "table.md").read_text()).cells
 
