@@ -214,13 +214,14 @@ def _others(columns: Sequence[Column]) -> str | None:
     for column in columns:
         clear = [each for each in column.ranked if each.is_clear and each.difference.budget is XAxis.step]
         sides = {word: [it.difference for it in clear if (it.difference.effect > 0) == up] for word, up in _SIDES}
-        if said := [
-            f"{word} for {_names(found) if len(found) == 1 else plural(len(found), 'variant')}"
-            for word, found in sides.items()
-            if found
-        ]:
+        said = [word + _for(found, len(column.ranked)) for word, found in sides.items() if found]
+        if said:
             parts.append(f"{column.words.removeprefix('late ').removesuffix(' to the base')} is {listed(said)}")
     return f"Also: {few(parts, _NAMED, '; ')}." if parts else None
+
+
+def _for(found: Sequence[PairedDifference], rows: int) -> str:
+    return "" if rows == 1 else f" for {_names(found) if len(found) == 1 else plural(len(found), 'variant')}"
 
 
 _SIDES = (("higher", True), ("lower", False))

@@ -34,7 +34,8 @@ class Scale(NamedTuple):
     def is_far(self, high: float, low: float, noise: float | None = 0.0, of_level: float = OF_LEVEL) -> bool:
         size = self.top - self.floor
         noise = _LONE_NOISE * size if noise is None else noise
-        return high - low > 0 and high - low >= max(of_level * (high - self.floor), OF_SCALE * size, NOISES * noise)
+        least = max(of_level * (high - self.floor), OF_SCALE * size, NOISES * noise)
+        return bool(high - low > 0 and high - low >= least)
 
 
 class Shape(NamedTuple):
@@ -49,7 +50,8 @@ class Shape(NamedTuple):
 def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
     """curves: of one metric, each with at least `LEAST_VALUES` finite values.
 
-    The end is the last running mean. It is the last value if only that is far below the peak, for its larger noise.
+    The end is the last running mean. It is the last value if only that is far below the peak, for its larger noise,
+    and the second half of the curve has not dipped as far before.
 
     The noise comes from the median of the second differences, which neither a trend nor one fall raises. A short curve
     takes it from all curves, each without its largest fall: otherwise runs that all collapse would hide each other.
@@ -62,7 +64,12 @@ def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
         sd = float(np.median(bends)) / _MEDIAN_OF_NORMAL / np.sqrt(6) if len(bends) >= _LEAST_BENDS else None
         peak, at = float(means.max()), int(means.argmax()) + width // 2
         ends = ((means[-1], np.sqrt(2 / width)), (values[-1], _LAST * np.sqrt(1 + 1 / width)))
-        far = [float(end) for end, share in ends if scale.is_far(peak, end, None if sd is None else share * sd)]
+        has_dipped = scale.is_far(peak, values[len(values) // 2 : -width].min(initial=np.inf))
+        far = [
+            float(end)
+            for end, share in ends[: 2 - has_dipped]
+            if scale.is_far(peak, end, None if sd is None else share * sd)
+        ]
         found.append(Shape(peak, at, far[0] if far else float(means[-1]), bool(far)))
     return found
 

@@ -112,6 +112,11 @@ def test_runs_that_all_collapse_do_not_hide_each_other(curve):
     assert len(collapsed(study([curve] * 10, [[0.6] * len(curve)] * 3))) == 10
 
 
+def test_a_last_batch_as_bad_as_earlier_ones_is_no_collapse():
+    rewards = np.where(np.arange(100) % 11 == 0, 0.6, 1.0)
+    assert collapsed(study([rewards], [rewards], "reward")) == []
+
+
 def test_a_collapse_after_the_last_compared_step_counts():
     found = compare([study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old")
     assert (found.effect, found.runs["collapsed"].sum()) == (0, 3)

@@ -245,7 +245,7 @@ def test_endpoints_are_named_in_claims_and_told_in_tables_by_these_words() -> No
     after = {
         f"{when}/all/{name}" for when in ("final", "averaged") for name in ("average_at_*", "pass_at_*", "problems")
     }
-    assert set(KEY_PATTERNS) == trained | after | {"averaged/all/power"}
+    assert set(KEY_PATTERNS) == trained | after | {"averaged/all/power", keys.RESPONSE_LENGTH_MEAN}
 
 
 @pytest.mark.parametrize(

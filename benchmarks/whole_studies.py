@@ -1,0 +1,106 @@
+"""Simulates error rates of stars, contrasts, ratios and the gate, from curves to the verdict.
+
+    python -m benchmarks.whole_studies
+
+Unlike `benchmarks.few_seeds`, each study also goes through the conditions and the rule for collapses.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Mapping
+
+import numpy as np
+
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.require import Answer, Requirement, judge
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.study import Cell, as_study
+from minrl.analysis.statistics.means import ALPHA, Array
+from minrl.core.text_table import TextTable
+
+SEEDS = (3, 6)
+BATCH = 50
+STEPS = np.arange(10, 101, 10)
+SD, MARGIN = 0.02, 0.06  # of a run's level, and of the gate
+Curves = Mapping[str, Array]  # [seeds, steps] by variant
+Draw = Callable[[np.random.Generator, int], Curves]
+Event = Callable[[Comparisons, list[str]], bool]  # for the variants of one study
+
+
+def accuracies(rng: np.random.Generator, seeds: int, gain: float = 0.0, sd: float = SD) -> Array:
+    """A rising curve for each seed, evaluated on 400 problems."""
+    levels = 0.3 + 0.003 * STEPS + gain + rng.normal(0, sd, (seeds, 1))
+    return np.asarray(rng.binomial(400, levels) / 400)
+
+
+def two(gain: float) -> Draw:
+    return lambda rng, seeds: {"a": accuracies(rng, seeds, gain), "b": accuracies(rng, seeds)}
+
+
+def four(rng: np.random.Generator, seeds: int) -> Curves:
+    """The variants of a side share most of their noise, and one varies three times as much."""
+    shared, spreads = rng.normal(0, 2 * SD, (2, seeds, 1)), {"a": 3 * SD, "b": SD, "c": SD, "d": SD}
+    return {name: accuracies(rng, seeds, sd=sd) + shared[int(name > "b")] for name, sd in spreads.items()}
+
+
+def skewed(mean: float) -> Draw:
+    """KL whose logarithm varies by 0.8 in one variant, and by 0.2 in the other. mean: of the first logarithm."""
+    logs = {"a": (mean, 0.8), "b": (0.0, 0.2)}
+    return lambda rng, seeds: {name: np.exp(rng.normal(*it, (seeds, 1))) * STEPS / 500 for name, it in logs.items()}
+
+
+def star(metric: str) -> Event:
+    """The first half of the variants against the second."""
+    return lambda runs, it: runs.difference(tuple(it[: len(it) // 2]), tuple(it[len(it) // 2 :]), metric).p < ALPHA
+
+
+def excludes_0(runs: Comparisons, variants: list[str]) -> bool:
+    found = runs.difference(variants[0], variants[1], "kl")
+    return found.low * found.high > 0
+
+
+def gate(answer: Answer) -> Event:
+    return lambda runs, it: judge(runs, it[0], it[1], [Requirement("accuracy", True, -MARGIN)])[0].answer is answer
+
+
+ROWS: Mapping[str, tuple[Draw, str, Event]] = {
+    "star, equal variants": (two(0), "accuracy", star("accuracy")),
+    "star of a contrast, equal sides": (four, "accuracy", star("accuracy")),
+    "star of skewed KL as a ratio, equal geometric means": (skewed(0), "kl", star("kl")),
+    "interval of skewed KL in nats excludes 0, equal means": (skewed((0.2**2 - 0.8**2) / 2), "kl", excludes_0),
+    "gate passes, loss at the margin": (two(-MARGIN), "accuracy", gate(Answer.shown)),
+    "gate fails, no loss": (two(0), "accuracy", gate(Answer.opposite)),
+}
+
+
+def events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
+    """For `BATCH` studies, which are read together because that is faster. No pair depends on other runs."""
+    draw, metric, event = ROWS[row]
+    studies = [{f"{name}{at}": curves for name, curves in draw(rng, seeds).items()} for at in range(BATCH)]
+    cells = [
+        Cell(LoggedRun(name, "", {}, {metric: (STEPS, curve)}), name, seed, {})
+        for study in studies
+        for name, curves in study.items()
+        for seed, curve in enumerate(curves)
+    ]
+    runs = Comparisons([as_study("simulated", cells, (), {}, {}).runs()], checks=False)
+    return [event(runs, [*study]) for study in studies]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--studies", type=int, default=2000, help="for each cell")
+    studies, rows = parser.parse_args().studies, []
+    for number, name in enumerate(ROWS):
+        generators = {seeds: np.random.default_rng([number, seeds]) for seeds in SEEDS}
+        rates = [
+            np.mean([events(name, rng, seeds) for _ in range(max(1, studies // BATCH))])
+            for seeds, rng in generators.items()
+        ]
+        rows.append([name, *(f"{rate:.1%}" for rate in rates)])
+    print(TextTable(["Wrong result", *(f"{seeds} seeds" for seeds in SEEDS)], rows, "lr").markdown())
+
+
+if __name__ == "__main__":
+    main()
