@@ -18,12 +18,13 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.provenance import counts_problems, counts_shots, problem_sets, provenance
+from minrl.analysis.compare.provenance import problem_sets, provenance
 from minrl.analysis.compare.require import Fit, fit_for
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.baseline_file import FORMAT, is_baseline
 from minrl.analysis.imports.study import Cell, as_study
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.evaluation_words import counts_problems, counts_training, sets_evaluation
 from minrl.analysis.measures.headlines import columns, is_shown_by, leading
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import FAILED, Status, run_statuses
@@ -56,13 +57,13 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
     sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which end is compared
     kept = [key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)]
-    kept = [key for key in runs.logged if (key in kept or counts_shots(key)) and key != MEAN]
+    kept = [key for key in runs.logged if (key in kept or sets_evaluation(key) or counts_training(key)) and key != MEAN]
     content = {
         **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
         **{name: next(iter(runs.runs[name].dropna()), None) for name in _DESCRIBED if name in runs.runs},
         "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in kept},
         "benchmarks": ((runs.plan or {}).get(IMPORTED) or {}).get("benchmarks", {}),
-        "settings": dict(provenance(runs)[runs.runs["run_id"].iloc[0]].settings),
+        "settings": _shared_settings(runs),
         "runs": [_stored(row, runs, kept) for row in runs.runs.to_dict("records")],
     }
     text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
@@ -79,12 +80,17 @@ def _check(runs: Runs, statuses: Mapping[str, Status], variant: str) -> None:
         told = few([f"seed {seed} ({condition})" for seed, condition in broken.items()], 5)
         raise ConfigError(f"a baseline needs complete runs, and {variant} has {told}: repeat them, or use --only-seeds")
     known = [provenance(runs)[run] for run in runs.runs["run_id"]]
-    if reported := next((each.reported for each in known if each.reported), None):
+    if reported := next((each.reported for each in known if each.reported not in ("", "unfinished")), None):
         raise ConfigError(
             f"a baseline needs complete runs, and one of {variant} is marked as {reported}: use --only-seeds"
         )
     if len(own) < 2:
         raise ConfigError(f"{variant} has one run, which shows no spread: repeat it with other seeds, at least twice")
+
+
+def _shared_settings(runs: Runs) -> dict[str, str]:
+    first, *others = (provenance(runs)[run].settings for run in runs.runs["run_id"])
+    return {name: value for name, value in first.items() if all(each.get(name) == value for each in others)}
 
 
 def _stored(row: Mapping[Any, Any], runs: Runs, kept: Sequence[str]) -> dict[str, Any]:
@@ -98,7 +104,8 @@ def _stored(row: Mapping[Any, Any], runs: Runs, kept: Sequence[str]) -> dict[str
         for step, name in problem_sets(runs, key).get(row["run_id"], {}).items():
             by_name.setdefault(name, []).append(step)
         curve |= {"problems": by_name} if by_name else {}
-    base = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
+    base: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
+    base |= {"status": reported} if (reported := provenance(runs)[row["run_id"]].reported) else {}
     return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
 
 
@@ -140,6 +147,9 @@ def read_baseline(path: Path) -> Runs:
         names, described = dict(content["names"]), {name: content.get(name) for name in _DESCRIBED}
         plan = {"benchmarks": dict(content["benchmarks"]), "names": names}
         plan["settings"] = {str(name): str(value) for name, value in content.get("settings", {}).items()}
+        plan["reported"] = {
+            cell.run_id: str(run.get("status", "")) for cell, run in zip(cells, content["runs"], strict=True)
+        }
         plan["problem_sets"] = {
             cell.run_id: _problem_sets(run) for cell, run in zip(cells, content["runs"], strict=True)
         }

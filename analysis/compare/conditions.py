@@ -12,17 +12,9 @@ from enum import StrEnum
 
 import numpy as np
 
-from minrl.analysis.compare.provenance import (
-    NOT_SET,
-    OF_PROBLEMS,
-    Provenance,
-    counts_problems,
-    counts_shots,
-    guessed_axes,
-    problem_sets,
-    provenance,
-)
+from minrl.analysis.compare.provenance import NOT_SET, Provenance, guessed_axes, problem_sets, provenance
 from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.evaluation_words import OF_PROBLEMS, counts_problems, counts_training, sets_evaluation
 from minrl.analysis.measures.headlines import Meaning, direction, is_accuracy, meaning
 from minrl.analysis.measures.histories import Histories, full_key
 from minrl.analysis.measures.metric_words import words_of
@@ -30,6 +22,7 @@ from minrl.analysis.measures.shared_steps import Measurement
 from minrl.analysis.runs import MARK
 from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.statistics.means import LEAST
 from minrl.analysis.stores.points import matches
 from minrl.core import keys
 from minrl.core.values import few
@@ -114,7 +107,9 @@ class Compared:
         for name in filter(is_chosen, dict.fromkeys(name for side in sides for each in side for name in each.settings)):
             absent = NOT_SET if are_minrls and name.startswith("task.params.") else ""
             of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
-            if of and against and of != against:
+            # A value that every run has for itself, such as the path of its checkpoint, only names the run.
+            is_own = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
+            if of and against and not is_own and {*map(str.casefold, of)} != {*map(str.casefold, against)}:
                 return f"{name} ({self.both(of, against)})"
         return None
 
@@ -141,14 +136,14 @@ def same_measure(runs: Compared) -> Condition:
 
     def defines(name: str) -> bool:
         if not runs.are_minrls:
-            return runs.is_held_out and not words_of(name) & OF_PROBLEMS
+            return runs.is_held_out and not words_of(name) & OF_PROBLEMS and not counts_training(name)
         if name.startswith("evaluation.t"):
             return runs.is_held_out and name != "evaluation.tuning"
         is_reward = runs.endpoint.key == keys.REWARD_MEAN or not runs.are_planned
         return bool(direction(runs.endpoint)) and name.startswith(("task.correct_", *["task.reward"] * is_reward))
 
-    shots = [name for name in runs.histories.runs.logged if runs.is_held_out and counts_shots(name)]
-    if setting := runs.differing(defines) or runs.differing_numbers(shots):
+    numbers = [name for name in runs.histories.runs.logged if runs.is_held_out and sets_evaluation(name)]
+    if setting := runs.differing(defines) or runs.differing_numbers(numbers):
         reason = f"the runs were measured with another {setting}"
         return Condition(MEASURE, State.fails, reason, f"measure both alike, {_ACCEPT}", "measured differently")
     if mixed := next(filter(None, (_mixed_units(runs, key) for key in runs.metrics)), None):
@@ -238,6 +233,10 @@ def same_steps(runs: Compared) -> Condition:
             reason = f"the runs were evaluated at different steps ({runs.both(*spans)})"
             return Condition(STEPS, State.fails, reason, f"evaluate all at the same step, {_ACCEPT}", "other steps")
     if not runs.are_planned and max(runs.histories.length) <= 1:
+        numbers = [name for name in runs.histories.runs.logged if counts_training(name)]
+        if length := runs.differing(counts_training) or runs.differing_numbers(numbers):
+            reason = f"the runs were evaluated after different {length}"
+            return Condition(STEPS, State.fails, reason, f"train all equally long, {_ACCEPT}", "other steps")
         return Condition(STEPS, State.unknown, "the files have no steps")
     return Condition(STEPS)
 
@@ -269,6 +268,28 @@ def one_value_each(runs: Compared) -> Condition:
         if not runs.are_planned and len({*varied}) < len(varied):
             reason = f"runs of {name} have identical curves, so they may be copies of one run"
             return Condition(ONE_VALUE, State.fails, reason, f"check that the seed is used, {_ACCEPT}", "copies")
+    return _of_values(runs) if runs.measurements and not runs.are_planned else Condition(ONE_VALUE)
+
+
+def _of_values(runs: Compared) -> Condition:
+    """Values that are no results of different runs."""
+    sides = [
+        [runs.measurements[run].value for run in side if run in runs.measurements and not run.endswith(MARK)]
+        for side in runs.sides
+    ]
+    values = [*sides[0], *sides[1]]
+    if (
+        direction(runs.endpoint)
+        and -1 in values
+        and all(it == -1 or it > 0 for it in values)
+        and max(values) > 0
+        and "reward" not in runs.endpoint.key
+    ):
+        reason = "a run has the value -1, which may stand for a missing result"
+        return Condition(ONE_VALUE, State.fails, reason, f"leave its cell empty, {_ACCEPT}", "a value of -1")
+    if all(len(side) >= LEAST and len({*side}) == 1 for side in sides):
+        reason = "all runs of each side have the same value, so they may be copies, or the evaluation may be broken"
+        return Condition(ONE_VALUE, State.fails, reason, f"check that the seed is used, {_ACCEPT}", "copies")
     return Condition(ONE_VALUE)
 
 

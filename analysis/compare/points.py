@@ -7,6 +7,7 @@ from math import isfinite
 from minrl.analysis.compare.difference import PairedDifference, written
 from minrl.analysis.measures.endpoints import SHARE, endpoint_of
 from minrl.analysis.measures.headlines import is_accuracy, meaning
+from minrl.analysis.measures.metric_words import words_of
 
 
 def per_point(found: PairedDifference) -> float | None:
@@ -15,6 +16,8 @@ def per_point(found: PairedDifference) -> float | None:
         return 0.01
     if found.unit or not is_accuracy(meaning(endpoint_of(found.metric).key)):
         return None
+    if "%" in found.metric or words_of(found.metric) & {"pct", "percent"}:
+        return 1.0
     largest = max((abs(value) for value in found.by_run.values() if isfinite(value)), default=0.0)
     return 0.01 if largest <= 1 else 1.0 if largest <= 100 else None
 

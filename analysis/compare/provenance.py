@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import hashlib
-import re
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
 import pandas as pd
 
-from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.measures.evaluation_words import describes_evaluation
 from minrl.analysis.runs import IMPORTED, Runs, is_custom, is_imported
 from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
 from minrl.analysis.runs.problems import PROBLEMS
@@ -21,37 +20,6 @@ NOT_SET = as_written(None)
 _OWN = (
     *("task.name", "task.params.*", "task.reward*", "task.correct_*"),
     *("evaluation.temperature", "evaluation.top_p", "evaluation.tuning", "heldout"),
-)
-# Other tools' settings that describe an evaluation have a word of the first two sets, and none of the third.
-OF_PROBLEMS = {"dataset", "benchmark", "split", "subset", "limit", "problems", "questions", "difficulty", "testset"}
-_OF_MEASURE = {
-    *("eval", "evaluation", "val", "validation", "test", "heldout", "judge", "grader", "scorer", "accuracy"),
-    *("shot", "shots", "fewshot", "metric", "unit", "units", "checkpoint", "ckpt", "decoding"),
-}
-_WITHOUT_EFFECT = {
-    *("train", "training", "step", "steps", "every", "freq", "frequency", "interval", "strategy", "delay", "batch"),
-    *(
-        "workers",
-        "save",
-        "log",
-        "logging",
-        "resume",
-        "init",
-        "best",
-        "do",
-        "before",
-        "on",
-        "gpu",
-        "gpus",
-        "time",
-        "seed",
-    ),
-}
-_COUNT = re.compile(
-    r"(.*[/.])?((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
-    r"|(n|num|nb|number_of|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"
-    r"|(?<=eval_|test_)(n_|num_)?samples)",
-    re.IGNORECASE,
 )
 
 
@@ -84,7 +52,7 @@ def provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 def _of_source(source: Runs) -> dict[str, Provenance]:
     plan, is_own = _plan(source), not is_imported(source) and not is_custom(source)
-    names = [name for name in source.runs.columns if (matches(name, _OWN) if is_own else describes_evaluation(name))]
+    names = [name for name in source.runs.columns if (matches(name, _OWN) if is_own else _is_described(name))]
     logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
     rows = zip(source.runs["run_id"], *(source.runs[name].tolist() for name in names), strict=True)
     found = {}
@@ -93,25 +61,22 @@ def _of_source(source: Runs) -> dict[str, Provenance]:
             name: as_written(value) for name, value in zip(names, values, strict=True) if is_own or pd.notna(value)
         }
         flags = plan.get("reported", {}).get(run, ""), run in plan.get("averaged", ())
-        found[run] = Provenance({**known, **plan.get("settings", {})}, not is_imported(source), logged_as, *flags)
+        found[run] = Provenance(
+            {**known, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
+            not is_imported(source),
+            logged_as,
+            *flags,
+        )
     return found
 
 
-def describes_evaluation(name: str) -> bool:
-    """Whether a setting of another tool may change what a score means, by its name."""
-    words = words_of(name)
-    is_named = bool(words & (OF_PROBLEMS | _OF_MEASURE)) and not words & _WITHOUT_EFFECT
-    return name not in NOT_CONFIGURATION and not matches(name, ("evaluation.*", "program.*")) and is_named
-
-
-def counts_problems(name: str) -> bool:
-    """Whether a metric is the number of evaluated problems, by its name."""
-    return _COUNT.fullmatch(name) is not None
-
-
-def counts_shots(name: str) -> bool:
-    """Whether a metric is the number of examples in the prompt of an evaluation, by its name."""
-    return re.fullmatch(r"(.*[/.])?(eval_)?((n|num|k)_?)?(few_?)?shots?", name, re.IGNORECASE) is not None
+def _is_described(name: str) -> bool:
+    """For another tool's runs. Pooling adds some of minrl's settings to them."""
+    return (
+        name not in NOT_CONFIGURATION
+        and not matches(name, ("evaluation.*", "program.*"))
+        and describes_evaluation(name)
+    )
 
 
 def guessed_axes(pool: Runs) -> Collection[str]:

@@ -27,9 +27,11 @@ from minrl.analysis.compare.conditions import ALL_RUNS, all_runs
 from minrl.analysis.compare.difference import PairedDifference, spread, written
 from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, is_interim
 from minrl.analysis.compare.points import per_point
+from minrl.analysis.measures.endpoints import METRIC, endpoint_of
 from minrl.analysis.measures.ends import EVALUATED_AFTER
+from minrl.analysis.measures.histories import full_key
 from minrl.analysis.measures.metric_words import words_of
-from minrl.analysis.measures.statuses import Status
+from minrl.analysis.measures.statuses import Status, statuses
 from minrl.analysis.statistics.forecast import WORTH
 from minrl.analysis.statistics.means import ALPHA, LEAST, Array, Estimate, as_float
 from minrl.analysis.statistics.power import POWER, power_at, shift_needed
@@ -37,6 +39,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import plural
 
 _WIDE = 25  # points; such a margin was probably meant as 0.25 points
+_VITAL = re.compile(r"(\w+/)?(loss|grad_norm|reward)(/mean)?")  # they have a value until training breaks down
 _FORM = re.compile(r"\s*(?P<metric>.+?)\s*(?P<sign>>=|<=)\s*(?P<margin>[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?)\s*")
 
 
@@ -200,11 +203,12 @@ def _count(found: PairedDifference, expected: int | None) -> list[str]:
 def _flaws(comparisons: Comparisons, found: PairedDifference, metric: str) -> Iterator[tuple[Account, str]]:
     """The runs of the new variant that are not as they should be, each with the reason."""
     length = max((each.length for each in found.accounts if each.variant == found.against), default=0)
-    unevaluated = _without_final(comparisons, found, metric)
+    usual = min((each.reported for each in found.accounts if each.variant == found.against and each.run_id), default="")
+    unevaluated, lacking = _without_final(comparisons, found, metric), _lacking(comparisons, found)
     for each in (each for each in found.accounts if each.variant == found.of):
         if each.condition is Status.not_run:
             continue
-        if each.flaw not in ("", Status.on_target):
+        if each.flaw not in ("", Status.on_target) and not each.reported == usual == "unfinished":
             yield each, each.flaw
         elif each.unused:
             yield each, each.unused
@@ -212,8 +216,35 @@ def _flaws(comparisons: Comparisons, found: PairedDifference, metric: str) -> It
             yield each, "lacks values"
         elif each.length < length and not each.is_planned:
             yield each, f"{each.length} steps, and {found.against} has {length}"
+        elif each.run_id in lacking:
+            yield each, lacking[each.run_id]
         elif each.run_id in unevaluated:
             yield each, "no final evaluation; the metric `score` needs none"
+
+
+def _lacking(comparisons: Comparisons, found: PairedDifference) -> dict[str | None, str]:
+    """New runs of another trainer that lack a benchmark of the baseline, or whose loss or reward ends early."""
+    old, new = (
+        [str(it.run_id) for it in found.accounts if it.variant == name and it.run_id]
+        for name in (found.against, found.of)
+    )
+    if not new or any(each.is_planned for each in _own(found)):
+        return {}
+    histories, endpoint = comparisons.histories.among([*old, *new]), comparisons.measured(found.metric)
+    reasons: dict[str | None, str] = {}
+    parts = {full_key(part.key, comparisons.runs.logged) for part in endpoint.each_part}
+    logged_as = {theirs for theirs, ours in comparisons.names.items() if ours in parts}
+    kinds = {key.rpartition("/")[2] for key in parts | logged_as}
+    for key in comparisons.runs.logged:
+        is_benchmark = (
+            "/" in key and key.rpartition("/")[2] in kinds and found.metric not in comparisons.benchmarks.values()
+        )
+        if is_benchmark or _VITAL.fullmatch(key):
+            status = statuses(histories, endpoint_of(METRIC + key))
+            is_due = is_benchmark and all(status[run] is Status.complete for run in old)
+            broken = (Status.ended_early, Status.diverged, *[Status.no_value] * is_due)
+            reasons |= {run: f"{key} is missing or ends early" for run in new if status[run] in broken}
+    return reasons
 
 
 def _without_final(comparisons: Comparisons, found: PairedDifference, metric: str) -> set[str | None]:
@@ -320,6 +351,8 @@ def lines(found: Judged) -> list[str]:
 def _answer(found: Judged) -> str:
     if found.alarm is not None:
         return "alarm" if found.answer is Answer.opposite else "undecided, no alarm"
+    if found.doubt is not None:
+        return f"undecided, because it depends on {found.doubt}"
     return {Answer.shown: "shown", Answer.opposite: "the opposite is shown", Answer.undecided: "undecided"}[
         found.answer
     ]

@@ -21,7 +21,9 @@ from minrl.analysis.imports.pieces import NO_STEP, Note
 from minrl.analysis.imports.scores import ByStep, behind, with_shared_ids, with_summaries
 from minrl.analysis.imports.study import Cell, Imported, as_study
 from minrl.analysis.imports.words import BENCHMARK, SETTING, UNTRAINED, is_result, names_method, rank
+from minrl.analysis.measures.evaluation_words import counts_training, describes_evaluation
 from minrl.analysis.measures.headlines import Meaning
+from minrl.analysis.measures.histories import NEARLY
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
@@ -77,7 +79,8 @@ def assemble(
         "base": base,
         "benchmarks": benchmarks,
         "minor": _minor(cells, names, joined.side_notes),
-        "reported": {it.run_id: word for it in cells if it.state == "done" and (word := reported_state(it.run))},
+        "reported": _reported(cells, is_cut=until is not None),
+        "evaluations": _evaluations(cells),
         "averaged": [cell.run_id for cell in cells if cell.run.is_averaged],
         "guessed_axes": sorted(
             {axis for cell in cells for axis in cell.axes if not SETTING.search(axis)}
@@ -87,6 +90,32 @@ def assemble(
     plan = {key: value for key, value in plan.items() if value not in (True, None, {}, [])}
     study = as_study(name, cells, settings, names, {"warnings": [*lasting, *kept], **plan})
     return study, [*joined.warnings, *_ended_badly(cells), *once], [*dict.fromkeys(notes)]
+
+
+def _reported(cells: Sequence[Cell], is_cut: bool) -> dict[str, str]:
+    """By run_id, the status of the complete runs that their files call failed, or that planned many more steps."""
+    found = {}
+    for cell in (cell for cell in cells if cell.state == "done"):
+        planned = cell.run.settings.get("max_steps", "")
+        is_short = (
+            not is_cut and cell.run.has_curves and planned.isdecimal() and cell.run.last_step < NEARLY * int(planned)
+        )
+        if word := reported_state(cell) or "unfinished" * is_short:
+            found[cell.run_id] = word
+    return found
+
+
+def _evaluations(cells: Sequence[Cell]) -> dict[str, dict[str, str]]:
+    """By run_id, the settings that the conditions read. The run table has only those of whole variants."""
+    names = {
+        name for cell in cells for name in cell.run.settings if describes_evaluation(name) or counts_training(name)
+    }
+    unlimited = {name: "none" for name in names if name.startswith("limit.")}
+    own = {
+        cell.run_id: unlimited | {name: cell.run.settings[name] for name in sorted(names & cell.run.settings.keys())}
+        for cell in cells
+    }
+    return {run: settings for run, settings in own.items() if settings}
 
 
 def _minor(cells: Sequence[Cell], names: Mapping[str, str], side_notes: Collection[str]) -> list[str]:

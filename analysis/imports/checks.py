@@ -114,7 +114,7 @@ def _percent(cells: Sequence[Cell]) -> Iterable[str]:
 def _stopped(cells: Sequence[Cell]) -> Iterable[str]:
     """Reports unfinished runs without curves, which do not show how far a run came."""
     for state in UNFINISHED:
-        found = [cell for cell in cells if not cell.run.has_curves and reported_state(cell.run) == state]
+        found = [cell for cell in cells if not cell.run.has_curves and reported_state(cell) == state]
         if found:
             verb = "is" if len(found) == 1 else "are"
             yield f"{named(found)} {verb} marked as {state}: comparisons leave out such early values"

@@ -10,7 +10,7 @@ import numpy as np
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.study import STATES, Cell
-from minrl.analysis.imports.words import words_of
+from minrl.analysis.imports.words import is_status, words_of
 from minrl.analysis.measures.histories import NEARLY
 
 # What tools and tables call a run that did not reach its end. Next to a curve with all steps, the run stays complete.
@@ -20,6 +20,9 @@ _FAILURES = (
 UNFINISHED = dict.fromkeys(_FAILURES.split(), "failed") | dict.fromkeys(
     ("running", "interrupted", "incomplete", "unfinished", "partial", "pending"), "interrupted"
 )
+
+
+_FLAGS = ("exit_code", "return_code", "returncode", "diverged", "crashed", "failed", "oom", "error", "exception")
 
 
 def with_divergence(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
@@ -39,11 +42,25 @@ def with_divergence(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
     return found
 
 
-def reported_state(run: LoggedRun) -> str:
-    """The word of `UNFINISHED`, or "diverged", in a column or parameter such as ``status``; "" if there is none."""
-    texts = [value for key, value in run.settings.items() if words_of(key)[-1:] in (["state"], ["status"], ["outcome"])]
-    words = [word for text in texts for word in words_of(text)]
-    return next((word for word in words if word in UNFINISHED or word == "diverged"), "")
+def reported_state(cell: Cell) -> str:
+    """A word of `UNFINISHED`, or "diverged", if the run's files report that; otherwise "".
+
+    They do so by a column or parameter such as ``status``, ``exit_code``, ``crashed``, ``completed`` or ``error``. Next
+    to results for each problem, only ``state`` and ``status`` are about the run.
+    """
+    lasts = {name: f"{values[-1]:g}" for name, (_, values) in cell.run.metrics.items() if len(values)}
+    for name, text in (lasts | cell.run.settings).items():
+        words, key = words_of(text), "_".join(words_of(name)).removeprefix("is_").removeprefix("has_")
+        if is_status(name) and (word := next((it for it in words if it in UNFINISHED or it == "diverged"), "")):
+            return word
+        is_set = bool(words) and words[0] not in ("0", "false", "no", "none", "null", "ok", "nan", "n", "na")
+        if cell.problems or not words:
+            continue
+        if key in _FLAGS and is_set and (name not in lasts or (text == "1" and key != "error") or key.endswith("code")):
+            return "diverged" if key == "diverged" else "failed"
+        if key in ("completed", "complete", "finished") and words in (["0"], ["false"], ["no"]):
+            return "unfinished"
+    return ""
 
 
 def with_states(cells: Sequence[Cell]) -> list[Cell]:
@@ -60,13 +77,13 @@ def with_states(cells: Sequence[Cell]) -> list[Cell]:
         # In a table of results, each run may have stopped at its best step.
         is_planned = any(run.has_curves for run in own[cell.point]) or ends.count(max(ends)) > 1
         is_early = not cell.is_reference and is_planned and cell.run.last_step < NEARLY * max(ends)
-        found.append(replace(cell, state=_shown_state(cell.run) or ("interrupted" if is_early else "done")))
+        found.append(replace(cell, state=_shown_state(cell) or ("interrupted" if is_early else "done")))
     return found
 
 
-def _shown_state(run: LoggedRun) -> str | None:
+def _shown_state(cell: Cell) -> str | None:
     """The state that the run itself shows."""
-    reported = reported_state(run)
+    run, reported = cell.run, reported_state(cell)
     if run.settings.get("state") in STATES[1:]:
         return run.settings["state"]
     if reported == "diverged":

@@ -22,7 +22,7 @@ from minrl.analysis.imports.roles import ATTEMPT, COLUMNS, NOT_LOGGED, NUMBERED,
 from minrl.analysis.imports.scores import ByStep, Ids, Scores
 from minrl.analysis.imports.settings import LONGEST
 from minrl.analysis.imports.sheet import Sheet, shown
-from minrl.analysis.imports.words import HELD_OUT, is_accuracy, is_result, names_measure, words_of
+from minrl.analysis.imports.words import HELD_OUT, is_accuracy, is_result, is_status, names_measure, words_of
 from minrl.analysis.runs.problems import position_ids, text_id
 from minrl.analysis.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
@@ -338,6 +338,9 @@ class _Splitter:
         codes, texts = self.frame.codes(name)
         own = codes[rows]
         own = own[own >= 0]
+        own = (
+            own[-1:] if is_status(name) and name not in self.roles.used and self.problems is None else own
+        )  # the last one counts
         return texts[own[0]] if len(own) and (own == own[0]).all() and len(texts[own[0]]) <= LONGEST else None
 
 

@@ -64,6 +64,11 @@ def names_method(name: str) -> bool:
     return any(word in METHODS or _POLICY_OPTIMIZATION.fullmatch(word) for word in words_of(name))
 
 
+def is_status(name: str) -> bool:
+    """Whether a column or parameter says how a run has ended."""
+    return words_of(name)[-1:] in (["state"], ["status"], ["outcome"])
+
+
 def is_measure(word: str) -> bool:
     """Whether a single word belongs to the name of a metric."""
     return word.lower().partition("@")[0] in _MEASURES

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
+from itertools import compress
 from typing import TypeVar
 
 import numpy as np
@@ -12,12 +13,12 @@ import numpy as np
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
 from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
 from minrl.analysis.measures.ends import Ends
-from minrl.analysis.measures.headlines import columns, headlines, is_accuracy, meaning, more_is_better
+from minrl.analysis.measures.headlines import columns, direction, headlines, is_accuracy, meaning, more_is_better
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.numbers import number, scale_of
 from minrl.analysis.measures.statuses import Status, run_statuses
 from minrl.analysis.runs import MARK
-from minrl.analysis.statistics.falls import LEAST_VALUES, Scale, far_below, shapes
+from minrl.analysis.statistics.falls import LEAST_VALUES, OF_SCALE, Scale, far_below, shapes
 from minrl.core import keys
 
 T = TypeVar("T")
@@ -37,7 +38,10 @@ class Fall:
 
 @dataclass(frozen=True)
 class Collapse:
-    """A run has ended at `end`, far below `high`: its peak at `step`, or without a step the median of other runs."""
+    """A run has ended at `end`, far below `high`: its peak at `step`, or without a step the median of other runs.
+
+    If lower is better, `high` is its lowest level, and it has ended far above it.
+    """
 
     metric: str
     high: float
@@ -47,10 +51,11 @@ class Collapse:
 
     @property
     def words(self) -> str:
-        high, end, gap = (number(value, self.scale, 3) for value in (self.high, self.end, self.high - self.end))
+        high, end, gap = (number(value, self.scale, 3) for value in (self.high, self.end, abs(self.high - self.end)))
         if self.step is None:
             return f"{self.metric} ends at {end}, {gap} below the other runs"
-        return f"{self.metric} fell by {gap}, from {high} at step {self.step} to {end}"
+        moved = "fell" if self.end < self.high else "rose"
+        return f"{self.metric} {moved} by {gap}, from {high} at step {self.step} to {end}"
 
 
 class Collapses:
@@ -72,6 +77,8 @@ class Collapses:
 
     def with_those_of(self, endpoint: Endpoint) -> dict[str, Collapse]:
         """`found`, and the runs that have collapsed in this endpoint if it is a score at the end of training."""
+        if endpoint.measure is late and direction(endpoint) < 0:
+            return self._once(endpoint, lambda: dict(self._risen(endpoint)) | self.found)
         if (
             endpoint.measure is not late
             or not more_is_better(endpoint)
@@ -79,6 +86,21 @@ class Collapses:
         ):
             return self.found
         return self._once(endpoint, lambda: self._collapsed([endpoint], dict(self._falls(endpoint))) | self.found)
+
+    def _risen(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
+        """For a positive metric such as a loss: the complete runs that end at twice their lowest level, or above."""
+        logged, status = self._histories.logged(endpoint.key, whole=True), run_statuses(self._histories)
+        rows = {
+            run: (logged.steps[np.isfinite(row)], row[np.isfinite(row)])
+            for run, row in zip(self._histories.run_ids, logged.values, strict=True)
+            if np.isfinite(row).sum() >= LEAST_VALUES and np.nanmin(row) > 0 and status[run] is Status.complete
+        }
+        best = [values.min() for _, values in rows.values()]
+        inverses = [low / values for low, (_, values) in zip(best, rows.values(), strict=True)]
+        for (run, (steps, _)), low, each in zip(rows.items(), best, shapes(inverses, Scale(0.0, 1.0)), strict=True):
+            start, end = float(low / each.peak), float(low / each.end)
+            if each.is_far and end >= max(2 * start, start + OF_SCALE):
+                yield run, Collapse(_name(endpoint), start, end, int(steps[each.at]), 1.0)
 
     def _collapsed(self, scores: Sequence[Endpoint], falls: Mapping[str, Fall]) -> dict[str, Collapse]:
         found = {run: collapse for endpoint in reversed(scores) for run, collapse in self._below(endpoint)}
@@ -98,12 +120,16 @@ class Collapses:
         found: dict[str, Fall] = {}
         for endpoint in during:
             found |= {run: each for run, each in self._falls(endpoint) if run not in found or each.is_far}
-        if self._runs.has_one_step or len(found) == len(self._histories.run_ids):
+        histories = self._histories
+        ends = np.max([histories.logged(it.each_part[0].key, whole=True).ends for it in during] or [[-1.0]], axis=0)
+        unseen = {*compress(histories.run_ids, ends < histories.last.to_numpy())}  # they go on after their last score
+        if self._runs.has_one_step or not (unseen or len(found) < len(histories.run_ids)):
             return found
-        for endpoint in filter(
-            more_is_better, map(self._endpoint, self._runs.cached(columns, lambda: columns(self._runs)))
-        ):
-            found = dict(self._falls(endpoint)) | found
+        names = self._runs.cached(columns, lambda: columns(self._runs))
+        for endpoint in filter(more_is_better, map(self._endpoint, names)):
+            for run, each in self._falls(endpoint):
+                if run not in found or (run in unseen and each.is_far and not found[run].is_far):
+                    found[run] = each
         return found
 
     @property

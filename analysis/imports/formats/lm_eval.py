@@ -5,6 +5,8 @@ The harness's seeds choose few-shot examples and responses. They are not seeds o
 
 from __future__ import annotations
 
+import hashlib
+import json
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -71,11 +73,27 @@ def _evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Evaluation
             "shots": mapping(content.get("n-shot")).get(name),
             "limit": mapping(content.get("config")).get("limit"),
             "subtasks": len(tasks) if below.get(name) else None,
+            **_setup(content, name),
         }
         settings = {key: str(value) for key, value in given.items() if value is not None}
         yield Evaluation(
             file, place, model, time, name, totals, accuracies_in(totals), rows, [*used.values()], settings
         )
+
+
+def _setup(content: Row, task: str) -> dict[str, object]:
+    """What else decides the meaning of a task's result. Long texts are given by their hash."""
+    own, run = mapping(mapping(content.get("configs")).get(task)), mapping(content.get("config"))
+    if not own:
+        return {}
+    generation = (mapping(own.get("generation_kwargs")), run.get("gen_kwargs") or "")
+    texts = {"eval_prompt": own.get("doc_to_text"), "eval_generation": generation}
+    return {
+        "eval_split": own.get("test_split") or own.get("validation_split"),
+        "eval_version": mapping(content.get("versions")).get(task),
+        "eval_chat_template": bool(content["chat_template"]) if "chat_template" in content else None,
+        **{name: hashlib.sha256(json.dumps(it, sort_keys=True).encode()).hexdigest()[:8] for name, it in texts.items()},
+    }
 
 
 def _totals(row: Row) -> dict[str, float]:

@@ -117,6 +117,19 @@ def test_a_last_batch_as_bad_as_earlier_ones_is_no_collapse():
     assert collapsed(study([rewards], [rewards], "reward")) == []
 
 
+def test_a_loss_that_ends_far_above_its_lowest_level_is_a_collapse():
+    runs = study([[0.9, 0.5, 0.35, 9.0], [0.9, 0.5, 0.35, 0.45]], [[0.9, 0.5, 0.4]] * 2, "eval_loss")
+    assert compare([runs], "new", "old", "eval_loss").runs.query("collapsed")["run_id"].tolist() == ["new-0"]
+
+
+def test_the_training_reward_shows_a_collapse_after_the_last_evaluation():
+    rewards = {"old": [0.6] * 12, "new": [0.6] * 10 + [0.0] * 2}
+    runs = imported(
+        {name: {"eval_acc": {4: 0.4, 8: 0.5}, "reward": dict(enumerate(it))} for name, it in rewards.items()}
+    )
+    assert collapsed(runs) == ["new-0"]
+
+
 def test_a_collapse_after_the_last_compared_step_counts():
     found = compare([study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old")
     assert (found.effect, found.runs["collapsed"].sum()) == (0, 3)

@@ -47,6 +47,12 @@ def test_all_conditions_hold_for_a_sweep():
 
 FAILING = {
     "shots": (MEASURE, table({"num_fewshot": 0}, {"num_fewshot": 5})),
+    "temperature": (MEASURE, table({"eval_temperature": 0.0}, {"eval_temperature": 0.7})),
+    "file": (MEASURE, table({"eval_file": "test.jsonl"}, {"eval_file": "train.jsonl"})),
+    "checkpoint": (MEASURE, table({"ckpt": "last"}, {"ckpt": "best"})),
+    "epochs": (STEPS, table({"epoch": 1}, {"epoch": 3})),
+    "placeholder": (ONE_VALUE, table({"accuracy": [-1, 0.5, 0.52, 0.51]})),
+    "no spread": (ONE_VALUE, table({"accuracy": 0.0}, {"accuracy": 0.0})),
     "judge": (MEASURE, table({"judge": "strict"}, {"judge": "lenient"})),
     "percent": (MEASURE, table(new={"accuracy": np.multiply(NEW, 100)})),
     "count": (PROBLEMS, table({"num_problems": 500}, {"num_problems": 100})),
@@ -72,6 +78,41 @@ def test_a_failing_condition_takes_away_the_test_unless_it_is_accepted(name):
     accepted = study.compare("new", "old", accept_differences=True)
     assert (states(accepted)[condition], accepted.is_tested) == ("accepted", True)
     assert found.failure.reason in accepted.notes[0]
+
+
+@pytest.mark.parametrize(
+    "columns",
+    [
+        ({"eval_dataset": "gsm8k"}, {"eval_dataset": "GSM8K"}),
+        ({"checkpoint": [f"old/{seed}" for seed in range(4)]}, {"checkpoint": [f"new/{seed}" for seed in range(4)]}),
+        ({"lr": 1e-5, "train_dataset": "a"}, {"lr": 1e-6, "train_dataset": "b"}),
+        ({"status": "ok", "exit_code": 0, "error": "none"}, {"status": "done", "exit_code": 0, "error": ""}),
+    ],
+)
+def test_other_columns_do_not_block(columns):
+    assert open_study(table(*columns)).require(GATE, "new", "old").exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "good", "bad"),
+    [
+        ("status", "ok", "OOM"),
+        ("exit_code", 0, 137),
+        ("diverged", False, True),
+        ("completed", True, False),
+        ("error", "", "CUDA error"),
+    ],
+)
+def test_a_run_that_its_row_calls_failed_fails_the_gate(name, good, bad):
+    study = open_study(table({name: good}, {name: [good, good, bad, good]}))
+    assert study.require(GATE, "new", "old").verdict == "incomplete"
+
+
+def test_a_benchmark_that_only_the_baseline_has_fails_the_gate():
+    rows = pd.concat(table().assign(benchmark=name) for name in ("gsm8k", "math500", "aime24"))
+    assert open_study(rows).require(GATE, "new", "old").exit_code == 0
+    gate = open_study(rows[(rows["benchmark"] != "aime24") | (rows["variant"] == "old")]).require(GATE, "new", "old")
+    assert (gate.verdict, "aime24" in repr(gate)) == ("incomplete", True)
 
 
 def test_every_view_gives_the_reason_and_no_star(tmp_path):

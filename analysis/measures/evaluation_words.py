@@ -1,0 +1,65 @@
+"""Recognises other tools' settings that describe an evaluation, by their names. They can only prevent a test."""
+
+from __future__ import annotations
+
+import re
+
+from minrl.analysis.measures.metric_words import words_of
+
+# Such a setting has a word of the first two sets, and none of the third.
+OF_PROBLEMS = {"dataset", "benchmark", "split", "subset", "limit", "problems", "questions", "difficulty", "testset"}
+_OF_MEASURE = {
+    *("eval", "evaluation", "val", "validation", "test", "heldout", "judge", "grader", "scorer", "accuracy"),
+    *("shot", "shots", "fewshot", "metric", "unit", "units", "checkpoint", "ckpt", "decoding"),
+}
+_WITHOUT_EFFECT = {
+    *("sft", "base", "ref", "output", "out", "dir", "results", "run", "date", "timestamp"),
+    *("train", "training", "step", "steps", "every", "freq", "frequency", "interval", "strategy", "delay", "batch"),
+    *(
+        "workers",
+        "save",
+        "log",
+        "logging",
+        "resume",
+        "init",
+        "best",
+        "do",
+        "before",
+        "on",
+        "gpu",
+        "gpus",
+        "time",
+        "seed",
+    ),
+}
+_NUMBER = re.compile(
+    r"(.*[/.])?((eval_)?((n|num|k)_?)?(few_?)?shots?|(eval|val|test)_(temp|temperature|top_p|k|max_\w+))", re.IGNORECASE
+)
+_LENGTH = re.compile(r"((total|num|n|train|training|trained)_)*(steps|epochs?|updates|iterations)", re.IGNORECASE)
+_COUNT = re.compile(
+    r"(.*[/.])?((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
+    r"|(n|num|nb|number_of|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"
+    r"|(?<=eval_|test_)(n_|num_)?samples)",
+    re.IGNORECASE,
+)
+
+
+def describes_evaluation(name: str) -> bool:
+    """Whether a setting may change what a score means."""
+    words = words_of(name)
+    return bool(words & (OF_PROBLEMS | _OF_MEASURE)) and not words & _WITHOUT_EFFECT
+
+
+def counts_problems(name: str) -> bool:
+    """Whether a column of numbers is the number of evaluated problems."""
+    return _COUNT.fullmatch(name) is not None
+
+
+def sets_evaluation(name: str) -> bool:
+    """Whether a column of numbers is a setting of the evaluation, such as the number of examples in its prompt."""
+    return _NUMBER.fullmatch(name) is not None
+
+
+def counts_training(name: str) -> bool:
+    """Whether a setting or a column of numbers is the length of training."""
+    return _LENGTH.fullmatch(name) is not None
