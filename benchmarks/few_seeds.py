@@ -17,10 +17,10 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare.advice import chances, has_star
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference, paired_difference
 from minrl.analysis.compare.estimator import Sample, Samples
+from minrl.analysis.compare.more_seeds import forecast
 from minrl.analysis.compare.over_problems import ByProblem
 from minrl.analysis.compare.ranking import corrected
 from minrl.analysis.compare.require import Answer, Requirement, decided
@@ -31,13 +31,13 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.archive import BUILT_IN
 from minrl.analysis.runs.source import open_sources
-from minrl.analysis.statistics.forecast import MORE
 from minrl.analysis.statistics.looks import ONE_LOOK
 from minrl.analysis.statistics.means import LEAST, Array, estimate
 from minrl.core.text_table import TextTable
 
 SEEDS = (2, 3, 5, 10)
 EFFECT = 3.0  # the difference behind each power, and the margin of the gate
+STATED = 1.3  # the difference behind forecasts: 2 points if runs vary by 1.5
 COLLAPSE = 25.0  # 0.5 if runs vary by 0.02
 FINAL = ENDPOINTS["final_score"]
 Draw = Callable[[np.random.Generator, int], Array]
@@ -159,20 +159,16 @@ def search(studies: int, gain: float, candidates: int = 20) -> str:
     return f"gain {gain:g}: one run is better in {np.mean(better):.0%}, confirmed in {np.mean(confirmed):.1%}"
 
 
-def calibration(studies: int) -> pd.DataFrame:
-    """The predicted and the real chance that new seeds give a star, for undecided studies of five seeds."""
+def new_seeds(studies: int, first: int, paired: bool = True) -> pd.DataFrame:
+    """Mean forecasts from `first` seeds, and what new seeds really give at the stated difference, by their number."""
     rng, rows = np.random.default_rng(1), []
-    for paired in (True, False) * studies:
-        truth = rng.normal(0, EFFECT)
-        first = compared(_normal(rng, 5) + truth, _normal(rng, 5), paired)
-        assert first.found is not None
-        for each in () if star(first) else chances(first.found, has_star, None):
-            second = compared(_normal(rng, each.seeds) + truth, _normal(rng, each.seeds), True)
-            rows.append({"new seeds": each.seeds, "predicted": each.chance, "real": star(second)})
-    table = pd.DataFrame(rows)
-    by = ["new seeds", pd.cut(table["predicted"], [0, 0.15, 0.3, 0.5, 1]).rename("chance")]
-    groups = table.groupby(by, observed=True)
-    return groups[["predicted", "real"]].mean().assign(studies=groups.size()).query("studies >= 100").round(2)
+    for _ in range(studies):
+        old = compared(_normal(rng, first), _normal(rng, first), paired)
+        for each in forecast(old, None, margin=STATED):
+            new = compared(_normal(rng, each.seeds) + STATED, _normal(rng, each.seeds), True)
+            rows.append([each.seeds, each.half_width, new.half_width, each.chance, new.low > 0])
+    columns = ["new seeds", "half width", "real half width", "power", "real power"]
+    return pd.DataFrame(rows, columns=columns).groupby("new seeds").mean()
 
 
 def collapses() -> Iterator[str]:
@@ -200,7 +196,8 @@ def main() -> None:
         ).markdown()
     )
     print("\nIntervals over problems that exclude 0", *over_problems(studies), sep="\n")
-    print(f"\nChance of a star with {MORE} new seeds\n{calibration(2 * studies)}")
+    for first in SEEDS[1:]:
+        print(f"\nForecasts from {first} seeds\n{new_seeds(studies, first).round(2)}")
     print("\nThe best of 20 candidates", search(studies, 0), search(studies, EFFECT), sep="\n")
     print("\nCollapsed", *collapses(), sep="\n")
 

@@ -22,12 +22,11 @@ from benchmarks.page import table
 from minrl.analysis.claims.catalogue import Comparison, Direction, Kind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.measured import measure
+from minrl.analysis.claims.study_size import fastest, units_for_noise
 from minrl.analysis.claims.verdicts import Finding
 from minrl.analysis.compare.values import Values
 from minrl.analysis.measures.cost import Cost
 from minrl.analysis.measures.evaluations import Drawn, by_problem
-from minrl.analysis.planning.needed import units_for_noise
-from minrl.analysis.planning.precision import fastest
 from minrl.analysis.statistics.means import ALPHA, Array, estimate
 
 PROBLEMS, FIRST_K = 96, 4

@@ -89,7 +89,7 @@ TESTS = {  # module: files of its tests, the nearest first
         f"{JUDGING}judge.py",
         f"{JUDGING}sensitivity.py",
         f"{CLAIMS}budgets.py",
-        "tests/analysis/planning/test_advice.py",
+        "tests/analysis/claims/test_advice.py",
     ],
 }
 SWAPPED = {

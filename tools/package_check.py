@@ -122,7 +122,7 @@ def check_commands(folder: Path) -> None:
         lambda: minrl(folder, "sweep", shows="quickstart"),
         lambda: minrl(folder, "sweep", "quickstart", "--dry-run", shows="trials"),
         lambda: minrl(folder, *train, "--runs-dir", "others", shows="policy"),  # else one waits for the other's base
-        lambda: minrl(folder, "claims", "tiny.zip", shows="same direction"),
+        lambda: minrl(folder, "claims", "tiny.zip", shows="on the toy task decide"),
     )
     two_at_a_time(
         lambda: minrl(folder, "report", "small", "--out", "report.html"),
@@ -174,7 +174,7 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
         lambda: there("status", "small", shows="done"),
         lambda: there("figures", "small", "--no-png", shows="index.html"),
         lambda: there("export", "small", "copy.zip"),
-        lambda: there("claims", "tiny.zip", shows="same direction"),
+        lambda: there("claims", "tiny.zip", shows="on the toy task decide"),
         lambda: there("literature", "tiny.zip", shows="literature.html"),
         lambda: check_dashboard([python.with_name("minrl"), "dashboard", "small"], folder, variables),
         lambda: there("sweep", "--help", shows="--dry-run"),

@@ -1,100 +1,223 @@
-"""Predicts whether a few more seeds would decide a claim, and chooses the claims that are worth them.
+"""Chooses the undecided claims that new seeds should confirm, and describes this next step.
 
 A test of old and new seeds together would be a second look at the old ones. So new seeds are tested on their own, as a
-confirmation. Its claims are named before it is trained, and it is corrected for these claims only.
-`benchmarks/chances.py` measures how well the predictions hold, and the error rate of a user who follows them.
+confirmation. Its claims are named before it is trained, and it is corrected for these claims only. The numbers come
+from `analysis.compare.more_seeds`. `benchmarks/following_advice.py` measures the error rate of a user who follows them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
 
-import numpy as np
-
-from minrl.analysis.claims.catalogue import Claim
-from minrl.analysis.claims.decision import decide
-from minrl.analysis.statistics.forecast import MORE, WORTH, new_studies_together
-from minrl.analysis.statistics.means import ALPHA, Array, Estimate
+from minrl.analysis.claims.advice import Advice
+from minrl.analysis.claims.catalogue import Comparison, Kind
+from minrl.analysis.claims.decision import AT_ONCE
+from minrl.analysis.claims.verdicts import ClaimVerdict, Outlook
+from minrl.analysis.compare.accounts import listed
+from minrl.analysis.compare.more_seeds import (
+    MORE,
+    WORTH,
+    NewSeeds,
+    design,
+    has_spread,
+    is_narrower,
+    plus_minus,
+    would_give,
+)
+from minrl.analysis.measures.endpoints import SHARE, STEPS, TOKENS
+from minrl.analysis.statistics.means import ALPHA, Estimate
 from minrl.analysis.statistics.power import POWER
+
+HEADING = f"95% interval with {', '.join(map(str, MORE))} new seeds"
+NOISY = 0.5  # the share of the variance from which evaluation noise is mentioned
+_COMMAND = re.compile(r"`([^`]+)`(?: for (about [^,]+))?")
 
 
 @dataclass(frozen=True)
 class Undecided:
-    """A claim with the estimate of each of its tests.
+    """The tests of a claim, with estimates that have a spread.
 
-    correlation: of the tests' differences [tests, tests]. bases: how many base models each new seed is trained on.
+    family: the number of claims in its question. bases: how many base models each new seed is trained on.
+    is_confirmation: its runs are already a confirmation. No second one is advised, because each adds to the error rate.
     """
 
-    claim: Claim
-    found: Sequence[Estimate]
-    correlation: Array
+    id: int
+    question: str
+    tests: Sequence[tuple[Comparison, Estimate]]
+    family: int
     bases: int = 1
+    is_confirmation: bool = False
 
-    def p_values(self, more: int, pooled: bool = False) -> Array:
-        """The claim's p in simulated studies with `more` new seeds [studies], not corrected for other claims."""
-        new = new_studies_together(self.found, self.correlation, more, pooled, bases=self.bases)
-        return np.asarray(decide([list(zip(self.claim.tests, new, strict=True))]).p[0])
+    @cached_property
+    def weakest(self) -> tuple[Comparison, Estimate]:
+        """The test with the least power. The claim can have no more."""
+        return min(self.tests, key=lambda each: self._with(each[0], each[1], max(MORE), 1, False).chance)
+
+    def new_seeds(self, more: int, together: int, pooled: bool = False) -> NewSeeds:
+        """What `more` seeds give for the weakest test, after correction for `together` claims."""
+        return self._with(*self.weakest, more, together, pooled)
+
+    def gains(self, more: int, together: int, power: float) -> bool:
+        """Whether `more` seeds have this power, and a clearly narrower interval than the present runs."""
+        found = self.weakest[1]
+        narrows = is_narrower(design(found, more, bases=self.bases), found, _level(together), _level(self.family))
+        return narrows and not self.is_confirmation and self.new_seeds(more, together).chance >= power
+
+    def _with(self, test: Comparison, found: Estimate, more: int, together: int, pooled: bool) -> NewSeeds:
+        assert test.relevant is not None
+        new = design(found, more, pooled, self.bases)
+        power = new.power(test.relevant, _level(together), test.test is Kind.equivalence)
+        return NewSeeds(more, power, None, test.relevant, new.half_width())
 
 
-@dataclass(frozen=True)
-class Outlook:
-    """What more seeds would add to a claim.
-
-    chances: of a verdict, by the number of new seeds.
-    claims: the ids of the claims that the new seeds test together, including this one. Empty if the new seeds are
-    pooled with the old ones, at the last planned look.
-    seeds: the advised number of new seeds; None if no number in `chances` is worth it.
-    variants: those that must be trained. seconds: for one seed of them; 0 if unknown.
-    """
-
-    chances: Mapping[int, float]
-    claims: tuple[int, ...] = ()
-    seeds: int | None = None
-    variants: tuple[str, ...] = field(default=(), compare=False)
-    seconds: float = field(default=0.0, compare=False)
+def _level(claims: int) -> float:
+    return ALPHA / claims / AT_ONCE
 
 
 def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
     """The outlook of each claim, by id, for claims that one sweep can confirm together.
 
-    The confirmation has as many claims as possible, so that each has a chance of `WORTH` with the most seeds. It has
-    the fewest seeds that give each of them a chance of `POWER`, or else the most. The chances of any other claim are
-    those that it would have if it were added.
+    The confirmation has as many claims as possible, so that each has a power of `WORTH` with the most seeds. It has the
+    fewest seeds that give each of them a power of `POWER`, or else the most. The power of any other claim is the one
+    that it would have if it were added.
     """
-    p = {each.claim.id: {more: each.p_values(more) for more in MORE} for each in undecided}
-    questions: dict[str, list[int]] = {}
-    for each in undecided:
-        questions.setdefault(each.claim.question, []).append(each.claim.id)
-    chances: dict[int, dict[int, float]] = {}
-    chosen: list[int] = []
-    for ids in questions.values():
-        worth = _worth({number: p[number][max(MORE)] for number in ids})
-        chosen += worth
-        for number in ids:
-            chances[number] = {more: chance(p[number][more], len({*worth, number})) for more in MORE}
-    seeds = next((more for more in MORE if all(chances[number][more] >= POWER for number in chosen)), max(MORE))
+    questions = {each.question for each in undecided}
+    chosen = [it for name in questions for it in _worth([each for each in undecided if each.question == name])]
+    ids = {each.id for each in chosen}
+    together = {it.id: len({it.id, *(each.id for each in chosen if each.question == it.question)}) for it in undecided}
+    seeds = next((more for more in MORE if all(it.gains(more, together[it.id], POWER) for it in chosen)), max(MORE))
     return {
-        number: Outlook(found, tuple(sorted({*chosen, number})), seeds if number in chosen else None)
-        for number, found in chances.items()
+        each.id: Outlook(
+            tuple(each.new_seeds(more, together[each.id]) for more in MORE),
+            each.weakest[0],
+            tuple(sorted({*ids, each.id})),
+            seeds if each.id in ids else None,
+        )
+        for each in undecided
     }
 
 
-def at_last_look(undecided: Undecided, more: int, family: int) -> Outlook:
-    """The outlook of a claim whose planned looks end after `more` further seeds. Its question has `family` claims."""
-    return Outlook({more: chance(undecided.p_values(more, pooled=True), family)}, seeds=more)
-
-
-def chance(p_values: Array, family: int) -> float:
-    """The share of simulated studies with a verdict, after correction for `family` claims."""
-    return float(np.mean(p_values * family <= ALPHA))
-
-
-def _worth(p_values: Mapping[int, Array]) -> list[int]:
-    """The largest set of a question's claims in which each has a chance of `WORTH`, after correction for the set."""
-    for size in range(len(p_values), 0, -1):
-        chances = {number: chance(each, size) for number, each in p_values.items()}
-        best = sorted(chances, key=lambda number: -chances[number])[:size]
-        if chances[best[-1]] >= WORTH:
-            return best
+def _worth(question: Sequence[Undecided]) -> list[Undecided]:
+    """The largest set of a question's claims in which each has a power of `WORTH`, after correction for the set."""
+    for size in range(len(question), 0, -1):
+        able = [each for each in question if each.gains(max(MORE), size, WORTH)]
+        if len(able) >= size:
+            return sorted(able, key=lambda each: -each.new_seeds(max(MORE), size).chance)[:size]
     return []
+
+
+def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: Advice) -> list[ClaimVerdict]:
+    """Adds `outlook`, and `more_seeds` where new seeds are worth it. Claims of one sweep share these seeds."""
+    by_id = {verdict.claim.id: verdict for verdict in verdicts}
+    groups: dict[tuple[int, bool], list[Undecided]] = {}
+    for verdict in verdicts:
+        if (undecided := _undecided(verdict)) is None:
+            continue
+        if not verdict.is_interim:
+            groups.setdefault((id(advice.source(verdict)), verdict.is_about_recipe), []).append(undecided)
+        elif undecided.bases == 1:  # looks count seeds, and a pooled estimate counts seeds times base models
+            test, found = undecided.weakest
+            more = max(found.looks.sizes) - verdict.deciding.n
+            last = Outlook((undecided.new_seeds(more, verdict.family, pooled=True),), test, seeds=more)
+            by_id[undecided.id] = replace(verdict, outlook=last.timed(advice.seconds([verdict], whole=True)))
+    for group in groups.values():
+        for number, outlook in outlooks(group).items():
+            together = [by_id[each] for each in outlook.claims]
+            planned = replace(outlook.timed(advice.seconds(together)), variants=advice.variants(together))
+            run = None if outlook.seeds is None else advice.confirmation(together, outlook.seeds)
+            by_id[number] = replace(by_id[number], outlook=planned, more_seeds=run)
+    return list(by_id.values())
+
+
+def _undecided(verdict: ClaimVerdict) -> Undecided | None:
+    """None if new seeds are no remedy, if another step comes first, or if no test has a spread."""
+    tests = [(it.comparison, it.measured.found) for it in verdict.findings if it.measured]
+    varying = [(test, found) for test, found in tests if has_spread(found)]
+    if not verdict.is_open or verdict.has_few_units or verdict.unfinished or not varying:
+        return None
+    bases = 1 if verdict.is_about_recipe else max(1, min(len(each.pairs.by_base) for each in verdict.findings))
+    return Undecided(verdict.claim.id, verdict.claim.question, varying, verdict.family, bases, bool(verdict.confirms))
+
+
+# --- words ------------------------------------------------------------------------------------------------------------
+
+
+def next_step(verdict: ClaimVerdict) -> str:
+    """Sentences on what more seeds would give, with the commands; "" if more seeds are no remedy."""
+    run = f": {verdict.more_seeds}." if verdict.more_seeds else "."
+    if verdict.unfinished:
+        return f"Finish the planned trials first{run}"
+    if verdict.is_open and verdict.has_few_units:
+        return f"Too few runs to estimate the spread. Add seeds for a first test{run}"
+    outlook = verdict.outlook
+    if outlook is None and verdict.more_seeds:
+        return f"Continue to the next planned look{run}"
+    if outlook is None:
+        is_constant = verdict.is_open and not any(it.measured and it.measured.found.se for it in verdict.findings)
+        return "Check that the seed changes the runs: their differences do not vary." * is_constant
+    test = outlook.test
+    which = f" in {test.measured.words} ({test.pair})" if len(verdict.findings) > 1 else ""
+    if not outlook.claims:
+        return f"At the last planned look, {precision(verdict, outlook.options)}{which}{run}"
+    gives = f"{precision(verdict, outlook.options)}{which}."
+    if outlook.seeds is None:
+        return f"{gives} Differences outside the intervals are already excluded.{_noise(verdict)}"
+    confirm = f"Confirm {claims(outlook.claims)} on {outlook.seeds} new {units(verdict)} of {listed(outlook.variants)}"
+    return f"{gives} {confirm}{run}"
+
+
+def precision(verdict: ClaimVerdict, options: Sequence[NewSeeds]) -> str:
+    """``10 new seeds (2.7 h) would give about ± 2.0 points``, for options of the claim's outlook."""
+    assert verdict.outlook is not None
+    what = f"{'new' if verdict.outlook.claims else 'more'} {units(verdict)}"
+    return would_give(options, _widths(verdict.outlook, options), what)
+
+
+def cell(verdict: ClaimVerdict) -> str:
+    """``± 7.0, ± 3.5, ± 2.0 points``, in the order of `MORE`; a dash for a claim without a confirmation."""
+    outlook = verdict.outlook
+    return ", ".join(_widths(outlook, outlook.options)) if outlook and outlook.claims else "-"
+
+
+def _widths(outlook: Outlook, options: Sequence[NewSeeds]) -> list[str]:
+    """Only the last one has the unit."""
+    unit = outlook.test.measured.unit
+    name = "points" if unit == SHARE else unit
+    widths = [plus_minus(each.half_width, rounded(each.half_width, unit), name) for each in options]
+    return [*(each.removesuffix(f" {name}") for each in widths[:-1]), widths[-1]]
+
+
+def rounded(value: float, unit: str, sign: str = "", half_width: float = 0.0) -> str:
+    """A share in points with one decimal, like steps and tokens. Other units get three.
+
+    There are more decimals if `half_width`, or without one the value, would look like 0.
+    """
+    scale, usual = 100 if unit == SHARE else 1, 1 if unit in (SHARE, STEPS, TOKENS) else 3
+    size = abs(half_width or value) * scale
+    decimals = next((each for each in range(usual, usual + 4) if round(size, each)), usual)
+    return f"{round(value * scale, decimals) + 0.0:{sign}.{decimals}f}"  # adding 0.0 removes the sign of -0.0
+
+
+def commands(verdict: ClaimVerdict) -> list[tuple[str, str]]:
+    """The commands of `more_seeds`, each with its time, such as ``about 5 min``, or ""."""
+    return _COMMAND.findall(verdict.more_seeds or "")
+
+
+def _noise(verdict: ClaimVerdict) -> str:
+    width = verdict.deciding.width
+    if width is None or width.noise < NOISY:
+        return ""
+    return f" {width.noise:.0%} of the variance is evaluation noise, which a larger evaluation.final_k would reduce."
+
+
+def units(verdict: ClaimVerdict) -> str:
+    """What must be added: seeds, unless the verdict is about base models that each have several."""
+    return "base models" if verdict.needs_new_bases else "seeds"
+
+
+def claims(ids: Sequence[int]) -> str:
+    """``claim 3`` or ``claims 3, 6 and 7``."""
+    return f"claim{'s' if len(ids) > 1 else ''} {listed(ids)}"

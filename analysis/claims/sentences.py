@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from minrl.analysis.claims.budgets import at_other_budgets
 from minrl.analysis.claims.catalogue import Kind
-from minrl.analysis.claims.chances import claims, next_step
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.outlook import claims, next_step
 from minrl.analysis.claims.shown import shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
 from minrl.analysis.measures.endpoints import STEPS
@@ -45,15 +45,20 @@ def found(verdict: ClaimVerdict) -> str:
     differing = deciding.bases_differ
     if differing is not None:
         parts.append(f"It varies between base models, with a standard deviation of {_size(differing.sd, deciding)}.")
-    if verdict.without_carrying is not None:
-        parts.append(
-            f"This depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}."
-        )
+    if ended_early(verdict):
+        parts.append(f"This {ended_early(verdict)}.")
     parts += at_other_budgets(verdict)
     for axis, statuses in verdict.by_value.items():
         it = "If all variants share one value, it" if axis in verdict.tuned else "It"
         parts.append(f"{it} holds at {holds_at(statuses)} values of {axis}.")
     return " ".join(parts)
+
+
+def ended_early(verdict: ClaimVerdict) -> str:
+    """How the verdict depends on runs that ended early; "" if it does not."""
+    if verdict.without_carrying is None:
+        return ""
+    return f"depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}"
 
 
 def _capital(text: str) -> str:
@@ -125,12 +130,16 @@ def doubted(verdict: ClaimVerdict) -> str:
     return f"the verdict that the intervals suggest depends on {verdict.doubt}: {verdict.doubt.remedy}"
 
 
-def unusual(verdict: ClaimVerdict) -> list[str]:
-    """Sentences on a test without pairs, and on what collapsed runs change."""
+def _signed(finding: Finding, value: float) -> str:
+    return number(value, finding, signed=True)
+
+
+def unusual(verdict: ClaimVerdict, write: Callable[[Finding, float], str] = _signed) -> list[str]:
+    """Sentences on a test without pairs, and on what collapsed runs change. write: formats a difference."""
     found = ["Welch's test: the runs are not paired."] if any(each.is_welch for each in verdict.findings) else []
     for finding in verdict.findings:
         if finding.measured is not None and (without := finding.measured.without_collapsed) is not None:
-            sizes = [number(each, finding, signed=True) for each in (finding.effect, as_float(without.mean))]
+            sizes = [write(finding, each) for each in (finding.effect, as_float(without.mean))]
             words = f"{finding.comparison.pair} in {finding.comparison.measured.words}"
             found.append(f"{words} is {sizes[0]} with the collapsed runs, and {sizes[1]} without.")
     return found
@@ -152,11 +161,16 @@ def cautions(verdict: ClaimVerdict) -> list[str]:
     if decided and deciding.n < FEW:
         runs = "runs on one side" if deciding.is_welch else "pairs of runs"
         found.append(f"With {deciding.n} {runs}, this relies on normally distributed differences.")
-    skewed = [each for each in verdict.findings if is_skewed(each.pairs.values)]
-    if decided and skewed:
-        words = " and ".join(dict.fromkeys(each.comparison.measured.words for each in skewed))
-        found.append(f"The differences in {words} are skewed, so that a t test may be wrong more often than 5%.")
-    return found
+    return found + skewed(verdict)
+
+
+def skewed(verdict: ClaimVerdict) -> list[str]:
+    """A sentence if a verdict rests on skewed differences."""
+    endpoints = [each.comparison.measured.words for each in verdict.findings if is_skewed(each.pairs.values)]
+    if not endpoints or verdict.status in (ClaimStatus.undecided, ClaimStatus.not_tested):
+        return []
+    words = " and ".join(dict.fromkeys(endpoints))
+    return [f"The differences in {words} are skewed, so that a t test may be wrong more often than 5%."]
 
 
 def units(finding: Finding) -> str:

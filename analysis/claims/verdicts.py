@@ -5,14 +5,14 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from minrl.analysis.claims.catalogue import Claim, Comparison, Kind
 from minrl.analysis.claims.decision import ClaimStatus, Evidence, decide, label
 from minrl.analysis.claims.measured import Measured, is_interim
-from minrl.analysis.claims.outlook import Outlook
 from minrl.analysis.compare.accounts import marks
 from minrl.analysis.compare.estimator import Doubt, Method
+from minrl.analysis.compare.more_seeds import NewSeeds
 from minrl.analysis.compare.selection import no_run_of, place
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width
@@ -26,7 +26,7 @@ class Finding:
     """The result of one comparison.
 
     status: the verdict of this test alone, uncorrected. measured: None without pairs.
-    width: the sources of the interval's width, if `analysis.planning.next_step` was used and they are known.
+    width: the sources of the interval's width, if `with_widths` was used and they are known.
     """
 
     comparison: Comparison
@@ -108,6 +108,27 @@ class Joint:
 
 
 @dataclass(frozen=True)
+class Outlook:
+    """What more seeds would add to a claim.
+
+    options: what each number of new seeds gives for `test`, the claim's test with the least power.
+    claims: the ids of the claims that the new seeds test together, including this one. Empty if the new seeds are
+    pooled with the old ones, at the last planned look.
+    seeds: the advised number of new seeds; None if no option is worth it. variants: those that must be trained.
+    """
+
+    options: tuple[NewSeeds, ...]
+    test: Comparison
+    claims: tuple[int, ...] = ()
+    seeds: int | None = None
+    variants: tuple[str, ...] = ()
+
+    def timed(self, seconds: float) -> Outlook:
+        """With the time of each option. seconds: for one seed; 0 if unknown."""
+        return replace(self, options=tuple(replace(it, seconds=seconds * it.seeds or None) for it in self.options))
+
+
+@dataclass(frozen=True)
 class ClaimVerdict:
     """A claim with its result.
 
@@ -122,7 +143,7 @@ class ClaimVerdict:
     kinds: the models and tasks of the runs.
     to_run: what creates the missing runs.
     more_seeds: the commands that train and test more seeds, if any.
-    outlook: what more seeds would add to an undecided claim (`analysis.planning.confirmation`).
+    outlook: what more seeds would add to an undecided claim (`analysis.claims.outlook`).
     confirms: the ids of all claims that the runs confirm (`analysis.claims.declared`); empty in an ordinary study.
     level: the level at which each statement about the claim is tested.
     at_budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).

@@ -1,31 +1,31 @@
-"""Finds the runs that would add most to a comparison, and the chance that a few more seeds decide it."""
+"""Finds the runs that would add most to a comparison, and what new seeds would give."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
 import numpy as np
-from numpy.typing import NDArray
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, written
+from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.estimator import Method, is_interim
+from minrl.analysis.compare.more_seeds import NewSeeds, design, forecast, is_narrower, most_seeds
+from minrl.analysis.compare.points import per_point
 from minrl.analysis.compare.ranking import Ranked
-from minrl.analysis.measures.numbers import percent
 from minrl.analysis.measures.statuses import FAILED, Status
-from minrl.analysis.statistics.forecast import MORE, WORTH, new_studies
-from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate
-from minrl.core.durations import rough_duration
+from minrl.analysis.statistics.means import LEAST
 from minrl.core.values import plural
+
+ALONE = "Test them alone, with --only-seeds."
 
 
 class Action(StrEnum):
     """The kinds of next steps, with the most urgent first.
 
     finish: planned runs are left. inspect: runs have failed or collapsed. evaluate: a condition fails.
-    repeat: there are too few runs for a test. new_seeds: they would probably decide. stop: ten probably would not.
+    repeat: there are too few runs for a test. new_seeds: ten would add precision. stop: they would add too little.
     """
 
     finish = "finish"
@@ -37,43 +37,10 @@ class Action(StrEnum):
 
 
 @dataclass(frozen=True)
-class Chance:
-    """The probability that this many new seeds of both variants decide, and their time; None if it is not known."""
-
-    seeds: int
-    chance: float
-    seconds: float | None = None
-
-
-@dataclass(frozen=True)
 class NextStep:
     action: Action
     text: str
-    chances: tuple[Chance, ...] = ()
-
-
-def chances(
-    found: Estimate, decides: Callable[[Estimate], NDArray[np.bool_]], seconds: float | None, pooled: bool = False
-) -> tuple[Chance, ...]:
-    """For each number of `MORE` seeds. seconds: of one seed of both variants. Empty if the spread is not known."""
-    if found.df < LEAST - 1 or not found.se:
-        return ()
-    return tuple(
-        Chance(more, float(decides(new_studies(found, more, pooled)).mean()), seconds * more if seconds else None)
-        for more in MORE
-    )
-
-
-def has_star(found: Estimate) -> NDArray[np.bool_]:
-    return np.asarray(2 * np.minimum(found.above(), found.below()) < ALPHA)
-
-
-def as_text(found: Sequence[Chance]) -> str:
-    """``3 seeds 21% (2 h), 5 seeds 38% (3 h), 10 seeds 57% (6 h)``."""
-    return ", ".join(
-        f"{each.seeds} seeds {percent(each.chance)}" + (f" ({rough_duration(each.seconds)})" if each.seconds else "")
-        for each in found
-    )
+    chances: tuple[NewSeeds, ...] = ()
 
 
 def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
@@ -91,26 +58,18 @@ def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
         return NextStep(Action.inspect, f"the difference of {found.of} depends on {found.doubt}: {found.doubt.remedy}.")
     if found.is_tested and is_interim(found.found, found.n):
         return NextStep(Action.finish, "continue the sweep to its next planned look.")
-    odds = chances(found.found, has_star, seconds)
+    options = forecast(found, seconds)
     if not found.is_tested:
-        alone = f" Chance that new seeds of both show a difference on their own: {as_text(odds)}." if odds else ""
-        return NextStep(Action.repeat, repeats_needed(found) + alone, odds)
-    if not odds:
+        return NextStep(Action.repeat, repeats_needed(found), options)
+    if not options:
         return NextStep(Action.inspect, f"check that the seed changes the runs of {found.of}: they do not vary.")
-    if odds[-1].chance >= WORTH:
-        return NextStep(
-            Action.new_seeds,
-            f"run new seeds of {found.of} and {found.against}. Chance that they show a difference: {as_text(odds)}. "
-            f"Test them on their own, with --of and --only-seeds.",
-            odds,
-        )
-    low, high = (written(found, end, 3) for end in (found.low, found.high))
-    return NextStep(
-        Action.stop,
-        f"new seeds of {found.of} would probably not show a difference: {as_text(odds)}. Its runs already exclude "
-        f"differences below {low} and above {high}.",
-        odds,
-    )
+    if per_point(found) is not None and 2 * found.half_width <= options[-1].difference:
+        return NextStep(Action.stop, f"report the interval of {found.of}: it is already narrow.", options)
+    if is_narrower(design(found.found, options[-1].seeds), found.found):
+        gives = most_seeds(found, options, f"new seeds of {found.of} and {found.against}")
+        return NextStep(Action.new_seeds, f"{gives}. {ALONE}", options)
+    gives = most_seeds(found, options, "new seeds")
+    return NextStep(Action.stop, f"report the interval of {found.of}: {gives}.", options)
 
 
 def _broken(found: PairedDifference) -> str:
@@ -135,13 +94,13 @@ def _times(number: int) -> str:
 
 
 def most_useful(comparisons: Comparisons, ranked: Sequence[Ranked]) -> NextStep | None:
-    """The most urgent kind of step, for the variant with the best chance, or else with the largest gain."""
+    """The most urgent kind of step, for the variant with the largest gain."""
     steps = []
     for each in ranked:
         found = each.difference
         if step := next_step(each, comparisons.seconds(*found.sides[0], *found.sides[1])):
-            chance = step.chances[-1].chance if step.chances and found.is_tested else 0.0
-            steps.append((([*Action].index(step.action), -chance, -np.nan_to_num(found.effect)), step))
+            gain = np.nan_to_num(found.effect) * (found.direction or 1)
+            steps.append((([*Action].index(step.action), -gain), step))
     return min(steps, key=lambda each: each[0])[1] if steps else None
 
 

@@ -21,18 +21,18 @@ from enum import IntEnum
 import numpy as np
 
 from minrl.analysis.compare.accounts import NO_PARTNER, Account, collapsed, described
-from minrl.analysis.compare.advice import Action, Chance, NextStep, as_text, chances, repeats_needed
+from minrl.analysis.compare.advice import ALONE, Action, NextStep, repeats_needed
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.conditions import ALL_RUNS, all_runs
 from minrl.analysis.compare.difference import PairedDifference, spread, written
 from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, is_interim
+from minrl.analysis.compare.more_seeds import WORTH, NewSeeds, design, forecast, is_narrower, most_seeds
 from minrl.analysis.compare.points import per_point
 from minrl.analysis.measures.endpoints import METRIC, endpoint_of
 from minrl.analysis.measures.ends import EVALUATED_AFTER
 from minrl.analysis.measures.histories import full_key
 from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.measures.statuses import Status, statuses
-from minrl.analysis.statistics.forecast import WORTH
 from minrl.analysis.statistics.means import ALPHA, LEAST, Array, Estimate, as_float
 from minrl.analysis.statistics.power import POWER, power_at, shift_needed
 from minrl.core.errors import ConfigError
@@ -85,7 +85,7 @@ class Fit:
 class Judged:
     """A requirement with its result.
 
-    chances: that further seeds decide it. adds: whether they are added to the runs, because more looks are planned.
+    chances: what further seeds would give. adds: whether they are added to the runs, because more looks are planned.
     Otherwise they form a new comparison.
     flaws: the runs of the new variant that have failed or are missing. collapses: those that have collapsed.
     cautions: about the margin.
@@ -97,7 +97,7 @@ class Judged:
     requirement: Requirement
     difference: PairedDifference
     answer: Answer
-    chances: tuple[Chance, ...] = ()
+    chances: tuple[NewSeeds, ...] = ()
     adds: bool = False
     flaws: tuple[str, ...] = ()
     doubt: Doubt | None = None
@@ -293,13 +293,14 @@ def _tests(asked: Requirement, several: int) -> dict[Answer, Callable[[Estimate]
 
 
 def _with_chances(judged: Judged, several: int, seconds: float | None) -> Judged:
-    """seconds: the time of one seed of both variants."""
-    found, tests = judged.difference.found, _tests(judged.requirement, several).values()
+    """Their power is that of deciding an unchanged trainer. seconds: the time of one seed of both variants."""
+    found, asked = judged.difference.found, judged.requirement
     if found is None or judged.answer is not Answer.undecided or judged.doubt or judged.difference.untested:
         return judged
     adds = judged.difference.is_tested and is_interim(found, judged.difference.n)
-    odds = chances(found, lambda each: np.min([test(each) for test in tests], axis=0) <= ALPHA, seconds, adds)
-    return replace(judged, chances=odds, adds=adds)
+    wants_gain = asked.margin > 0 if asked.at_least else asked.margin < 0  # an unchanged trainer shows the opposite
+    options = forecast(judged.difference, seconds, asked.margin, ALPHA / several if wants_gain else ALPHA, adds)
+    return replace(judged, chances=options, adds=adds)
 
 
 def fit_of(asked: Requirement, difference: PairedDifference, sd: float) -> Fit | None:
@@ -393,14 +394,11 @@ def next_step(found: Judged) -> NextStep | None:
         return NextStep(Action.inspect, f"the answer depends on {found.doubt}: {found.doubt.remedy}.")
     if not each.is_tested:
         return NextStep(Action.repeat, repeats_needed(each), found.chances)
-    if not found.chances:
+    if not found.chances or each.found is None:
         return NextStep(Action.repeat, "the differences are all equal, so a decision needs 5 seeds and a margin.")
-    seeds, alone = ("more", "") if found.adds else ("new", " Test them on their own, with --only-seeds.")
-    if found.chances[-1].chance >= WORTH:
-        text = f"run {seeds} seeds of both. Chance of a decision: {as_text(found.chances)}.{alone}"
-        return NextStep(Action.new_seeds, text, found.chances)
-    low, high = (written(each, end, 3) for end in (each.low, each.high))
-    text = f"{seeds} seeds would probably not decide it: {as_text(found.chances)}."
-    return NextStep(
-        Action.stop, f"{text} The runs already exclude differences below {low} and above {high}.", found.chances
-    )
+    most, gives = found.chances[-1], most_seeds(each, found.chances, f"{'more' if found.adds else 'new'} seeds of both")
+    if most.chance < WORTH:
+        return NextStep(Action.stop, f"report the interval: {gives}, too wide for this margin.", found.chances)
+    if not found.adds and not is_narrower(design(each.found, most.seeds), each.found):
+        return NextStep(Action.stop, f"report the interval: {gives}.", found.chances)
+    return NextStep(Action.new_seeds, f"{gives}." if found.adds else f"{gives}. {ALONE}", found.chances)

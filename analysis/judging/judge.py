@@ -14,23 +14,24 @@ from functools import partial
 
 import numpy as np
 
+from minrl.analysis.claims.advice import Advice
 from minrl.analysis.claims.budgets import COMPARED, with_budget
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison
 from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
 from minrl.analysis.claims.declared import confirmed
 from minrl.analysis.claims.measured import Measured, looks_of, measure
+from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.study_size import units_to_decide, with_needed, with_widths
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
 from minrl.analysis.compare.estimator import Doubt, Method
 from minrl.analysis.compare.request import Options
 from minrl.analysis.compare.selection import Selection, check_settings, select
 from minrl.analysis.compare.values import Values, settled, values_of
+from minrl.analysis.compare.width import Widths
 from minrl.analysis.judging.sensitivity import at_value, with_values
 from minrl.analysis.measures.budget import has_logged
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.planning.advice import Advice
-from minrl.analysis.planning.needed import units_to_decide
-from minrl.analysis.planning.next_step import with_next_steps
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import check_comparable, studied
 from minrl.analysis.runs.names import kinds_of
@@ -59,6 +60,22 @@ def verdicts_on(
     judged = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
     options = (f" --about {about}" if about else "") + (" --accept-differences" if accept else "")
     return with_next_steps(judged, sources, catalogue, options)
+
+
+def with_next_steps(
+    verdicts: Sequence[ClaimVerdict], sources: Sequence[Runs], catalogue: Catalogue, options: str = ""
+) -> list[ClaimVerdict]:
+    """Adds the sources of each interval's width, and what more seeds would add to undecided claims.
+
+    This reads the recorded evaluations, which takes a moment, so call it only for verdicts that are shown.
+
+    options: as in `Advice`.
+    """
+    widths, advice = Widths(sources), Advice(sources, catalogue, options)
+    findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
+    for endpoint in dict.fromkeys(finding.comparison.endpoint for finding in findings):
+        widths.read(endpoint, [each.pairs for each in findings if each.comparison.endpoint == endpoint])
+    return with_outlooks([with_needed(with_widths(verdict, widths), advice) for verdict in verdicts], advice)
 
 
 def scope_named(about: str | None) -> About | None:

@@ -6,16 +6,16 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from minrl.analysis.claims.advice import Advice
 from minrl.analysis.claims.budgets import COMPARED
 from minrl.analysis.claims.catalogue import Catalogue, Claim
 from minrl.analysis.claims.decision import ClaimStatus, label
+from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.reading import CLAIMS_FILE, load_claims, of_other_papers
 from minrl.analysis.claims.sentences import found
 from minrl.analysis.claims.shown import progress
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.judging.judge import judge
-from minrl.analysis.planning.advice import Advice
-from minrl.analysis.planning.confirmation import with_outlooks
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.tuning import TUNED
 from minrl.core.errors import ConfigError

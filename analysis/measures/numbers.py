@@ -27,8 +27,3 @@ def number(value: float, scale: float, digits: int = 4, sign: str = "") -> str:
         return f"{value:{sign}.2e}" if value else f"{0:{sign}}"
     decimals = 1 if scale >= 1000 else 2 if scale >= LARGE else digits + 2 if 0 < scale < 0.01 else digits
     return f"{value:{sign}.{decimals}f}"
-
-
-def percent(chance: float) -> str:
-    """A chance in whole percent. A simulation cannot show 0 or 100."""
-    return "<1%" if chance < 0.005 else ">99%" if chance >= 0.995 else f"{chance:.0%}"

@@ -12,33 +12,36 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.claims.chances import HEADING, cell, commands, next_step
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.former import former_columns, former_test_columns, note_former_verdicts
+from minrl.analysis.claims.outlook import HEADING, cell, commands, next_step
 from minrl.analysis.claims.sentences import confirming, found, interval, number, p_value, sentence, unusual
 from minrl.analysis.claims.shown import headline, progress, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint, all_of, heading
 from minrl.analysis.compare.accounts import carried, collapsed, thin
 from minrl.analysis.compare.estimator import Doubt
+from minrl.analysis.compare.more_seeds import MORE
 from minrl.analysis.report.page import page
 from minrl.analysis.runs.names import columns_of
-from minrl.analysis.statistics.forecast import MORE
 from minrl.analysis.statistics.means import as_float
 from minrl.core.escapes import for_markdown
 from minrl.core.files import write_atomically
 from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
 
-CHANCES = {f"chance_{more}": more for more in MORE}  # of a verdict with this many new seeds
+CHANCES = {f"chance_{more}": more for more in MORE}  # the power of this many new seeds
+HALF_WIDTHS = {f"half_width_{more}": more for more in MORE}  # of their 95% interval
 VERDICT_COLUMNS = [
     *("claim", "statement", "verdict", "sentence", "comparison", "effect", "low", "high", "unit", "n", "about"),
     *("p_corrected", "p_holm", "units_needed", "units_needed_at_most"),
-    *("label", "shown", *CHANCES, "seeds_advised", "next_step"),
+    *("label", "shown", *CHANCES, "seeds_advised", "next_step", "stated_difference", *HALF_WIDTHS),
 ]
 
 
 def frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
     """One row per comparison, including those that do not decide. The columns of the claim are repeated."""
-    return pd.DataFrame([row for verdict in verdicts for row in _records(verdict)])
+    table = pd.DataFrame([row for verdict in verdicts for row in _records(verdict)])
+    # Added last, so that the columns of earlier releases keep their places whichever row has them first.
+    return table.join(pd.DataFrame([_precision(it) for it in verdicts for _ in (*it.findings, *it.beside)]))
 
 
 def verdict_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
@@ -46,7 +49,7 @@ def verdict_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
     table = pd.DataFrame([_deciding(verdict) for verdict in verdicts], columns=VERDICT_COLUMNS)
     return table.astype(
         dict.fromkeys(("units_needed", "units_needed_at_most", "seeds_advised"), "Int64")
-        | dict.fromkeys(CHANCES, "float64")
+        | dict.fromkeys((*CHANCES, "stated_difference", *HALF_WIDTHS), "float64")
     )
 
 
@@ -67,13 +70,14 @@ def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
         "about": None if deciding.measured is None else str(deciding.measured.about),
         **_of_claim(verdict),
         **_for_readers(verdict),
+        **_precision(verdict),
     }
 
 
 def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
     """What the claim shows, and what more seeds would add."""
     outlook = verdict.outlook
-    chances = outlook.chances if outlook and outlook.claims else {}
+    chances = {each.seeds: each.chance for each in outlook.options} if outlook and outlook.claims else {}
     return {
         "label": headline(verdict),
         "shown": " ".join(f"{each.text}." for each in shown(verdict)),
@@ -81,6 +85,14 @@ def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
         "seeds_advised": None if outlook is None else outlook.seeds,
         "next_step": next_step(verdict),
     }
+
+
+def _precision(verdict: ClaimVerdict) -> dict[str, float | None]:
+    """The difference at which the chances hold, and what new seeds give for it, in the unit of the weakest test."""
+    options = verdict.outlook.options if verdict.outlook and verdict.outlook.claims else ()
+    half_widths = {each.seeds: each.half_width for each in options}
+    stated = options[0].difference if options else None
+    return {"stated_difference": stated, **{name: half_widths.get(more) for name, more in HALF_WIDTHS.items()}}
 
 
 def _joint(verdict: ClaimVerdict, finding: Finding) -> dict[str, Any]:
@@ -95,11 +107,15 @@ def _outlook(verdict: ClaimVerdict) -> dict[str, Any] | None:
     if outlook is None:
         return None
     return {
-        "chances": dict(outlook.chances),
-        "seconds": {more: more * outlook.seconds or None for more in outlook.chances},
+        "chances": {each.seeds: each.chance for each in outlook.options},
+        "seconds": {each.seeds: each.seconds for each in outlook.options},
         "pooled": not outlook.claims,
         "claims": outlook.claims,
         "variants": outlook.variants,
+        "half_widths": {each.seeds: each.half_width for each in outlook.options},
+        "difference": outlook.options[0].difference,
+        "comparison": outlook.test.words,
+        "unit": outlook.test.measured.unit,
     }
 
 
@@ -203,6 +219,7 @@ def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
         | _of_claim(verdict)
         | former_columns(verdict)
         | _for_readers(verdict)
+        | _precision(verdict)
         | {
             "verdict": str(verdict.status),
             "sentence": sentence(verdict),
@@ -241,7 +258,9 @@ def _with_differences(finding: Finding) -> dict[str, Any]:
         for base, seed, value in zip(pairs.bases, pairs.seeds, pairs.values, strict=True)
         if pairs.weights  # runs without pairs have no differences of their own
     ]
-    return _record(finding) | former_test_columns(finding) | {"by_base": _by_base(finding), "units": units}
+    conditions = [{"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in pairs.conditions]
+    added = {"by_base": _by_base(finding), "units": units, "conditions": conditions}
+    return _record(finding) | former_test_columns(finding) | added
 
 
 def _plain(value: Any) -> Any:

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from html import escape
 
 from minrl.analysis.claims.catalogue import Kind
-from minrl.analysis.claims.chances import HEADING, cell
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.outlook import HEADING, cell
 from minrl.analysis.claims.sentences import confirming, interval, number, p_value, sentence, units
 from minrl.analysis.claims.shown import progress, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
@@ -81,7 +81,7 @@ PROTOCOL = (
     "these base models only. The claims file defines which differences are relevant. All tests of a claim must hold. "
     "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). The row of a "
     "test is not corrected for the number of claims. Intervals in the summary are joint: those of one question hold "
-    "together with 95%. The last column is the chance that new seeds, tested on their own, give a verdict."
+    "together with 95%. The last column is the interval that new seeds would give for the weakest test."
 )
 
 

@@ -1,9 +1,9 @@
-"""Renders the claims table for the terminal: each claim on a full line, with a row for each of its tests below."""
+"""Renders verdicts for the terminal: the short form, and the table with a row for each test of each claim."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain
+from collections.abc import Iterator, Sequence
+from textwrap import wrap
 
 from rich.console import Group, RenderableType
 from rich.padding import Padding
@@ -11,29 +11,25 @@ from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
 
-from minrl.analysis.claims import chances
+from minrl.analysis.claims import brief, outlook
 from minrl.analysis.claims.budgets import at_other_budgets
 from minrl.analysis.claims.catalogue import Comparison
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.outlook import Outlook
 from minrl.analysis.claims.sentences import (
     cautions,
     confirming,
     corrected_p,
-    doubted,
+    ended_early,
     interval,
     method,
     number,
     p_value,
     subject,
-    unusual,
 )
 from minrl.analysis.claims.shown import headline, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
 from minrl.analysis.compare.accounts import merged
-from minrl.analysis.runs.replicates import seed_range
-from minrl.core.durations import rough_duration
-from minrl.core.text_table import TextTable
+from minrl.core.text_table import aligned
 from minrl.core.values import plural
 
 WIDE = 120  # columns of a terminal that leave space for p-values
@@ -63,95 +59,37 @@ NOTE = (
 # Headings and widths of the columns after a test. The text before them gets the remaining width.
 _OF_TEST = (("holds if", 14), ("effect", 8), ("95% interval", 19), ("n", 3))
 _P = ("p", 7)
-_FEW_SWEEPS = 2
-_CELL = 9  # width of a claim's column in the table of chances
+_NARROWEST = 30  # columns for a statement
 Columns = Sequence[tuple[str, int]]
 
 
-def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
-    """Each tested claim with what it shows, the counts, and what more seeds would add. Print it with ``crop=False``.
-
-    The sweeps that would test the others are named if they are few, or if no claim is tested.
-    """
-    tested = [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested]
-    parts, columns = _above(verdicts), _of_claim(verdicts, width >= WIDE)
-    if tested:
-        parts += [_head(columns), Rule(style="dim"), *(line for each in tested for line in _marked(each, columns)), ""]
-    by_sweep: dict[str, list[int]] = {}
-    for verdict in verdicts:
-        if verdict.status is ClaimStatus.not_tested:
-            by_sweep.setdefault(f"run {verdict.to_run}", []).append(verdict.claim.id)
-    if tested and len(by_sweep) > _FEW_SWEEPS:
-        by_sweep = {"--details says what to run": [*chain(*by_sweep.values())]}
-    untested = [Text(f"not tested: {seed_range(ids)} ({to_run})", style="dim") for to_run, ids in by_sweep.items()]
-    return Group(*parts, _counts(verdicts), *untested, *_next_steps(tested, width))
+def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
+    """The answer, a row for each tested claim, and the caveats. Print it with ``soft_wrap=True``."""
+    tested = brief.tested(verdicts)
+    cells = [[brief.word(each), str(each.claim.id), "", brief.difference(each.deciding)] for each in tested]
+    room = width - max(map(len, aligned(cells, "lrll")), default=0) - 2
+    rows, styles = [], []
+    for verdict, (word, claim, _, difference) in zip(tested, cells, strict=True):
+        first, *others = wrap(brief.statement(verdict), max(room, _NARROWEST), break_on_hyphens=False) or [""]
+        rows += [[word, claim, first, difference], *(["", "", line, ""] for line in others)]
+        styles += [COLOURS[verdict.status]] * (1 + len(others))
+    table = [Text(line) for line in aligned(rows, "lrll")]
+    for line, row, style in zip(table, rows, styles, strict=True):
+        line.stylize(style, 0, len(row[0]))
+    return Text("\n").join([Text(brief.answer(verdicts), "bold"), *table, *map(Text, brief.caveats(verdicts))])
 
 
-def footer(verdicts: Sequence[ClaimVerdict]) -> str:
-    """The line below the `overview`."""
-    tests = method(verdicts)
-    return (f"{tests}, joint 95% intervals for each question. " if tests else "") + "--details prints more."
+def closing(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
+    """The next step, `more`, and each command on one line, so that it can be copied. Print it like `overview`."""
+    step, commands = brief.next_step(verdicts)
+    lines = [Text(" ".join(filter(None, (step and f"Next: {step}", more))))]
+    lines += [Text.assemble("  ", (it, "bold"), (f"  # {time}" if time else "", "dim")) for it, time in commands]
+    return Text("\n").join(lines)
 
 
-def _marked(verdict: ClaimVerdict, columns: Columns) -> Iterator[RenderableType]:
-    yield _claim_line(verdict, columns)
-    yield from _shown(verdict)
-    if told := "; ".join(filter(None, (verdict.marks, verdict.doubt and doubted(verdict)))):
-        yield _note(told, "magenta")
-    yield from (_note(sentence, "magenta") for sentence in (*unusual(verdict), *at_other_budgets(verdict)))
-
-
-def _shown(verdict: ClaimVerdict) -> Iterator[RenderableType]:
-    """A line for each test. Those without a result are dim."""
-    for each in shown(verdict):
-        mark = Text(" " * INDENT + MARKS[each.joint.status], COLOURS[each.joint.status])
-        yield _line(Text(each.text, "" if each.joint.has_result else "dim"), [], (), INDENT + 2, mark)
-
-
-def _next_steps(verdicts: Sequence[ClaimVerdict], width: int) -> Iterator[RenderableType]:
-    """The step that must come first, or else the confirmation with the most claims. Then the chances of the others."""
-    hopeful = {each.claim.id: each for each in verdicts if each.outlook and each.outlook.claims}
-    first = next((each for each in verdicts if each.claim.id not in hopeful and chances.next_step(each)), None)
-    if first is not None:
-        yield Text(f"\nClaim {first.claim.id}: {chances.next_step(first).partition(' `')[0]}")
-        yield from _commands(first)
-        return
-    if not hopeful:
-        return
-    outlooks = {n: each.outlook for n, each in hopeful.items() if each.outlook}
-    last = {n: max(each.chances.values()) for n, each in outlooks.items()}
-    best = max(outlooks, key=lambda n: (outlooks[n].seeds is not None, len(outlooks[n].claims), last[n]))
-    outlook, advised = outlooks[best], hopeful[best]
-    listed = outlook.claims if outlook.seeds else (best,)
-    yield Text("\nChance of a verdict from new runs alone:")
-    per_table = max(1, (width - 3 * _CELL) // _CELL)
-    for start in range(0, len(listed), per_table):
-        yield _chances({n: outlooks[n] for n in listed[start : start + per_table]}, chances.units(advised))
-    if others := [f"claim {n} ({chances.percent(last[n])})" for n in outlooks if n not in listed]:
-        yield Text(f"Others, with {max(outlook.chances)} {chances.units(advised)}: {', '.join(others)}.")
-    if outlook.seeds is None:
-        yield Text("A verdict is unlikely. Differences outside the intervals above are already excluded.")
-    else:
-        yield Text(f"{chances.confirmation(advised)}:")
-        yield from _commands(advised)
-
-
-def _chances(outlooks: Mapping[int, Outlook], units: str) -> RenderableType:
-    """One row for each number of new seeds, and one column for each claim."""
-    first = next(iter(outlooks.values()))
-    head = [units, *(["time"] if first.seconds else []), *(f"claim {n}" for n in outlooks)]
-    rows = []
-    for more in first.chances:
-        time = [rough_duration(first.seconds * more)] if first.seconds else []
-        rows.append([str(more), *time, *(chances.percent(each.chances[more]) for each in outlooks.values())])
-    return Padding.indent(TextTable(head, rows, "r"), 2)
-
-
-def _commands(verdict: ClaimVerdict) -> Iterator[RenderableType]:
-    """Each command on one line, so that it can be copied."""
-    for command, time in chances.commands(verdict):
-        after = f"  # {time}" if time else ""
-        yield Text.assemble("  ", (command, "bold"), (after, "dim"), no_wrap=True, overflow="ignore")
+def legend(verdicts: Sequence[ClaimVerdict]) -> str:
+    """The lines below `terminal_table`."""
+    return f"{tests}. {NOTE}" if (tests := method(verdicts)) else NOTE
 
 
 def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
@@ -209,8 +147,9 @@ def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[Rend
                 yield Padding(_note(_by_base(finding), "magenta"), (0, 0, 0, 2))
     if not tested:
         yield _note(f"{'; '.join(verdict.missing)}: run {verdict.to_run}", "dim")
-    if verdict.status is ClaimStatus.undecided:
-        yield from (_note(f"{each.text}.", "") for each in shown(verdict))
+    yield from (_note(f"{MARKS[each.joint.status]} {each.text}.", "") for each in shown(verdict))
+    if tested and verdict.marks:
+        yield _note(verdict.marks, "magenta")
     for note in notes(verdict):
         yield _note(note, "magenta")
 
@@ -261,11 +200,7 @@ def notes(verdict: ClaimVerdict) -> list[str]:
         return []
     found = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
     found += cautions(verdict)
-    found += filter(None, [chances.next_step(verdict), *at_other_budgets(verdict)])
-    if verdict.without_carrying is not None:
-        found.append(
-            f"depends on runs that ended early: with accuracy 0 after their end it is {verdict.without_carrying}"
-        )
+    found += filter(None, [outlook.next_step(verdict), *at_other_budgets(verdict), ended_early(verdict)])
     by_endpoint: dict[str, list[str]] = {}
     for finding in verdict.findings:
         by_endpoint.setdefault(finding.comparison.measured.words, []).extend(finding.pairs.notes)

@@ -382,7 +382,9 @@ class Study:
         effect, low, high (in unit), unit (text), n (pairs of runs), about (bases: these base models, or recipe: all
         that are trained the same way). Then p_corrected (corrected for all claims of the question, even if only some
         are requested), p_holm (its former name), units_needed and units_needed_at_most (to find the relevant
-        difference; NA above 10,000), label, shown, chance_3, chance_5, chance_10, seeds_advised and next_step.
+        difference; NA above 10,000), label, shown, chance_3, chance_5, chance_10 (the power of so many new seeds at
+        stated_difference), seeds_advised, next_step, stated_difference (the relevant difference of the weakest test),
+        and half_width_3, half_width_5 and half_width_10 (of the 95% interval that new seeds would give for that test).
 
         Raises `ConfigError` for an unknown claim, and for runs that differ in more settings than a claim names.
         """

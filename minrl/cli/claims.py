@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import logging
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import AsJson, Budget, OnlySeeds, Unpaired, warn_if_incomplete, with_seeds
-from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
+from minrl.cli.sources import Echo, Sweeps, found_sources, read_runs, with_reading_options
 from minrl.core.commands import with_commands
 from minrl.core.files import output_path
 
@@ -73,7 +77,7 @@ def claims_command(
         typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
     ] = False,
     details: Annotated[
-        bool, typer.Option("--details", help="Also print every test of each claim, with effect, interval and notes.")
+        bool, typer.Option("--details", help="Print every test of each claim, with its notes, and the files.")
     ] = False,
     as_json: AsJson = False,
     runs_dir: RunsDir = Path("runs"),
@@ -89,8 +93,8 @@ def claims_command(
     [bold]minrl claims negative_samples[/]               claims of the paper that this sweep tests
     [bold]minrl claims --check mine.yaml[/]              which trials a claims file needs
 
-    The verdict on a claim is: supported, contradicted, no relevant difference,
-    does not fully hold, undecided or not tested. Writes claims.html, .md, .csv and .json.
+    Prints yes, no or unclear for each tested claim. --details and the files
+    claims.html, .md, .csv and .json have every test, and the full verdicts.
     """
     from minrl.core import keys
     from minrl.core.errors import ConfigError
@@ -115,34 +119,69 @@ def claims_command(
     from minrl.analysis.measures.spent import SPENT
     from minrl.analysis.report.files import as_json as verdicts_as_json
     from minrl.analysis.report.files import write
-    from minrl.analysis.report.terminal import NOTE, footer, overview, terminal_table
+    from minrl.analysis.report.terminal import closing, legend, overview, terminal_table
 
     if out is not None and out.exists() and not out.is_dir():
         raise ConfigError(f"{out} is a file: give a folder to write to")
     scope = scope_named(about)
     given = None if claims is None else load_claims(find_claims(claims))
-    sources = found_sources("claims", sweeps, reading, runs_dir, tracking_uri, to_stderr=as_json)
-    found = read_runs(sources, (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(given.metrics if given else ())))
-    # The default file depends on the sweep's name, which an archive or a sweep file contains.
-    catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
-    ids = None if confirm is None else claim_ids(confirm, "--confirm")
-    chosen = with_seeds(found, only_seeds)
-    verdicts = verdicts_on(chosen, catalogue, accept_differences, scope, ids, unpaired, is_thorough=True)
-    if as_json:
-        typer.echo(verdicts_as_json(verdicts), nl=False)
-    else:
-        console = open_console()
-        console.print(catalogue.title, style="bold")
+    is_brief, console = not (as_json or details), open_console()
+    with _notes(are_held=is_brief) as say:
+        sources = found_sources("claims", sweeps, reading, runs_dir, tracking_uri, as_json, say)
+        metrics = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(given.metrics if given else ()))
+        found = read_runs(sources, metrics, echo=say)
+        # The default file depends on the sweep's name, which an archive or a sweep file contains.
+        catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
+        ids = None if confirm is None else claim_ids(confirm, "--confirm")
+        chosen = with_seeds(found, only_seeds)
+        verdicts = verdicts_on(chosen, catalogue, accept_differences, scope, ids, unpaired, is_thorough=True)
         here = [
             replace(each, more_seeds=each.more_seeds and with_commands(each.more_seeds, runs_dir, tracking_uri))
             for each in verdicts
         ]
-        console.print((terminal_table if details else overview)(here, console.width), "", crop=False)
+        if is_brief:
+            console.print(overview(here, console.width), soft_wrap=True)
+    if as_json:
+        typer.echo(verdicts_as_json(verdicts), nl=False)
+    elif details:
+        console.print(catalogue.title, style="bold")
+        console.print(terminal_table(here, console.width), "", crop=False)
         for table in values_tables(verdicts, catalogue):
             console.print(table, "", sep="\n")
-        console.print(NOTE if details else footer(verdicts), style="dim")
+        console.print(legend(verdicts), style="dim")
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
+    if not as_json and (last := closing(here, "More: --details" * is_brief)):
+        console.print(last, soft_wrap=True)
     first, *others = write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label)
+    if is_brief and out is None:
+        return
     short = f"{first} (also {', '.join(path.suffix for path in others)})"  # programs get a line for each file
     typer.echo(short if sys.stdout.isatty() else "\n".join(map(str, (first, *others))), err=as_json)
+
+
+@contextmanager
+def _notes(are_held: bool) -> Iterator[Echo]:
+    """Yields an `echo`. If `are_held`, its lines and logged warnings wait until the end, to follow the answer."""
+    if not are_held:
+        yield typer.echo
+        return
+    prints: list[partial[Any]] = []
+
+    def echo(text: str, err: bool = False) -> None:
+        prints.append(partial(typer.echo, text.rstrip("\n"), err=err))
+
+    def hold(handler: logging.Handler, record: logging.LogRecord) -> bool:
+        prints.append(partial(handler.handle, record))
+        return False
+
+    filters = {each: partial(hold, each) for each in (*logging.getLogger().handlers, logging.lastResort) if each}
+    for handler, held in filters.items():
+        handler.addFilter(held)
+    try:
+        yield echo
+    finally:
+        for handler, held in filters.items():
+            handler.removeFilter(held)
+        for each in prints:
+            each()

@@ -4,7 +4,7 @@ If you look at results and then add seeds, you find effects that do not exist. H
 numbers of seeds for all tests from the start. Every verdict on these runs is corrected for all of them
 (`analysis.statistics.looks`), now and in later tests.
 
-A more precise evaluation can replace seeds. It is chosen once, before the first test (`analysis.planning.precision`).
+A more precise evaluation can replace seeds. It is chosen once, before the first test (`analysis.claims.study_size`).
 All later seeds are evaluated in the same way. `benchmarks/precise_first.py` measures the error rate.
 """
 
@@ -16,16 +16,16 @@ from itertools import count, islice
 
 from rich.console import Console
 
+from minrl.analysis.claims.advice import Advice
 from minrl.analysis.claims.catalogue import Catalogue
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.claims.study_size import responses_before_test
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.evaluation_time import problems_to_ask
-from minrl.analysis.planning.advice import Advice
-from minrl.analysis.planning.confirmation import with_outlooks
-from minrl.analysis.planning.precision import responses_before_test
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.runs.untrained import UNTRAINED

@@ -156,7 +156,7 @@ def test_an_imported_study_wins_over_a_folder(minrl: Minrl, results: Path) -> No
     assert "Newer" in set(open_study(Path("./results")).runs["variant"])
     assert (done := minrl("compare", "results", "--until", "4")).returncode == 2
     assert "./results" in done.stderr
-    assert minrl("claims", "results").stdout.split()[-1] != minrl("claims", "./results").stdout.split()[-1]
+    assert len({minrl("claims", each, "--details").stdout.split()[-1] for each in ("results", "./results")}) == 2
     assert minrl("import", "results", "--force").returncode == 0
     assert "Newer" in minrl("compare", "results").stdout
 

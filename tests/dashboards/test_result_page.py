@@ -75,7 +75,7 @@ def test_single_runs_have_a_picture_for_each_benchmark(tmp_path: Path, browser: 
 def test_cells_of_claims_are_short_and_each_command_is_shown_once(
     tmp_path: Path, browser: Browser, serve: Serve
 ) -> None:
-    shown = Session([str(SHIPPED.with_name("word_problems.zip"))], tmp_path)
+    shown = Session([str(SHIPPED.with_name("hard_word_problems.zip"))], tmp_path)
     with serve(shown) as address, opened(browser, viewport={"width": 1280, "height": 800}) as page:
         assert look_at(page, address, "claims") is None
         heights = page.locator(".claims tbody tr").evaluate_all("all => all.map(it => it.offsetHeight)")
@@ -84,4 +84,4 @@ def test_cells_of_claims_are_short_and_each_command_is_shown_once(
         assert page.locator(".claims td code").count() == 0
         commands = page.locator(".claims code:visible").all_text_contents()
         assert len(commands) == len(set(commands))
-        assert any("--confirm 6,7" in each for each in commands)
+        assert any("--confirm 3,14" in each for each in commands)

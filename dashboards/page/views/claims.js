@@ -59,6 +59,6 @@ function nextSteps(rows) {
 }
 
 function evidence(row) {
-  const chances = row.next_step.replace(advice(row), "");
-  return [h("dt", {}, named(row)), h("dd", {}, prose(row.sentence.replace(row.next_step, "")), h("span", { class: "faint" }, ` ${chances}`))];
+  const precision = row.next_step.replace(advice(row), "");
+  return [h("dt", {}, named(row)), h("dd", {}, prose(row.sentence.replace(row.next_step, "")), h("span", { class: "faint" }, ` ${precision}`))];
 }

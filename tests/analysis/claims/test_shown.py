@@ -13,17 +13,17 @@ import pytest
 import scipy.stats
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
-from minrl.analysis.claims.chances import commands
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.outlook import commands
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.claims.shown import progress, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.judging.judge import judge
-from minrl.analysis.planning.next_step import with_next_steps
+from minrl.analysis.judging.judge import judge, with_next_steps
 from minrl.analysis.report.files import as_json, markdown, verdict_frame
 from minrl.analysis.report.page import page
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.slices import of_seeds
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import ACCURACY, SCORE
 
@@ -34,6 +34,7 @@ NOISE = scipy.stats.zscore(scipy.stats.norm.ppf(np.arange(0.05, 1, 0.1)), ddof=1
 SD = 0.03
 SE = SD / 10**0.5
 BETTER = Comparison("end_score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
+WIDE = replace(BETTER, relevant=0.03)  # one standard deviation, which ten seeds can resolve
 CLOSE = replace(BETTER, test=Kind.equivalence, direction=None)
 TRAINS = replace(BETTER, endpoint="accuracy_late")
 
@@ -99,35 +100,47 @@ def test_a_direction_that_depends_on_failed_runs_is_not_stated(planted: Planted)
     assert (verdict.status, progress(verdict), verdict.outlook) == (ClaimStatus.undecided, "", None)
 
 
-def test_only_hopeful_claims_and_their_variants_are_confirmed(planted: Planted) -> None:
-    hopeful, hopeless = judged(study(planted, 3.3), (BETTER,), (TRAINS,))
+def power(difference: float, claims: int = 1) -> float:
+    """Of ten new seeds. The spread of ten values is on average 0.9727 of the true one."""
+    return float(scipy.stats.nct.sf(scipy.stats.t.ppf(1 - 0.025 / claims, 9), 9, difference / SE * 0.9727))
+
+
+@pytest.mark.parametrize("t", [0.5, 3.3])
+def test_only_claims_whose_margin_new_seeds_can_resolve_are_confirmed(planted: Planted, t: float) -> None:
+    hopeful, hopeless = judged(study(planted, t, 3.3), (WIDE,), (TRAINS,))
     assert commands(hopeful) == [
         ("minrl sweep ours.yaml --add-seeds 10-19 --confirm 1", "about 3.3 h"),  # 20 trials
         ("minrl claims ours_confirm_10-19", ""),
     ]
     assert hopeless.more_seeds is None
-    rng = np.random.default_rng(0)  # the posterior of mean and spread, then the exact power of a t test
-    sd = SD * (9 / rng.chisquare(9, 5000)) ** 0.5
-    shift = rng.normal(3.3 * SE, sd / 10**0.5) / sd * 10**0.5
-    power = scipy.stats.nct.sf(scipy.stats.t.ppf(0.975, 9), 9, shift).mean()
     [entry] = json.loads(as_json([hopeful]))
-    assert entry["chance_3"] < entry["chance_5"] < entry["chance_10"] == pytest.approx(power, abs=0.03)
+    assert entry["chance_3"] < entry["chance_5"] < entry["chance_10"] == pytest.approx(power(0.03), abs=0.001)
+    assert (entry["stated_difference"], entry["half_width_10"]) == pytest.approx((0.03, 2.2622 * SE), rel=0.001)
     assert entry["outlook"]["variants"] == ["grpo", "mine"]
+    assert "± 2.1 points" in entry["next_step"]
+    assert "chance" not in entry["sentence"] + markdown([hopeful]).lower()
 
 
 def test_claims_that_are_confirmed_together_share_the_error_rate(planted: Planted) -> None:
-    runs = study(planted, 3.3, 3.3)
-    [alone], (one, other) = judged(runs, (BETTER,)), judged(runs, (BETTER,), (TRAINS,))
-    assert one.outlook and alone.outlook  # noqa: PT018
+    one, other = judged(study(planted, 3.3, 3.3), (WIDE,), (replace(TRAINS, relevant=0.03),))
+    assert one.outlook is not None
     assert (one.outlook.claims, one.more_seeds) == ((1, 2), other.more_seeds)
-    assert one.outlook.chances[10] < alone.outlook.chances[10] - 0.05
+    assert one.outlook.options[-1].chance == pytest.approx(power(0.03, claims=2), abs=0.001)
 
 
-def test_a_test_that_repeats_another_does_not_lower_the_chance_much(planted: Planted) -> None:
-    """Both tests have the same differences. As independent tests, their chances would multiply."""
-    runs = study(planted, 3.0, 3.0)
-    one, two = (verdict_frame(judged(runs, tests))["chance_10"][0] for tests in ((BETTER,), (BETTER, TRAINS)))
-    assert two == pytest.approx(one, abs=0.03)
+def test_the_power_of_a_claim_is_that_of_its_weakest_test(planted: Planted) -> None:
+    [row] = verdict_frame(judged(study(planted, 3.0, 3.0), (WIDE, TRAINS))).to_dict("records")
+    assert (row["stated_difference"], row["chance_10"]) == pytest.approx((0.01, power(0.01)), abs=0.001)
+    assert "in late training accuracy" in row["next_step"]
+
+
+def test_an_undecided_confirmation_is_not_repeated(planted: Planted) -> None:
+    runs = of_seeds(study(planted, 0.0), range(3, 7))
+    assert judged(runs, (replace(BETTER, relevant=0.012),))[0].more_seeds
+    [verdict] = judged(
+        replace(runs, plan={**runs.plan, "confirms": {"1": "Claim 1."}}), (replace(BETTER, relevant=0.012),)
+    )
+    assert (verdict.status, verdict.more_seeds) == (ClaimStatus.undecided, None)
 
 
 def test_new_seeds_are_evaluated_like_the_old_ones(planted: Planted) -> None:
@@ -135,13 +148,13 @@ def test_new_seeds_are_evaluated_like_the_old_ones(planted: Planted) -> None:
     final = runs.metrics[runs.metrics["key"] == SCORE].assign(key="final/all/average_at_16")
     later = replace(runs, metrics=pd.concat([runs.metrics, final]))
     own = replace(later, runs=runs.runs.assign(**{"evaluation.final_k": 16}))
-    assert commands(judged(later, (BETTER,))[0])[1][0] == "minrl reevaluate ours_confirm_10-19 --k 16"
-    assert len(commands(judged(own, (BETTER,))[0])) == 2
+    assert commands(judged(later, (WIDE,))[0])[1][0] == "minrl reevaluate ours_confirm_10-19 --k 16"
+    assert len(commands(judged(own, (WIDE,))[0])) == 2
 
 
 def test_new_seeds_on_the_same_base_models_cannot_confirm_a_recipe(planted: Planted) -> None:
     several = [study(planted, t, base=base) for base, t in enumerate((1.0, 2.0, 3.0, 4.0, 5.0))]
-    [verdict] = judged(replace(pool(several), plan=several[0].plan), (BETTER,))
+    [verdict] = judged(replace(pool(several), plan=several[0].plan), (replace(BETTER, relevant=0.015),))
     assert verdict.needs_new_bases
     assert [command for command, _ in commands(verdict)] == ["minrl claims NEW_RUNS --confirm 1"]
 
@@ -149,7 +162,7 @@ def test_new_seeds_on_the_same_base_models_cannot_confirm_a_recipe(planted: Plan
 def test_planned_looks_pool_their_seeds_and_keep_the_whole_correction(planted: Planted) -> None:
     [verdict] = judged(study(planted, 3.3, looks=[10, 12, 14]), (BETTER,))
     assert verdict.outlook is not None
-    assert ([*verdict.outlook.chances], verdict.outlook.claims) == ([4], ())
+    assert ([each.seeds for each in verdict.outlook.options], verdict.outlook.claims) == ([4], ())
     assert "--until-decided 1 --max-seeds 14" in (verdict.more_seeds or "")
 
 

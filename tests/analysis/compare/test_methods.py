@@ -186,9 +186,9 @@ def test_the_figure_has_the_interval_of_the_table(planted):
 def test_advice_never_names_more_than_ten_seeds():
     unclear, promising = (compare([scores(np.add(OLD[5:], gain), OLD[:5])], "new", "old") for gain in (0.008, 0.03))
     steps = [step_of(unclear), step_of(promising)]
-    assert [step.action for step in steps] == [Action.stop, Action.new_seeds]
+    assert [step.action for step in steps] == [Action.new_seeds] * 2  # they have the same spread
     assert all([each.seeds for each in step.chances] == [3, 5, 10] for step in steps)
-    assert f"{unclear.high:+.3f}" in steps[0].text
+    assert all(step.text.startswith("10 new seeds of new and old would give about ± ") for step in steps)
 
 
 @pytest.mark.parametrize(("new", "first_seed"), [(4, 0), (4, 40), (1, 40), (2, 0)])

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.planning.next_step import SeedPlan
+from minrl.analysis.claims.study_size import SeedPlan
 from minrl.sweeps.claims.power import _detected, _told
 
 Minrl = Callable[..., tuple[int, str]]

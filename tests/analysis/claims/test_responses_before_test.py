@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from minrl.analysis.claims.study_size import fastest, responses_before_test, units_for_noise
 from minrl.analysis.compare.width import Sampled, Widths
 from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.cost import Cost
-from minrl.analysis.planning.needed import units_for_noise
-from minrl.analysis.planning.precision import fastest, responses_before_test
 from minrl.analysis.runs import Runs
 from tests.analysis.conftest import SCORE
 
@@ -39,7 +38,7 @@ def test_the_choice_does_not_depend_on_the_difference(
     runs: Runs = planted({"grpo": {}, "mine": {SCORE: difference}})
     verdicts = judge([runs], CATALOGUE)
     assert units_for_noise(verdicts[0].findings, 0.025, [RELEVANT**2]) == pytest.approx(10.5, rel=0.01)
-    monkeypatch.setattr("minrl.analysis.planning.precision.cost_of", lambda _: COST)
+    monkeypatch.setattr("minrl.analysis.claims.study_size.cost_of", lambda _: COST)
     for share, responses in ((0.8, 16), (0.02, 0)):
         monkeypatch.setattr(Widths, "sampled", lambda *_, share=share: Sampled(share * RELEVANT**2, 4 * 96))
         assert responses_before_test(verdicts, runs) == responses

@@ -11,16 +11,16 @@ import pytest
 from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
-from minrl.analysis.claims.chances import next_step
+from minrl.analysis.claims.outlook import next_step
 from minrl.analysis.claims.sentences import corrected_p, sentence
+from minrl.analysis.claims.study_size import _noise, _plans, detectable
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
-from minrl.analysis.judging.judge import judge
+from minrl.analysis.judging.judge import judge, with_next_steps
 from minrl.analysis.measures.cost import cost_of
 from minrl.analysis.measures.evaluation_time import SAMPLING
-from minrl.analysis.planning.next_step import _noise, _plans, detectable, with_next_steps
-from minrl.analysis.report.terminal import overview
+from minrl.analysis.report.terminal import closing, overview
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.slices import of_seeds
 from minrl.analysis.statistics.components import Components
@@ -136,10 +136,11 @@ def test_two_seeds_are_no_spread_to_plan_from(runs: Runs) -> None:
     assert verdict.needed is None
     assert verdict.more_seeds == "`minrl sweep ours.yaml --add-seeds 2-5` for about 8 min"
     console = Console(width=200, record=True)
-    console.print(overview([verdict], 80))
+    console.print(overview([verdict], 80), closing([verdict]), sep="\n")
     printed = console.export_text()
-    assert "for a first test:\n  minrl sweep ours.yaml --add-seeds 2-5" in printed
-    assert "1 claim: 1 undecided" in printed
+    assert "for a first test (claim 1).\n  minrl sweep ours.yaml --add-seeds 2-5" in printed
+    assert printed.startswith("2 seeds")
+    assert "too few to test a claim" in printed
 
 
 def test_a_claim_with_too_few_runs_for_a_test_has_no_p(runs: Runs) -> None:

@@ -1,4 +1,4 @@
-"""Completes verdicts for readers, and plans studies that find the smallest relevant difference.
+"""Plans the size of a study that finds the smallest relevant differences: its seeds, and its evaluation.
 
 A more precise evaluation reduces how many seeds such a study needs. Which is cheaper depends on how long training and
 evaluation take.
@@ -16,21 +16,87 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.claims.catalogue import Catalogue
+from minrl.analysis.claims.advice import Advice
+from minrl.analysis.claims.measured import is_interim
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
 from minrl.analysis.compare.width import RESPONSES, Widths
-from minrl.analysis.measures.cost import Cost
+from minrl.analysis.measures.cost import Cost, cost_of
 from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER
-from minrl.analysis.planning.advice import Advice
-from minrl.analysis.planning.confirmation import with_outlooks
-from minrl.analysis.planning.needed import Noise, units_to_plan
 from minrl.analysis.runs import Runs, is_custom
-from minrl.analysis.statistics.means import as_float
-from minrl.analysis.statistics.power import POWER, power_t
+from minrl.analysis.statistics.means import Estimate, as_float
+from minrl.analysis.statistics.power import MOST_UNITS, POWER, power_t, units_expected, units_to_tell, upper_sd
 from minrl.core import keys
 
 OFFERED = (4, 16, RESPONSES, 256)  # responses to each problem
 REEVALUATED = (*ENDS, *EVALUATED_AFTER)  # endpoints that `minrl reevaluate` makes more precise
+_WIDE = 10.0  # relevant differences: with such a spread, the number of units is proportional to the variance
+
+
+@dataclass(frozen=True)
+class Noise:
+    """variance: what sampled responses add to a unit's variance. left: the share of it that new units will have."""
+
+    variance: float = 0.0
+    left: float = 1.0
+
+
+def units_to_plan(findings: Sequence[Finding], level: float, noise: Sequence[Noise]) -> int | None:
+    """The number of units with which a new study detects a relevant difference in all tests with 80% probability.
+
+    noise: for each test. None as in `units_to_decide`.
+    """
+    k, found = len(findings), []
+    for finding, each in zip(findings, noise, strict=True):
+        measured, relevant = finding.measured, finding.comparison.relevant
+        if measured is None or not measured.found.is_shown or relevant is None:
+            return None
+        sd, df = as_float(measured.found.sd), measured.found.df
+        found.append(units_expected(relevant, sd, df, level / k, 1 - (1 - POWER) / k, each.variance, each.left))
+    return None if None in found else max(filter(None, found))
+
+
+def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int] | None:
+    """The range of units that would detect a relevant difference in every test of a claim.
+
+    The two ends use the observed spread and its upper bound. They are calculated for the test that will be made: at the
+    claim's corrected level, or at the level of each look if more looks are planned.
+
+    Returns None if 10,000 units are not enough, or if there are too few units to know the spread. For a claim with k
+    tests, each test gets power 1 - 0.2 / k, so that all of them together have a power of at least 0.8.
+    """
+    k, found = len(findings), []
+    for finding in findings:
+        test, measured = finding.comparison, finding.measured
+        if measured is None or not measured.found.is_shown or test.relevant is None:
+            return None
+        sd = as_float(measured.found.sd)
+        spreads = (sd, upper_sd(sd, measured.found.df))
+        nominal = _nominal(measured.found, finding.n, level / k)
+        found.append([units_to_tell(test.relevant, each, nominal, 1 - (1 - POWER) / k) for each in spreads])
+    least = max(each[0] or MOST_UNITS + 1 for each in found)
+    most = max(each[1] or MOST_UNITS for each in found)
+    return None if least > MOST_UNITS else (least, most)
+
+
+def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequence[float]) -> float:
+    """How many more units a claim needs because of a part of their variance, such as that of sampled responses.
+
+    variances: this part, for each test. The result does not depend on the other parts, nor on any difference.
+    """
+    k, found = len(findings), [0.0]
+    for finding, variance in zip(findings, variances, strict=True):
+        measured, relevant = finding.measured, finding.comparison.relevant
+        if measured is None or relevant is None:
+            continue
+        alpha = _nominal(measured.found, finding.n, level / k)
+        units = units_to_tell(1.0, _WIDE, alpha, 1 - (1 - POWER) / k) or MOST_UNITS
+        found.append(units * variance / (relevant * _WIDE) ** 2)
+    return max(found)
+
+
+def _nominal(found: Estimate, n: int, alpha: float) -> float:
+    """The level of the test at each look, if more looks are planned after `n` units."""
+    return found.looks.nominal(alpha) if is_interim(found, n) else alpha
 
 
 @dataclass(frozen=True, order=True)
@@ -42,23 +108,7 @@ class SeedPlan:
     responses: int
 
 
-def with_next_steps(
-    verdicts: Sequence[ClaimVerdict], sources: Sequence[Runs], catalogue: Catalogue, options: str = ""
-) -> list[ClaimVerdict]:
-    """Adds the sources of each interval's width, and what more seeds would add to undecided claims.
-
-    This reads the recorded evaluations, which takes a moment, so call it only for verdicts that are shown.
-
-    options: as in `Advice`.
-    """
-    widths, advice = Widths(sources), Advice(sources, catalogue, options)
-    findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
-    for endpoint in dict.fromkeys(finding.comparison.endpoint for finding in findings):
-        widths.read(endpoint, [each.pairs for each in findings if each.comparison.endpoint == endpoint])
-    return with_outlooks([_with_needed(with_widths(verdict, widths), advice) for verdict in verdicts], advice)
-
-
-def _with_needed(verdict: ClaimVerdict, advice: Advice) -> ClaimVerdict:
+def with_needed(verdict: ClaimVerdict, advice: Advice) -> ClaimVerdict:
     """Adds `needed_if_reevaluated`."""
     source = None if verdict.needed is None or verdict.is_interim or verdict.unfinished else advice.source(verdict)
     best = None if source is None else min(_plans(verdict, source, advice.cost(source)), default=None)
@@ -165,3 +215,38 @@ def _with_width(finding: Finding, widths: Widths) -> Finding:
     if finding.measured is None:
         return finding
     return replace(finding, width=widths.of(finding.comparison.endpoint, finding.pairs, finding.measured.about))
+
+
+def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int:
+    """Responses to each problem for another evaluation of all trials. 0 if the present one is precise enough.
+
+    verdicts: on the claims that are to be decided. Only their tests are used: a choice that depended on their results
+    would raise the error rate. It compares the time of the responses with that of the seeds that the noise would cost.
+    """
+    cost = cost_of(source)
+    if not cost.response or is_custom(source):
+        return 0
+    widths, units, drawn = Widths([source]), 0.0, 0
+    for verdict in verdicts:
+        pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
+        sampled = [
+            widths.sampled(finding.comparison.endpoint, finding.pairs) if test.endpoint in REEVALUATED else None
+            for test, finding in pairs
+        ]
+        noise = [0.0 if each is None else each.noise for each in sampled]
+        units = max(units, units_for_noise(verdict.findings, verdict.level, noise))
+        drawn = max([drawn, *(each.responses for each in sampled if each)])
+    return fastest(units, drawn / cost.problems, cost, source.runs["seed"].nunique())
+
+
+def fastest(units: float, responses: float, cost: Cost, seeds: int) -> int:
+    """The number of responses to each problem that takes the least time in all; 0 for no other evaluation.
+
+    units: the seeds that the noise of the present evaluation costs, which has this many `responses` to each problem.
+    seeds: how many would be evaluated again.
+    """
+
+    def seconds(new: int) -> float:
+        return cost.training * units * (responses / new if new else 1.0) + cost.response * new * seeds
+
+    return min((0, *OFFERED), key=seconds)

@@ -98,9 +98,9 @@ def test_an_overview_has_a_line_for_each_tested_claim_and_counts_the_others(plan
     console = Console(width=80, record=True)
     console.print(overview(verdicts, 80))
     lines = console.export_text().splitlines()
-    assert max(map(len, lines)) <= 80
     tested = [each for each in verdicts if each.status is not ClaimStatus.not_tested]
-    numbered = [line.split()[0] for line in lines if line[:3].strip().isdigit()]
-    assert numbered == [str(each.claim.id) for each in tested]
-    assert any(line.startswith(f"{len(verdicts)} claims: ") for line in lines)
-    assert any(line.startswith("not tested: ") for line in lines)
+    assert max(map(len, lines)) <= 80
+    numbered = [int(line.split()[1]) for line in lines if line.startswith(("yes ", "no ", "unclear "))]
+    assert sorted(numbered) == [each.claim.id for each in tested]
+    assert f" of {len(tested)} claim" in lines[0]
+    assert sum(line.startswith("Not tested: ") for line in lines) == 1

@@ -1,0 +1,163 @@
+"""The short form of verdicts: the answer, a row for each tested claim, what these data add, and the next step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import exp, isnan
+
+from minrl.analysis.claims import outlook
+from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.outlook import claims, rounded
+from minrl.analysis.claims.sentences import confirming, doubted, ended_early, holds_at, skewed, unusual
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of
+from minrl.analysis.compare import accounts
+from minrl.analysis.compare.accounts import listed
+from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
+from minrl.analysis.compare.more_seeds import WORTH
+from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
+from minrl.analysis.runs.replicates import seed_range
+from minrl.core.values import plural
+
+YES, NO, UNCLEAR = "yes", "no", "unclear"
+_FEW_REMEDIES = 2
+
+
+def tested(verdicts: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
+    """The claims that get a row, with the decided ones first."""
+    rows = [each for each in verdicts if each.status is not ClaimStatus.not_tested]
+    return sorted(rows, key=lambda each: (YES, NO, UNCLEAR).index(word(each)))
+
+
+def word(verdict: ClaimVerdict) -> str:
+    return {ClaimStatus.supported: YES, ClaimStatus.undecided: UNCLEAR}.get(verdict.status, NO)
+
+
+def answer(verdicts: Sequence[ClaimVerdict]) -> str:
+    """How many claims the runs decide, and how to read the rows."""
+    rows = tested(verdicts)
+    if not rows:
+        return "These runs test no claim."
+    findings = [finding for each in rows for finding in each.findings]
+    counts = sorted({count for each in findings for count in each.pairs.counts})
+    is_seeds = all(
+        not each.is_welch and len({*each.pairs.counts}) == 1 and len(each.pairs.by_base) in (1, each.n)
+        for each in findings
+    )
+    runs = f"{counts[0]} to " * (len(counts) > 1) + plural(counts[-1], "seed" if is_seeds else "run")
+    runs += " of each variant" * (not is_seeds) + " on the toy task" * all_of(rows).startswith("toy ")
+    is_one = counts == [1]
+    points = ["accuracy in points"] * any(each.deciding.comparison.measured.unit == SHARE for each in rows)
+    if all(each.has_few_units for each in rows):
+        return f"{runs} {'is' if is_one else 'are'} too few to test a claim{''.join(f' ({it})' for it in points)}."
+    decided = sum(word(each) != UNCLEAR for each in rows)
+    # An interval may then suggest a verdict that the claim does not have.
+    is_stricter = any(each.is_open and each.deciding.status is not ClaimStatus.undecided for each in rows)
+    how = ", after correction for related claims" * is_stricter
+    key = ", ".join([*points, f"{PLUS_MINUS} 95%"])
+    return f"{runs} decide {decided} of {plural(len(rows), 'claim')}{how} ({key})."
+
+
+def statement(verdict: ClaimVerdict) -> str:
+    """The claim, and in brackets what the difference in its row needs: which of several tests it is, and its margin."""
+    test, tests = verdict.deciding.comparison, [each.comparison for each in verdict.findings]
+    about = [test.pair] * (len({each.pair for each in tests}) > 1)
+    about += [test.measured.words] * (len({each.measured.words for each in tests}) > 1)
+    if len({str(each.at) for each in tests}) > 1:
+        about += [f"{key.rsplit('.', 1)[-1]} = {value}" for key, value in test.at.items()]
+    is_small = verdict.status in (ClaimStatus.irrelevant, ClaimStatus.partial)
+    if test.relevant is not None and (is_small or test.test is not Kind.superiority):
+        unit = test.measured.unit
+        margin = f"{TIMES}{exp(test.relevant):.2f}" if unit == LOG_RATIO else rounded(test.relevant, unit)
+        about.append(f"{'within the ' * is_small}margin {margin}")
+    return verdict.claim.statement + (f" [{'; '.join(about)}]" if about else "")
+
+
+def difference(finding: Finding, effect: float | None = None) -> str:
+    """``+3.5 ± 2.0`` in points, ``+0.162 ± 0.150 nats``, or a ratio with its interval. effect: another, without one."""
+    unit = finding.comparison.measured.unit
+    value, (low, high) = finding.effect if effect is None else effect, finding.interval
+    has_interval = effect is None and not isnan(low)
+    if unit == LOG_RATIO:
+        return f"{TIMES}{exp(value):.2f}" + (f" ({exp(low):.2f} to {exp(high):.2f})" if has_interval else "")
+    half = (high - low) / 2 if has_interval else 0.0
+    interval = f" {PLUS_MINUS} {rounded(half, unit)}" * has_interval
+    return f"{rounded(value, unit, '+', half)}{interval} {'' if unit == SHARE else unit}".rstrip()
+
+
+def caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
+    """Only those that these runs cause, each once with its claims. Then the claims that are not tested."""
+    ids_by_text: dict[str, list[int]] = {}
+    for verdict in verdicts:
+        for text in dict.fromkeys(_caveats(verdict)):
+            ids_by_text.setdefault(text, []).append(verdict.claim.id)
+    lines = [f"{claims(ids).capitalize()}: {text}" for text, ids in ids_by_text.items()]
+    return [*filter(None, (confirming(verdicts), *lines, *_without_runs(verdicts)))]
+
+
+def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
+    if verdict.status is ClaimStatus.not_tested:
+        yield from (f"not tested, because {reason}." for reason in _obstacles(verdict))
+        return
+    if verdict.marks:
+        yield f"{verdict.marks}."
+    if verdict.doubt is not None:
+        yield f"{doubted(verdict)}."
+    yield from (*unusual(verdict, difference), *skewed(verdict))
+    notes = accounts.remarks(line for each in verdict.findings for line in each.pairs.notes)
+    yield from (f"{line}." for line in (*notes, ended_early(verdict)) if line)
+    if verdict.deciding.bases_differ is not None:
+        yield "the difference varies between base models."
+    budgets: dict[str, list[str]] = {}
+    for budget, other in verdict.at_budgets.items():
+        if word(other) != word(verdict):
+            budgets.setdefault(word(other), []).append(budget.label)
+    yield from (f'at equal {listed(labels, "or")}, the verdict is "{name}".' for name, labels in budgets.items())
+    for axis, statuses in verdict.by_value.items():
+        if len({*statuses.values()}) > 1:
+            yield f"the verdict depends on {axis}; the claim holds at {holds_at(statuses)} values."
+
+
+def _obstacles(verdict: ClaimVerdict) -> list[str]:
+    """Why runs that exist cannot test the claim."""
+    return [str(each.pairs.failure) for each in verdict.findings if each.pairs.failure]
+
+
+def _without_runs(verdicts: Sequence[ClaimVerdict]) -> list[str]:
+    """One line. If no claim is tested, what to run is the answer, and each remedy has a line."""
+    lacking = [each for each in verdicts if each.status is ClaimStatus.not_tested and not _obstacles(each)]
+    ids_by_remedy: dict[str, list[int]] = {}
+    for verdict in lacking:
+        ids_by_remedy.setdefault(verdict.to_run, []).append(verdict.claim.id)
+    if not tested(verdicts):
+        return [f"Not tested: {seed_range(ids)} (run {remedy})." for remedy, ids in ids_by_remedy.items()]
+    if len(ids_by_remedy) > _FEW_REMEDIES:
+        return [f"Not tested: {seed_range(each.claim.id for each in lacking)} (--details prints what to run)."]
+    parts = [f"{seed_range(ids)} (run {remedy})" for remedy, ids in ids_by_remedy.items()]
+    return [f"Not tested: {'; '.join(parts)}."] if parts else []
+
+
+def next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, str]]]:
+    """One sentence and its commands: the step that must come first, or else the confirmation."""
+    open_ones = [each for each in verdicts if outlook.next_step(each)]
+    if not open_ones:
+        return "", []
+    first = next((each for each in open_ones if not (each.outlook and each.outlook.claims)), None)
+    if first is not None:
+        text = outlook.next_step(first).partition(": `")[0].removesuffix(".")
+        return f"{text[:1].lower()}{text[1:]} (claim {first.claim.id}).", outlook.commands(first)
+    plans = [(each, each.outlook) for each in open_ones if each.outlook]
+    # Most readers know an accuracy best, so it stands for the others.
+    verdict, plan = max(
+        plans, key=lambda it: (bool(it[1].seeds), it[1].test.measured.unit == SHARE, it[1].options[-1].chance)
+    )
+    gives = outlook.precision(verdict, [each for each in plan.options if each.seeds == plan.seeds] or plan.options[-1:])
+    gives += f" for claim {verdict.claim.id}" * (plan.seeds is None or len(plan.claims) > 1)
+    if verdict.confirms:
+        return "report the intervals. Another confirmation would raise the error rate.", []
+    if plan.seeds is None:
+        why = "too wide for its margin" if plan.options[-1].chance < WORTH else "little more precise than now"
+        return f"report the intervals. {gives}, {why}.", []
+    commands = outlook.commands(verdict)
+    train = f" Train {listed(plan.variants)} first." * (len(commands) == 1)
+    return f"confirm {claims(plan.claims)}. {gives}.{train}", commands

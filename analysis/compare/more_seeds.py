@@ -1,0 +1,127 @@
+"""What new seeds would give: the width of their interval, and their power at a stated difference.
+
+Both come from the observed spread alone. A forecast from the observed difference rewards luck: among equal variants,
+the one that leads looks promising, although new seeds show a difference in only 5% of such studies.
+
+New seeds are tested on their own. The old runs then only choose what to test, and the new test keeps its error rate.
+They are pooled with the old ones only if the looks were planned.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import exp, lgamma, sqrt
+
+from scipy.special import stdtrit
+
+from minrl.analysis.compare.accounts import listed
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
+from minrl.analysis.compare.points import in_points, per_point, unit_of
+from minrl.analysis.measures.endpoints import LOG_RATIO
+from minrl.analysis.statistics.looks import ONE_LOOK, Looks
+from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate, as_float
+from minrl.analysis.statistics.power import power_t, power_tost
+from minrl.core.durations import rough_duration
+
+MORE = (3, 5, 10)  # the numbers of new seeds that minrl considers
+WORTH = 0.5  # the power at a margin from which new seeds are advised
+NARROWER = 0.8  # they must also shrink the interval to this share; otherwise they are only a second try
+POINTS = 2  # the stated difference of an accuracy without a margin
+
+
+@dataclass(frozen=True)
+class NewSeeds:
+    """What this many new seeds of both sides would give. The fields are keys of `minrl compare --json`.
+
+    chance: their power if the truth is `difference` away from the tested limit. seconds: None if not known.
+    half_width: the expected half of their 95% interval.
+    """
+
+    seeds: int
+    chance: float
+    seconds: float | None
+    difference: float
+    half_width: float
+
+
+@dataclass(frozen=True)
+class Design:
+    """A study before its results: the standard error that it has in truth, its degrees of freedom, and its looks."""
+
+    se: float
+    df: float
+    looks: Looks = ONE_LOOK
+
+    def half_width(self, alpha: float = ALPHA / 2) -> float:
+        """The expected half width of the interval that misses on each side with probability `alpha`."""
+        return float(stdtrit(self.df, 1 - self.looks.nominal(alpha))) * self.se * _bias(self.df)
+
+    def power(self, difference: float, alpha: float, is_equivalence: bool = False) -> float:
+        """Of a one-sided test at this true difference, or of showing equivalence within it if there is none."""
+        n, alpha = round(self.df) + 1, self.looks.nominal(alpha)
+        sd = self.se * sqrt(n)
+        return power_tost(0.0, sd, difference, n, alpha) if is_equivalence else power_t(difference, sd, n, alpha)
+
+
+def _bias(df: float) -> float:
+    """The mean of an observed standard deviation if the true one is 1."""
+    return sqrt(2 / df) * exp(lgamma((df + 1) / 2) - lgamma(df / 2))
+
+
+def has_spread(found: Estimate) -> bool:
+    """Whether the runs show how much new ones would vary."""
+    return found.df >= LEAST - 1 and bool(found.se)
+
+
+def design(found: Estimate, more: int, pooled: bool = False, bases: int = 1) -> Design:
+    """`more` new seeds that vary like the units of `found`, each on this many fixed base models.
+
+    pooled: they are tested together with the old ones, at a planned look.
+    """
+    sd = as_float(found.sd) / _bias(found.df)
+    if pooled:
+        return Design(sd / sqrt(found.n + more * bases), found.df + more * bases, found.looks)
+    return Design(sd / sqrt(more * bases), (more - 1) * bases)
+
+
+def is_narrower(new: Design, found: Estimate, alpha: float = ALPHA / 2, alpha_now: float = ALPHA / 2) -> bool:
+    """Whether the new interval is clearly narrower than the present one, each at the level of its own test."""
+    return new.half_width(alpha) <= NARROWER * as_float(found.interval(1 - 2 * alpha_now)[1] - found.mean)
+
+
+def forecast(
+    found: PairedDifference, seconds: float | None, margin: float = 0.0, alpha: float = ALPHA / 2, pooled: bool = False
+) -> tuple[NewSeeds, ...]:
+    """For each number of `MORE` seeds; empty if the spread is not known. seconds: for one seed of both sides.
+
+    The stated difference is the `margin`. Without one, it is `POINTS` for an accuracy, and otherwise the standard
+    deviation of a pair's difference. alpha: the level of the one-sided test.
+    """
+    if found.found is None or not has_spread(found.found):
+        return ()
+    point = per_point(found)
+    stated = abs(margin) or (as_float(found.found.sd) if point is None else POINTS * point)
+    designs = {more: design(found.found, more, pooled) for more in MORE}
+    return tuple(
+        NewSeeds(more, new.power(stated, alpha), seconds * more if seconds else None, stated, new.half_width())
+        for more, new in designs.items()
+    )
+
+
+def would_give(options: Sequence[NewSeeds], widths: Sequence[str], what: str = "new seeds") -> str:
+    """``10 new seeds (2.7 h) would give about ± 2.0 points``, or ``3, 5 or 10 new seeds ...`` with a width for each."""
+    times = [rough_duration(each.seconds) for each in options if each.seconds]
+    time = f" ({listed(times, 'or')})" if any(round((each.seconds or 0) / 60) for each in options) else ""
+    return f"{listed((each.seeds for each in options), 'or')} {what}{time} would give about {listed(widths, 'or')}"
+
+
+def plus_minus(half_width: float, written: str, unit: str) -> str:
+    """``± 2.0 points``, or ``± 25%`` for a ratio. written: the half width as a number in `unit`."""
+    return f"{PLUS_MINUS} {exp(half_width) - 1:.0%}" if unit == LOG_RATIO else f"{PLUS_MINUS} {written} {unit}".strip()
+
+
+def most_seeds(found: PairedDifference, options: Sequence[NewSeeds], what: str) -> str:
+    """`would_give` for the largest of the options of a comparison."""
+    half = options[-1].half_width
+    return would_give(options[-1:], [plus_minus(half, in_points(found, half, ""), unit_of(found))], what)

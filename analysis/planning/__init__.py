@@ -1,1 +1,0 @@
-"""Plans the next step for undecided claims: how many seeds, their cost, and the commands."""

@@ -1,0 +1,61 @@
+"""Measures how often a user gets a wrong verdict who confirms the claims that `minrl claims` advises.
+
+    python -m benchmarks.following_advice [--users 2000]
+
+Prints a table in Markdown. Advice and verdicts come from the functions that the command uses.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from itertools import product
+
+import numpy as np
+
+from benchmarks.calibration import wrong
+from benchmarks.page import table
+from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.decision import ClaimStatus, decide
+from minrl.analysis.claims.outlook import Undecided, outlooks
+from minrl.analysis.statistics.means import estimate
+
+BETTER = Comparison("score", ("a",), ("b",), Kind.superiority, Direction.greater, 1.0)
+
+
+def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.random.Generator) -> list[bool]:
+    """For each study of one user, whether it has a wrong verdict. The first has `n` seeds.
+
+    All tests are independent. `truth` and `sd` are in relevant differences.
+    """
+    errors = []
+    while claims:
+        drawn = [[(test, rng.normal(truth, sd, n), np.array(truth)) for test in claim.tests] for claim in claims]
+        errors.append(bool(wrong(drawn, estimate)))
+        estimates = [[(test, estimate(values)) for test, values, _ in tests] for tests in drawn]
+        decision = decide(estimates)
+        undecided = [
+            Undecided(claim.id, claim.question, estimates[row], len(claims), is_confirmation=len(errors) > 1)
+            for row, claim in enumerate(claims)
+            if decision.status(row) is ClaimStatus.undecided
+        ]
+        advised = {number: each.seeds for number, each in outlooks(undecided).items() if each.seeds}
+        claims, n = [claim for claim in claims if claim.id in advised], max(advised.values(), default=0)
+    return errors
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--users", type=int, default=2000)
+    users, rng, rows = parser.parse_args().users, np.random.default_rng(0), []
+    for family, n, sd in product((1, 9), (5, 10), (1.0, 3.2)):
+        claims = [Claim(number, "", (BETTER,)) for number in range(family)]
+        studies = [follow(claims, 0.0, sd, n, rng) for _ in range(users)]
+        shares = np.mean([(len(each) > 1, each[0], any(each)) for each in studies], axis=0)
+        rows.append([str(family), str(n), f"{sd:g}", *(f"{each:.1%}" for each in shares)])
+    head = ["Claims", "First seeds", "Spread", "Advised to confirm", "Wrong verdict in the first study", "In any study"]
+    print(table(head, rows))
+
+
+if __name__ == "__main__":
+    main()
