@@ -5,11 +5,10 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import cached_property
-from html import escape, unescape
+from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 import plotly.graph_objects as go
@@ -51,6 +50,7 @@ from minrl.analysis.selection import (
 )
 from minrl.analysis.tables.benchmarks import benchmark_frame
 from minrl.api.arguments import PathLike, as_text, runs_folder
+from minrl.api.shown import Html, NoFigure
 from minrl.core import former
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path, output_path
@@ -595,27 +595,3 @@ def _x_axis(name: str) -> XAxis:
     if name not in list(XAxis):
         raise ConfigError(f"x={name!r} is none of {', '.join(XAxis)}")
     return XAxis(name)
-
-
-# --- shown ------------------------------------------------------------------------------------------------------------
-# Results that notebooks show as HTML.
-
-
-@dataclass(frozen=True)
-class Html:
-    """A result that notebooks show as HTML."""
-
-    html: str
-
-    def _repr_html_(self) -> str:
-        return self.html
-
-
-@dataclass(frozen=True)
-class NoFigure(Html):
-    """Stands in for a figure that these runs cannot show. A notebook shows the reason, and continues."""
-
-    def _raise(self, *_: object, **__: object) -> NoReturn:
-        raise ConfigError(unescape(self.html))
-
-    show = write_html = write_image = write_json = to_html = to_image = to_json = update_layout = _raise

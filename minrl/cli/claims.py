@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import logging
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import AsJson, Budget, OnlySeeds, Unpaired, warn_if_incomplete, with_seeds
-from minrl.cli.sources import Echo, Sweeps, found_sources, read_runs, with_reading_options
+from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
 from minrl.core.commands import with_commands
 from minrl.core.files import output_path
 
@@ -158,30 +154,3 @@ def claims_command(
         return
     short = f"{first} (also {', '.join(path.suffix for path in others)})"  # programs get a line for each file
     typer.echo(short if sys.stdout.isatty() else "\n".join(map(str, (first, *others))), err=as_json)
-
-
-@contextmanager
-def _notes(are_held: bool) -> Iterator[Echo]:
-    """Yields an `echo`. If `are_held`, its lines and logged warnings wait until the end, to follow the answer."""
-    if not are_held:
-        yield typer.echo
-        return
-    prints: list[partial[Any]] = []
-
-    def echo(text: str, err: bool = False) -> None:
-        prints.append(partial(typer.echo, text.rstrip("\n"), err=err))
-
-    def hold(handler: logging.Handler, record: logging.LogRecord) -> bool:
-        prints.append(partial(handler.handle, record))
-        return False
-
-    filters = {each: partial(hold, each) for each in (*logging.getLogger().handlers, logging.lastResort) if each}
-    for handler, held in filters.items():
-        handler.addFilter(held)
-    try:
-        yield echo
-    finally:
-        for handler, held in filters.items():
-            handler.removeFilter(held)
-        for each in prints:
-            each()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -14,6 +14,7 @@ import typer
 
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.comparisons import draw_two, print_all, print_brief, print_switches, print_two, write_csv
+from minrl.cli.notes import Notes
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import (
     AsJson,
@@ -172,7 +173,7 @@ def compare_command(
     files = {kind: it for kind, it in (("table", table), ("methods", methods), ("summary", summary)) if it is not None}
     _check_files(files, sweeps, bool(require), save_baseline)
     values, is_short = read_values(at or []), not (details or markdown or as_json or save_baseline)
-    with _Notes(are_later=is_short, to_stderr=markdown or as_json) as notes:
+    with Notes(are_held=is_short, to_stderr=markdown or as_json) as notes:
         reading = replace(reading, metrics=tuple(metric or ()))
         sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, echo=notes.add)
         study, found = _read(sources, bool(metric or require), only_seeds, notes)
@@ -220,32 +221,7 @@ def compare_command(
                 typer.echo(str(csv))
 
 
-@dataclass
-class _Notes:
-    """Prints how the runs were read. are_later: not before `flush` or the end, so that the answer comes first."""
-
-    are_later: bool
-    to_stderr: bool
-    waiting: list[tuple[str, bool]] = field(default_factory=list)
-
-    def add(self, text: str, err: bool = False) -> None:
-        self.waiting.append((text.strip() if self.are_later else text, err or self.to_stderr))
-        if not self.are_later:
-            self.flush()
-
-    def flush(self) -> None:
-        while self.waiting:
-            text, err = self.waiting.pop(0)
-            typer.echo(text, err=err)
-
-    def __enter__(self) -> _Notes:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.flush()
-
-
-def _read(sources: Sources, all_metrics: bool, seeds: str | None, notes: _Notes) -> tuple[Study, list[Runs]]:
+def _read(sources: Sources, all_metrics: bool, seeds: str | None, notes: Notes) -> tuple[Study, list[Runs]]:
     """The study and its runs. Adds the warnings about them to `notes`."""
     from minrl.analysis.figures import METRIC_KEYS
     from minrl.analysis.opening import lasting_warnings

@@ -1,0 +1,29 @@
+"""Results that notebooks show as HTML."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from html import unescape
+from typing import NoReturn
+
+from minrl.core.errors import ConfigError
+
+
+@dataclass(frozen=True)
+class Html:
+    """A result that notebooks show as HTML."""
+
+    html: str
+
+    def _repr_html_(self) -> str:
+        return self.html
+
+
+@dataclass(frozen=True)
+class NoFigure(Html):
+    """Stands in for a figure that these runs cannot show. A notebook shows the reason, and continues."""
+
+    def _raise(self, *_: object, **__: object) -> NoReturn:
+        raise ConfigError(unescape(self.html))
+
+    show = write_html = write_image = write_json = to_html = to_image = to_json = update_layout = _raise
