@@ -16,7 +16,7 @@ from minrl.analysis.compare.provenance import NOT_SET, Provenance, guessed_axes,
 from minrl.analysis.measures.endpoints import Endpoint
 from minrl.analysis.measures.evaluation_words import OF_PROBLEMS, counts_problems, counts_training, sets_evaluation
 from minrl.analysis.measures.headlines import Meaning, direction, is_accuracy, meaning
-from minrl.analysis.measures.histories import Histories, full_key
+from minrl.analysis.measures.histories import CLOSE, Histories, full_key
 from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.measures.shared_steps import Measurement
 from minrl.analysis.runs import MARK
@@ -31,7 +31,6 @@ MEASURE, PROBLEMS, STEPS = "same measure", "same problems", "same steps"
 ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
 TOO_FEW_EVALUATIONS = "too few evaluations"
 _ACCEPT = "or add --accept-differences"
-_CLOSE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
 _HELD_OUT_PROBLEMS = ("task.name", "task.params.eval*", "task.params.*heldout*", "evaluation.tuning")
 
 
@@ -228,7 +227,7 @@ def same_steps(runs: Compared) -> Condition:
     steps = {run: each.steps for run, each in runs.measurements.items() if not run.endswith(MARK)}
     for group in runs.groups:
         middles = [steps[run].mean() for run in group if run in steps]
-        if middles and np.ptp(middles) > _CLOSE * max(middles):
+        if middles and np.ptp(middles) > CLOSE * max(middles):
             spans = ([_span(steps[run]) for run in side if run in group and run in steps] for side in runs.sides)
             reason = f"the runs were evaluated at different steps ({runs.both(*spans)})"
             return Condition(STEPS, State.fails, reason, f"evaluate all at the same step, {_ACCEPT}", "other steps")

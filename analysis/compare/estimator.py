@@ -86,6 +86,7 @@ class Doubt(StrEnum):
     failed_runs = "failed runs"
     interpolation = "values between evaluations"
     unpartnered = "runs without a partner"
+    last_step = "evaluations before the last one"
     skew = "a few large values"
 
     @property
@@ -94,6 +95,7 @@ class Doubt(StrEnum):
             Doubt.failed_runs: "find out why they failed",
             Doubt.interpolation: "evaluate more often",
             Doubt.unpartnered: "run their partners, or add --unpaired",
+            Doubt.last_step: "look at the curves, whose gap changes at the end",
             Doubt.skew: "test the ratio, with the endpoint kl_ratio",
         }[self]
 

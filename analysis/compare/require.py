@@ -30,7 +30,7 @@ from minrl.analysis.compare.more_seeds import WORTH, NewSeeds, design, forecast,
 from minrl.analysis.compare.points import per_point
 from minrl.analysis.measures.endpoints import METRIC, endpoint_of
 from minrl.analysis.measures.ends import EVALUATED_AFTER
-from minrl.analysis.measures.histories import full_key
+from minrl.analysis.measures.histories import CLOSE, full_key
 from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.measures.statuses import Status, statuses
 from minrl.analysis.statistics.means import ALPHA, LEAST, Array, Estimate, as_float
@@ -214,7 +214,7 @@ def _flaws(comparisons: Comparisons, found: PairedDifference, metric: str) -> It
             yield each, each.unused
         elif each.gaps or each.thin:
             yield each, "lacks values"
-        elif each.length < length and not each.is_planned:
+        elif (1 + CLOSE) * each.length < length and not each.is_planned:
             yield each, f"{each.length} steps, and {found.against} has {length}"
         elif each.run_id in lacking:
             yield each, lacking[each.run_id]
@@ -338,6 +338,7 @@ def lines(found: Judged) -> list[str]:
         f"95% interval {written(each, each.low)} to {written(each, each.high)}" if each.is_tested else spread(each, 4)
     )
     runs = f"{each.n} seeds" if each.method is Method.paired else "{} and {} runs".format(*each.counts)
+    runs += f", up to step {each.until}" if each.until is not None else ""
     told = [f"{asked}: {_answer(found)} ({', '.join(filter(None, (size, interval, runs)))})"]
     if found.answer is Answer.undecided and found.alarm is not None:
         side = "below" if found.requirement.at_least else "above"

@@ -15,13 +15,13 @@ import numpy as np
 from minrl.analysis.compare import conditions
 from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out, notes
 from minrl.analysis.compare.conditions import Compared, Condition, State, failing
-from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample, Samples
+from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample, Samples, two_sided
 from minrl.analysis.compare.provenance import provenance
 from minrl.analysis.compare.request import Comparison, Options
 from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, place
 from minrl.analysis.measures.budget import AT_THE_END, Budget
 from minrl.analysis.measures.collapses import Collapses
-from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, late
 from minrl.analysis.measures.ends import Ends
 from minrl.analysis.measures.headlines import more_is_better
 from minrl.analysis.measures.histories import Histories
@@ -31,11 +31,13 @@ from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
 from minrl.analysis.measures.statuses import Status, endings
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import MARK, Runs
-from minrl.analysis.statistics.looks import Looks
+from minrl.analysis.statistics.looks import ONE_LOOK, Looks
 from minrl.analysis.statistics.means import LEAST, About, Array, Check, Estimate, estimate, subject
 from minrl.analysis.statistics.rounding import are_equal_fractions
 from minrl.analysis.statistics.unpaired import are_confounded
 from minrl.core.values import plural
+
+_TURN = 0.01  # p of a change at the last evaluation; noise alone should rarely cost a result
 
 
 @dataclass(frozen=True)
@@ -402,6 +404,8 @@ class _Measured:
         own = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
         trained = [each for each in found.accounts if each.used and not each.is_untrained]
         until = self._until(trained)
+        if runs.is_held_out and self.at_steps and self.endpoint.measure is late:
+            found = replace(found, alternatives=(*found.alternatives, *self._at_last_step(found, sides, measured)))
         return replace(
             found,
             conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
@@ -409,6 +413,26 @@ class _Measured:
             remarks=self._steps_remark(trained, at_steps, until) if self.comparison.budget is XAxis.step else (),
             by_run=own | {run: each.value for run, each in measured.items() if self.at_steps},
         )
+
+    def _at_last_step(
+        self, found: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
+    ) -> Iterator[Alternative]:
+        """The differences at the last evaluation, if they clearly differ from the late mean, which hides a turn."""
+        lasts = {run: each.last for run, each in measured.items()}
+        changes = {run: each.last - each.value for run, each in measured.items()}
+        if np.isnan([lasts[run] for run in _ids(*sides)]).any() or not any(changes.values()):
+            return
+
+        def of(numbers: Mapping[str, float]) -> Values:
+            levels = [_means(side, numbers) for side in sides]
+            if found.samples is not None:
+                return replace(found, samples=_samples(levels, sides), alternatives=())
+            by_unit = _by_unit({at: levels[0][at] - levels[1][at] for at in levels[0]})
+            return replace(found, values=by_unit.values, alternatives=())
+
+        if two_sided(of(changes).estimate(ONE_LOOK)) < _TURN:
+            last = of(lasts)
+            yield Alternative(Doubt.last_step, last.values, last.bases, samples=last.samples)
 
     def _until(self, trained: Sequence[Account]) -> int | None:
         histories, key = self.histories, self.endpoint.key

@@ -22,7 +22,18 @@ UNFINISHED = dict.fromkeys(_FAILURES.split(), "failed") | dict.fromkeys(
 )
 
 
-_FLAGS = ("exit_code", "return_code", "returncode", "diverged", "crashed", "failed", "oom", "error", "exception")
+_FLAGS = (
+    "exit_code",
+    "return_code",
+    "returncode",
+    "diverged",
+    "collapsed",
+    "crashed",
+    "failed",
+    "oom",
+    "error",
+    "exception",
+)
 
 
 def with_divergence(runs: Sequence[LoggedRun]) -> list[LoggedRun]:

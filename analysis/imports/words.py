@@ -66,7 +66,7 @@ def names_method(name: str) -> bool:
 
 def is_status(name: str) -> bool:
     """Whether a column or parameter says how a run has ended."""
-    return words_of(name)[-1:] in (["state"], ["status"], ["outcome"])
+    return words_of(name)[-1:] in (["state"], ["status"], ["outcome"]) or name.lower() in ("stop_reason", "exit_reason")
 
 
 def is_measure(word: str) -> bool:

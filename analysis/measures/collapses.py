@@ -121,7 +121,9 @@ class Collapses:
         for endpoint in during:
             found |= {run: each for run, each in self._falls(endpoint) if run not in found or each.is_far}
         histories = self._histories
-        ends = np.max([histories.logged(it.each_part[0].key, whole=True).ends for it in during] or [[-1.0]], axis=0)
+        ends = np.max(
+            [histories.logged(it.each_part[0].key, whole=True).ends for it in during] or [-np.ones(1)], axis=0
+        )
         unseen = {*compress(histories.run_ids, ends < histories.last.to_numpy())}  # they go on after their last score
         if self._runs.has_one_step or not (unseen or len(found) < len(histories.run_ids)):
             return found

@@ -7,7 +7,18 @@ import re
 from minrl.analysis.measures.metric_words import words_of
 
 # Such a setting has a word of the first two sets, and none of the third.
-OF_PROBLEMS = {"dataset", "benchmark", "split", "subset", "limit", "problems", "questions", "difficulty", "testset"}
+OF_PROBLEMS = {
+    "dataset",
+    "benchmark",
+    "split",
+    "subset",
+    "limit",
+    "problems",
+    "questions",
+    "difficulty",
+    "testset",
+    "source",
+}
 _OF_MEASURE = {
     *("eval", "evaluation", "val", "validation", "test", "heldout", "judge", "grader", "scorer", "accuracy"),
     *("shot", "shots", "fewshot", "metric", "unit", "units", "checkpoint", "ckpt", "decoding"),
@@ -33,9 +44,14 @@ _WITHOUT_EFFECT = {
     ),
 }
 _NUMBER = re.compile(
-    r"(.*[/.])?((eval_)?((n|num|k)_?)?(few_?)?shots?|(eval|val|test)_(temp|temperature|top_p|k|max_\w+))", re.IGNORECASE
+    r"(.*[/.])?((eval_)?((n|num|k)_?)?(few_?)?shots?|(eval|val|test)_(temp|temperature|top_p|k|max_\w+)"
+    r"|(pass_|maj_)?k|best_of(_n)?|(n|num)_votes|limit)",
+    re.IGNORECASE,
 )
-_LENGTH = re.compile(r"((total|num|n|train|training|trained)_)*(steps|epochs?|updates|iterations)", re.IGNORECASE)
+_LENGTH = re.compile(
+    r"((total|num|n|train|training|trained)_)*(steps|epochs?|updates|iterations)(_(completed|done|trained))?|(last|final)_step",
+    re.IGNORECASE,
+)
 _COUNT = re.compile(
     r"(.*[/.])?((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
     r"|(n|num|nb|number_of|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"

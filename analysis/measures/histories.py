@@ -17,6 +17,7 @@ from minrl.core import keys
 
 AfterStop = Literal["carry", "zero"]
 NEARLY = 0.9  # an imported run with this share of the steps that it should have is complete
+CLOSE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
 Ints = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
 
@@ -97,7 +98,9 @@ class Histories:
         return pd.Series(values, self._index)
 
     def _shortest(self, chosen: Mask) -> Ints:
-        return np.where(self._is_score, self._length, self._length[chosen].min()) if chosen.any() else self._length
+        shortest = self._length[chosen].min() if chosen.any() else self._length
+        is_close = chosen & (self._length <= (1 + CLOSE) * shortest)
+        return np.where(self._is_score | is_close, self._length, shortest)
 
     def logged(self, key: str, whole: bool = False) -> Logged:
         """The values of a metric up to each run's horizon, with final results at it. whole: all, at their own steps."""

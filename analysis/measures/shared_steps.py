@@ -19,11 +19,15 @@ from minrl.analysis.statistics.means import Array
 
 
 class Measurement(NamedTuple):
-    """The endpoint of one run, and the steps behind it. omitted: how many of its steps other runs lack."""
+    """The endpoint of one run, and the steps behind it. omitted: how many of its steps other runs lack.
+
+    last: its value at the last of these steps.
+    """
 
     value: float
     steps: Array
     omitted: int = 0
+    last: float = float("nan")
 
 
 def at_shared_steps(
@@ -39,6 +43,7 @@ def at_shared_steps(
             float(np.mean([part[run].value for part in parts])),
             np.concatenate([part[run].steps for part in parts]),
             sum(part[run].omitted for part in parts),
+            float(np.mean([part[run].last for part in parts])),
         )
         for run in parts[0]
         if all(run in part for part in parts)
@@ -59,8 +64,9 @@ def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequen
         shared = reduce(np.intersect1d, (own[run].steps for run in trained))
         if len(shared) >= (1 if endpoint.measure in WINDOWS else 2):
             for run in trained:
-                value = _measured_at(endpoint, *curves[run], shared) if len(own[run].steps) > 1 else own[run].value
-                found[run] = Measurement(value, shared, len(own[run].steps) - len(shared))
+                if omitted := len(own[run].steps) - len(shared):
+                    value, last = _measured_at(endpoint, *curves[run], shared)
+                    found[run] = Measurement(value, shared, omitted, last)
     return {run: each for run, each in found.items() if not np.isnan(each.value)}
 
 
@@ -75,11 +81,13 @@ def _own(histories: Histories, endpoint: Endpoint) -> tuple[dict[str, Measuremen
             if not np.isnan(values[row]):
                 steps = ends[[row]] if is_single[row] else curves.steps[used[at]]  # `Histories` moves final results
                 run = histories.run_ids[row]
-                measured[run], places[run] = Measurement(float(values[row]), steps), (curves, at)
+                last = float(curves.values[at, used[at]][-1]) if used[at].any() else np.nan
+                measured[run], places[run] = Measurement(float(values[row]), steps, 0, last), (curves, at)
     return measured, places
 
 
-def _measured_at(endpoint: Endpoint, curves: Curves, row: int, steps: Array) -> float:
+def _measured_at(endpoint: Endpoint, curves: Curves, row: int, steps: Array) -> tuple[float, float]:
+    """The endpoint at these steps, and the value at the last one."""
     columns = np.isin(curves.steps, steps)
     part = Curves(curves.steps[columns], curves.values[[row]][:, columns], curves.last[[row]], curves.horizon)
-    return float(endpoint.measure(part)[0])
+    return float(endpoint.measure(part)[0]), float(part.values[0, -1])

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.cli.notes import Notes
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import AsJson, Budget, OnlySeeds, Unpaired, warn_if_incomplete, with_seeds
 from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
@@ -122,7 +123,8 @@ def claims_command(
     scope = scope_named(about)
     given = None if claims is None else load_claims(find_claims(claims))
     is_brief, console = not (as_json or details), open_console()
-    with _notes(are_held=is_brief) as say:
+    with Notes(are_held=is_brief) as notes:
+        say = notes.add
         sources = found_sources("claims", sweeps, reading, runs_dir, tracking_uri, as_json, say)
         metrics = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(given.metrics if given else ()))
         found = read_runs(sources, metrics, echo=say)

@@ -115,6 +115,26 @@ def test_a_benchmark_that_only_the_baseline_has_fails_the_gate():
     assert (gate.verdict, "aime24" in repr(gate)) == ("incomplete", True)
 
 
+def curves(name, values, first=50):
+    rng = np.random.default_rng([len(values), first, ord(name[0])])
+    rows = [
+        (name, seed, first + 50 * at, it + rng.normal(0, 0.002)) for seed in range(5) for at, it in enumerate(values)
+    ]
+    return pd.DataFrame(rows, columns=["variant", "seed", "step", "accuracy"])
+
+
+def test_a_late_mean_does_not_hide_a_turn_at_the_last_evaluation():
+    study = open_study(pd.concat([curves("old", [0.6] * 20), curves("new", [0.66] * 19 + [0.52])]))
+    found = study.compare("new", "old")
+    assert (found.effect, found.is_in_doubt) == (pytest.approx(0.032, abs=0.003), True)
+    assert study.require(GATE, "new", "old").exit_code != 0
+
+
+def test_steps_may_count_from_0_or_from_1():
+    study = open_study(pd.concat([curves("old", [0.6] * 10), curves("new", [0.6] * 10, first=49)]))
+    assert study.require(GATE, "new", "old").exit_code == 0
+
+
 def test_every_view_gives_the_reason_and_no_star(tmp_path):
     study = open_study(FAILING["step"][1])
     reason, publication = study.compare("new", "old").failure.reason, study.publication("old")
