@@ -78,14 +78,14 @@ def test_what_ended_early_is_told_with_its_reason() -> None:
 def test_the_end_of_a_sweep_shows_what_compare_says(tmp_path: Path) -> None:
     rows = [replace(ROW, variant=label, path=tmp_path, standing=TrialState.done) for label in ("grpo", "raft", "lost")]
     levels = {"grpo": [0.25, 0.5, 0.125], "raft": [0.375, 0.25, nan]}
-    outcome = Outcome("grpo", levels, {"raft": "+0.125 ± 0.050 *"}, "raft is above grpo", is_tested=True)
+    outcome = Outcome("grpo", levels, "raft is better than grpo", [], is_tested=True)
     console = Console(file=StringIO(), width=80)
     console.print(summary_table(rows, outcome))
     _, heading, *lines = console.file.getvalue().splitlines()  # type: ignore[attr-defined]
-    assert heading.split() == ["variant", "seeds", "before", "after", "grpo", "entropy", "KL"]
+    assert heading.split() == ["variant", "seeds", "before", "after", "entropy", "KL"]
     assert [line.split() for line in lines] == [
         ["grpo", "1", "0.250", "0.500", "0.125"],
-        ["raft", "1", "0.375", "+0.125", "±", "0.050", "*", "0.250"],  # its trainer logs no KL
+        ["raft", "1", "0.375", "0.250"],  # its trainer logs no KL
         ["lost", "1"],
     ]
 
