@@ -28,7 +28,7 @@ from minrl.analysis.measures.evaluation_words import counts_problems, counts_tra
 from minrl.analysis.measures.headlines import columns, is_shown_by, leading
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import FAILED, Status, run_statuses
-from minrl.analysis.runs import IMPORTED, Runs, without_seed
+from minrl.analysis.runs import Runs, imported_plan, without_seed
 from minrl.analysis.runs.replicates import BASE_SEED, bases
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
@@ -39,6 +39,7 @@ from minrl.core.values import few, plural
 
 VERSION = 1
 _DESCRIBED = ("model", "task")
+_STATED = ("study_files", "main", "stated")  # from a study file
 
 
 def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: Sequence[str] = ()) -> list[str]:
@@ -62,7 +63,8 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
         **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
         **{name: next(iter(runs.runs[name].dropna()), None) for name in _DESCRIBED if name in runs.runs},
         "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in kept},
-        "benchmarks": ((runs.plan or {}).get(IMPORTED) or {}).get("benchmarks", {}),
+        "benchmarks": imported_plan(runs).get("benchmarks", {}),
+        **{key: value for key in _STATED if (value := imported_plan(runs).get(key))},
         "settings": _shared_settings(runs),
         "runs": [_stored(row, runs, kept) for row in runs.runs.to_dict("records")],
     }
@@ -145,7 +147,12 @@ def read_baseline(path: Path) -> Runs:
         if not cells or len({cell.run_id for cell in cells}) < len(cells):
             raise ValueError("it has no run, or a seed twice")
         names, described = dict(content["names"]), {name: content.get(name) for name in _DESCRIBED}
-        plan = {"benchmarks": dict(content["benchmarks"]), "names": names}
+        plan: dict[str, Any] = {"benchmarks": dict(content["benchmarks"]), "names": names}
+        plan |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
+        plan["stated"] = {
+            key: {"unit": str(each["unit"]), "better": int(each["better"])}
+            for key, each in content.get("stated", {}).items()
+        }
         plan["settings"] = {str(name): str(value) for name, value in content.get("settings", {}).items()}
         plan["reported"] = {
             cell.run_id: str(run.get("status", "")) for cell, run in zip(cells, content["runs"], strict=True)

@@ -22,6 +22,7 @@ from minrl.analysis.runs.manifest import is_folder_name
 from minrl.analysis.runs.source import imported_study, label, open_sources, split_archive
 from minrl.analysis.stores.folders import FolderStore
 from minrl.analysis.stores.open import open_store, readable
+from minrl.analysis.study_file.description import NAME, study_file_of
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.commands import command as full_command
 from minrl.core.errors import ConfigError, nearest
@@ -144,14 +145,14 @@ def read_files(
     given: Sequence[str], options: ReadOptions, name: str, command: str, progress: OnRead | None = None
 ) -> Reading:
     """Files, folders and servers of other tools as one study. Raises `ConfigError` if they form none."""
-    from minrl.analysis.imports.reading import read_study
+    from minrl.analysis.study_file.opening import read
 
     paths = [each for each in given if not _is_address(each) and not each.endswith(ENDING)]  # archives may be built in
     places = [os.path.realpath(_existing(each)) if each in paths else each for each in given]
     for each, place in zip(given, places, strict=True):
         if places.count(place) > 1:
             raise ConfigError(f"{public(each)} is named twice: name it once")
-    return read_study(given, options, name, "compare" if command == PYTHON else command, progress)
+    return read(given, options, name, "compare" if command == PYTHON else command, progress)
 
 
 def as_argument(given: str | os.PathLike[str]) -> str:
@@ -180,6 +181,7 @@ def _short_name(given: str, experiment: str | None) -> str:
         return experiment or re.split("[/?#]", public(given).partition("?")[0].rstrip("/"))[-1]
     path = Path(os.path.abspath(local_path(given, "SOURCE")))
     path = next(each for each in (path, *path.parents) if "*" not in str(each) or each.exists())  # above a pattern
+    path = path.parent if path.name == NAME else path
     return path.name if path.is_dir() else Path(path.name.removesuffix(".gz")).stem
 
 
@@ -199,6 +201,8 @@ class _Sorter:
         if _is_address(given):
             return None
         path = local_path(given, "SOURCE")
+        if path.is_file() and study_file_of(path) is not None:
+            return None
         if not path.is_dir() and (path.suffix in (".yaml", ".yml") or split_archive(given)[0] is not None):
             return given
         is_name = given == path.name and is_folder_name(given) and not _is_pattern(given)
@@ -234,6 +238,8 @@ class _Sorter:
 
     def _of_folder(self, given: str, path: Path) -> str | None:
         folder = Path(os.path.abspath(path))
+        if study_file_of(folder) is not None:
+            return None
         if _is_sweep(folder):
             if folder.parent.resolve() == self._runs_dir.resolve():
                 return folder.name

@@ -17,12 +17,13 @@ from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.points import in_points, unit_of
 from minrl.analysis.compare.ranking import Ranked, are_single
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.means import LEAST
 from minrl.core.text_table import aligned
 from minrl.core.values import few, plural
 
 _NAMED = 3  # variants in the answer
-_ROWS = 20
+_ROWS, _DRAFTED = 20, 8
 
 
 @dataclass(frozen=True, repr=False)
@@ -43,6 +44,8 @@ def brief(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
     """columns: from `beside`. Those that are no headline only add a line if they clearly differ."""
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [each for column in main for each in column.ranked]
+    if drafts.questions(comparisons.sources):
+        return _draft(comparisons, main[0])
     answer = _answer(main) if columns[0].is_headline else NO_HEADLINE
     names = {variant: variant for variant in comparisons.variants}
     is_plain = all(len(side) == 1 for each in ranked for side in each.difference.sides)
@@ -51,6 +54,19 @@ def brief(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
     step = most_useful(comparisons, ranked)
     table = [line for column in main for line in ("", *_table(column))][1:]
     return Brief(answer, table, [*dict.fromkeys(filter(None, caveats))], step.text if step else None)
+
+
+def _draft(comparisons: Comparisons, column: Column) -> Brief:
+    """The questions, the description and the differences, without any test."""
+    found, sources = [each.difference for each in column.ranked], comparisons.sources
+    first = next((each for each in found if each.n), found[0])
+    level = f" ({in_points(first, column.level, '')})" * isfinite(column.level)
+    rows = [[it.of, in_points(it, it.effect) if it.n else "-", plural(it.counts[0], "run")] for it in found[:_DRAFTED]]
+    rows += [[f"({len(found) - _DRAFTED} more)", "", ""]] * (len(found) > _DRAFTED)
+    how = f"{unit_of(first)} above" if unit_of(first) else "minus"
+    title = f"{column.words[:1].upper()}{column.words[1:]}, {how} {first.against}{level}, not tested"
+    table = [*drafts.descriptions(sources), "", title, *aligned(rows, "lrl")]
+    return Brief("\n".join(drafts.heading(sources)), table, [], f"{drafts.advice(sources)}.")
 
 
 # --- the answer -------------------------------------------------------------------------------------------------------

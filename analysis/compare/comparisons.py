@@ -28,7 +28,7 @@ from minrl.analysis.measures.benchmarks import MEAN, benchmarks, final_benchmark
 from minrl.analysis.measures.budget import Budget, check_budget
 from minrl.analysis.measures.collapses import Collapses
 from minrl.analysis.measures.cost import cost_of
-from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, SHARE, Endpoint, endpoint_of, late
+from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, SHARE, Endpoint, as_stated, endpoint_of, late
 from minrl.analysis.measures.ends import END, ENDS, STEADY, Ends
 from minrl.analysis.measures.headlines import headlines, is_accuracy, meaning
 from minrl.analysis.measures.histories import Histories
@@ -244,7 +244,7 @@ class Comparisons:
             raise ConfigError(
                 f"{endpoint!r} is neither an endpoint nor a metric of these runs{near}; endpoints: {known}"
             )
-        found = self._mean() if is_mean else endpoint_of(endpoint)
+        found = as_stated(self._mean() if is_mean else endpoint_of(endpoint), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
             found = replace(found, words=at_end(endpoint, name))
         if runs.has_one_step:  # a table of final scores has no early and late steps

@@ -19,7 +19,7 @@ from minrl.analysis.measures.headlines import Meaning, direction, is_accuracy, m
 from minrl.analysis.measures.histories import CLOSE, Histories, full_key
 from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.measures.shared_steps import Measurement
-from minrl.analysis.runs import MARK
+from minrl.analysis.runs import MARK, drafts
 from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.slices import averaged_axes
 from minrl.analysis.statistics.means import LEAST
@@ -28,6 +28,7 @@ from minrl.core import keys
 from minrl.core.values import few
 
 MEASURE, PROBLEMS, STEPS = "same measure", "same problems", "same steps"
+READING = "one reading of the files"
 ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
 TOO_FEW_EVALUATIONS = "too few evaluations"
 _ACCEPT = "or add --accept-differences"
@@ -108,13 +109,13 @@ class Compared:
             of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
             # A value that every run has for itself, such as the path of its checkpoint, only names the run.
             is_own = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
-            if of and against and not is_own and {*map(str.casefold, of)} != {*map(str.casefold, against)}:
+            if of and against and not is_own and {*map(_plain, of)} != {*map(_plain, against)}:
                 return f"{name} ({self.both(of, against)})"
         return None
 
     def differing_numbers(self, names: Iterable[str]) -> str | None:
         """The same for settings that a table has as columns of numbers, and that are therefore read as metrics."""
-        for name in names:
+        for name in (name for name in names if name not in self.metrics):
             last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
             if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
                 return f"{name} ({self.both(*([last[run] for run in side if run in last] for side in self.sides))})"
@@ -130,12 +131,25 @@ class Compared:
         return all(each.is_minrls for side in (0, 1) for each in self.known(side))
 
 
+def _plain(value: str) -> str:
+    """A setting without its letter case. Of an absolute path, only the end is the same on other machines."""
+    return "/".join(value.casefold().split("/")[-2 if value.startswith("/") else 0 :])
+
+
+def no_draft(runs: Compared) -> list[Condition]:
+    """Only a draft has this condition, and fails it: its files allow another reading."""
+    asked = drafts.questions([runs.histories.runs])
+    return [
+        Condition(READING, State.fails, "the reading of the files is a draft", "check it", "draft") for _ in asked[:1]
+    ]
+
+
 def same_measure(runs: Compared) -> Condition:
     """The same definition and unit. Both sides have one metric, and so one direction."""
 
     def defines(name: str) -> bool:
         if not runs.are_minrls:
-            return runs.is_held_out and not words_of(name) & OF_PROBLEMS and not counts_training(name)
+            return runs.is_held_out and not _is_of_problems(name) and not counts_training(name)
         if name.startswith("evaluation.t"):
             return runs.is_held_out and name != "evaluation.tuning"
         is_reward = runs.endpoint.key == keys.REWARD_MEAN or not runs.are_planned
@@ -202,9 +216,13 @@ def _sets_of(runs: Compared, key: str, run: str) -> frozenset[str]:
     return frozenset(by_step[step] for step in steps or sorted(by_step)[-1:])
 
 
+def _is_of_problems(setting: str) -> bool:
+    return bool(words_of(setting) & OF_PROBLEMS) or counts_problems(setting)
+
+
 def _chooses_problems(runs: Compared, name: str) -> bool:
     if not runs.are_minrls:
-        return runs.is_held_out and bool(words_of(name) & OF_PROBLEMS)
+        return runs.is_held_out and _is_of_problems(name)
     if name == "heldout":
         return runs.endpoint.key.startswith("val/")
     if runs.is_held_out and runs.are_planned:

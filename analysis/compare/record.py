@@ -18,7 +18,7 @@ from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import Ranked
 from minrl.analysis.compare.require import Answer, Judged, overall
 from minrl.analysis.measures.collapses import Collapses, Fall
-from minrl.analysis.runs import without_seed
+from minrl.analysis.runs import drafts, imported_plan, without_seed
 from minrl.analysis.statistics.falls import highest_rate
 
 FORMAT, VERSION = "minrl-compare", 1
@@ -65,6 +65,8 @@ def _document(
         **{"format": FORMAT, "version": VERSION, "verdict": verdict, "exit_code": exit_code, "against": against},
         **{"budget": str(comparisons.budget), "next_step": _step(step), "warnings": [*dict.fromkeys(warnings)]},
         "comparisons": list(found),
+        "draft": drafts.questions(comparisons.sources),
+        "study_files": [*imported_plan(comparisons.runs).get("study_files", ())],
     }
 
 

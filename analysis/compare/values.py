@@ -21,7 +21,7 @@ from minrl.analysis.compare.request import Comparison, Options
 from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, place
 from minrl.analysis.measures.budget import AT_THE_END, Budget
 from minrl.analysis.measures.collapses import Collapses
-from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, late
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, as_stated, endpoint_of, late
 from minrl.analysis.measures.ends import Ends
 from minrl.analysis.measures.headlines import more_is_better
 from minrl.analysis.measures.histories import Histories
@@ -30,7 +30,7 @@ from minrl.analysis.measures.pair_endpoints import PairEndpoint
 from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
 from minrl.analysis.measures.statuses import Status, endings
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import MARK, Runs
+from minrl.analysis.runs import MARK, Runs, imported_plan
 from minrl.analysis.statistics.looks import ONE_LOOK, Looks
 from minrl.analysis.statistics.means import LEAST, About, Array, Check, Estimate, estimate, subject
 from minrl.analysis.statistics.rounding import are_equal_fractions
@@ -138,6 +138,8 @@ def settled(pool: Runs, selection: Selection, comparison: Comparison, options: O
 
 def values_of(pool: Runs, selection: Selection, comparison: Comparison, options: Options) -> Values:
     """`of` minus `against`, in pairs or as two samples. Runs that are not selected have no influence on it."""
+    if comparison.own is None and imported_plan(pool).get("stated") and isinstance(comparison.measured, Endpoint):
+        comparison = replace(comparison, own=as_stated(endpoint_of(comparison.endpoint), pool))
     asked = Values, selection, comparison.measured, comparison.budget, repr(comparison.at), options
     return pool.cached(asked, lambda: _values_of(pool, selection, comparison, options))  # claims share tests
 
@@ -393,6 +395,7 @@ class _Measured:
         names = " and ".join(self.selection.of), " and ".join(self.selection.against)
         runs = Compared(self.histories, self.endpoint, names, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
         checked = (
+            *conditions.no_draft(runs),
             conditions.same_measure(runs),
             conditions.same_problems(runs),
             sparse or (conditions.same_steps(runs) if self.at_steps else Condition(conditions.STEPS)),

@@ -33,7 +33,7 @@ from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import marks
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs, imported_plan, is_imported
 from minrl.analysis.runs.replicates import bases
 from minrl.analysis.statistics.means import LEAST
 from minrl.core.escapes import for_figure
@@ -101,9 +101,12 @@ def reference(runs: Runs, asked: str | None = None) -> str:
     present = set(runs.runs["variant"])
     if runs.baseline in present:
         return str(runs.baseline)
+    stated = imported_plan(runs).get("baseline")
+    if stated in present and "study_files" in imported_plan(runs):
+        return str(stated)
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
     controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
-    found = [*controls * is_imported(runs), *labels_of(runs, [USUAL]).values(), base_variant(runs), *planned]
+    found = [*controls * is_imported(runs), *labels_of(runs, [USUAL]).values(), base_variant(runs), stated, *planned]
     ordered = [str(name) for name in (*found, *map(variant_of, drawn_looks(runs))) if name]
     measured = _with_headline(runs) if is_imported(runs) else present
     return next((name for name in ordered if name in measured), ordered[0])

@@ -169,14 +169,16 @@ def has_several_per_step(steps: Ints) -> bool:
 def one_per_step(steps: Ints, values: Floats) -> Series:
     """Several values in a row for one step give their mean. A counter that goes back to a logged step is a resume.
 
-    After a resume the later values count, and the run ends where its last attempt has ended.
+    After a resume the later values count, and the run ends where its last attempt has ended. A single value for
+    an earlier step is no attempt: that step was evaluated again.
     """
     if has_several_per_step(steps):
         starts = np.flatnonzero(np.diff(steps, prepend=steps[0] - 1))
         steps, values = steps[starts], np.add.reduceat(values, starts) / np.diff(starts, append=len(steps))
     order = np.argsort(steps, kind="stable")
     last = order[np.diff(steps[order], append=np.iinfo(np.int64).max) != 0]
-    if len(last) < len(steps) and (np.diff(steps) < 0).sum() <= len(steps) / 4:  # otherwise the rows are in no order
+    is_in_order = (np.diff(steps) < 0).sum() <= len(steps) / 4
+    if len(last) < len(steps) and is_in_order and steps[-1] >= steps[-2]:
         last = last[steps[last] <= steps[-1]]
     return steps[last], values[last]
 

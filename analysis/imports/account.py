@@ -39,7 +39,7 @@ def account(
     of_files = [
         Note(text if len(files) == len(choice.used) else f"{text}: {few(files, 2)}") for text, files in noted.items()
     ]
-    lines = [_summary(study), f"variants: {few([*dict.fromkeys(cell.variant for cell in study.cells)], MOST_VARIANTS)}"]
+    lines = [summary(study), f"variants: {few([*dict.fromkeys(cell.variant for cell in study.cells)], MOST_VARIANTS)}"]
     lines += filter(None, (_headline(study), _sources(choice.used)))
     for note in dict.fromkeys((*of_files, *(note for family in choice.used for note in family.notes), *notes)):
         lines.append(_told(note, command, options))
@@ -47,7 +47,7 @@ def account(
     return [escape_all(lines[0]), *(f"  {escape_all(line)}" for line in lines[1:])]
 
 
-def _summary(study: Imported) -> str:
+def summary(study: Imported) -> str:
     cells = [cell for cell in study.cells if not cell.is_reference]
     count = len(cells) + len({cell.point for cell in study.cells if cell.is_reference})
     seeds = sorted({cell.seed for cell in cells if cell.has_seed})
@@ -63,7 +63,7 @@ def _summary(study: Imported) -> str:
 
 
 def _headline(study: Imported) -> str:
-    """Names the headline as the files do. Only the last values are needed to choose it."""
+    """Names the headline as the files do."""
     plan = study.plan["imported"]
     base = f"; untrained model: {plan['base']}" if "base" in plan else ""
     if "benchmarks" in plan:
@@ -71,14 +71,21 @@ def _headline(study: Imported) -> str:
         first = next(iter(plan["benchmarks"].values()))
         example = "" if (name := theirs.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
         return f"headline: the mean over {few([*plan['benchmarks']], 8)}{example}{base}"
+    return f"headline: {few(headline_keys(study), 3) or 'none is known to be an accuracy or a reward'}{base}"
+
+
+def headline_keys(study: Imported) -> list[str]:
+    """The metrics of the main result, by the names in the files. Only the last values are needed to choose them."""
+    if parts := study.plan["imported"].get("benchmarks"):
+        theirs = {ours: name for name, ours in study.names.items()}
+        return [theirs.get(key, key) for key in parts.values()]
     lasts = [
         {key: (steps[-1:], values[-1:]) for key, (steps, values) in cell.run.metrics.items()} for cell in study.cells
     ]
     cells = [replace(cell, run=replace(cell.run, metrics=last)) for cell, last in zip(study.cells, lasts, strict=True)]
     chosen = headlines(replace(study, cells=cells).runs())
     logged = dict.fromkeys(key for last in lasts for key in last)
-    found = [key for key in logged if is_shown_by(study.names.get(key, key), chosen)]
-    return f"headline: {few(found, 3) or 'none is known to be an accuracy or a reward'}{base}"
+    return [key for key in logged if is_shown_by(study.names.get(key, key), chosen)]
 
 
 def _sources(families: Sequence[Family]) -> str:

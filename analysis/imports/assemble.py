@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import count
+from typing import Any
 
 import numpy as np
 
@@ -18,10 +19,16 @@ from minrl.analysis.imports.endings import reported_state, with_divergence, with
 from minrl.analysis.imports.joining import Joined, Runs
 from minrl.analysis.imports.metric_names import name_notes, our_names
 from minrl.analysis.imports.pieces import NO_STEP, Note
-from minrl.analysis.imports.scores import ByStep, behind, with_shared_ids, with_summaries
+from minrl.analysis.imports.scores import ByStep, behind, with_shared_ids
 from minrl.analysis.imports.study import Cell, Imported, as_study
+from minrl.analysis.imports.summaries import with_summaries
 from minrl.analysis.imports.words import BENCHMARK, SETTING, UNTRAINED, is_result, names_method, rank
-from minrl.analysis.measures.evaluation_words import counts_training, describes_evaluation
+from minrl.analysis.measures.evaluation_words import (
+    counts_problems,
+    counts_training,
+    describes_evaluation,
+    sets_evaluation,
+)
 from minrl.analysis.measures.headlines import Meaning
 from minrl.analysis.measures.histories import NEARLY
 from minrl.core import keys
@@ -62,25 +69,22 @@ def assemble(
     for each, run in zip((each for each in runs if each.run.metrics), ended, strict=True):
         each.run = run
     reference = base or _reference(runs)
-    _place_finals(runs, reference, notes)
+    is_exact = len({each.seed for each in runs if each.variant == base}) == 1  # one model has no seeds of training
     has_seeds = any(each.has_seed for each in runs)
     lasting = [
         *joined.lasting,
         *([f"left out runs without any metric: {few([it.run.name for it in unknown], 12)}"] if unknown else []),
     ]
-    cells = with_states(_with_seeds(runs, reference, notes, lasting))
+    cells = cells_of(runs, reference, notes, lasting)
     _check_steps(cells)
-    kept, once, settings = warnings_of(cells)
+    evidence, settings, once = evidence_of(cells, is_cut=until is not None)
     logged = [cell.run for cell in cells]
     names, benchmarks = benchmarks_of(cells, joined.measured, our_names(logged))
-    kept += name_notes(logged)
     plan = {
         "has_seeds": has_seeds,
-        "base": base,
+        "base" if is_exact else "baseline": base,
         "benchmarks": benchmarks,
         "minor": _minor(cells, names, joined.side_notes),
-        "reported": _reported(cells, is_cut=until is not None),
-        "evaluations": _evaluations(cells),
         "averaged": [cell.run_id for cell in cells if cell.run.is_averaged],
         "guessed_axes": sorted(
             {axis for cell in cells for axis in cell.axes if not SETTING.search(axis)}
@@ -88,8 +92,27 @@ def assemble(
         ),
     }
     plan = {key: value for key, value in plan.items() if value not in (True, None, {}, [])}
-    study = as_study(name, cells, settings, names, {"warnings": [*lasting, *kept], **plan})
-    return study, [*joined.warnings, *_ended_badly(cells), *once], [*dict.fromkeys(notes)]
+    plan |= evidence | {"warnings": [*lasting, *evidence["warnings"], *name_notes(logged)]}
+    return as_study(name, cells, settings, names, plan), [*joined.warnings, *once], [*dict.fromkeys(notes)]
+
+
+def cells_of(runs: Sequence[Joined], reference: str | None, notes: list[Note], lasting: list[str]) -> list[Cell]:
+    """Gives each run its seed and state, and each value a step. reference: the variant whose one result is exact."""
+    _place_finals(runs, reference, notes)
+    return with_states(_with_seeds(runs, reference, notes, lasting))
+
+
+def evidence_of(
+    cells: Sequence[Cell], is_cut: bool, is_described: bool = False
+) -> tuple[dict[str, Any], list[str], list[str]]:
+    """What the plan keeps for conditions and warnings, the settings for the run table, and warnings for this time.
+
+    is_described: settings of numbers have not become metrics, so the conditions must find them here.
+    """
+    lasting, once, settings = warnings_of(cells)
+    found = {"reported": _reported(cells, is_cut), "evaluations": _evaluations(cells, is_described)}
+    plan = {"warnings": lasting, **{key: value for key, value in found.items() if value}}
+    return plan, settings, [*_ended_badly(cells), *once]
 
 
 def _reported(cells: Sequence[Cell], is_cut: bool) -> dict[str, str]:
@@ -105,11 +128,10 @@ def _reported(cells: Sequence[Cell], is_cut: bool) -> dict[str, str]:
     return found
 
 
-def _evaluations(cells: Sequence[Cell]) -> dict[str, dict[str, str]]:
+def _evaluations(cells: Sequence[Cell], with_numbers: bool) -> dict[str, dict[str, str]]:
     """By run_id, the settings that the conditions read. The run table has only those of whole variants."""
-    names = {
-        name for cell in cells for name in cell.run.settings if describes_evaluation(name) or counts_training(name)
-    }
+    tests = (describes_evaluation, counts_training, *((counts_problems, sets_evaluation) * with_numbers))
+    names = {name for name in {name for it in cells for name in it.run.settings} if any(it(name) for it in tests)}
     unlimited = {name: "none" for name in names if name.startswith("limit.")}
     own = {
         cell.run_id: unlimited | {name: cell.run.settings[name] for name in sorted(names & cell.run.settings.keys())}
@@ -155,10 +177,16 @@ def _has_one_step(each: Joined) -> bool:
     return len({int(step) for steps, _ in each.run.metrics.values() for step in steps[:2]}) <= 1
 
 
+def _is_trained(each: Joined) -> bool:
+    """Whether the run has a curve, or records that it has taken steps."""
+    lengths = {**each.run.settings, **{key: f"{value:g}" for key, value in each.finals.items()}}
+    return not _has_one_step(each) or any(counts_training(key) and it.strip("0.") for key, it in lengths.items())
+
+
 def _untrained(runs: Sequence[Joined]) -> str | None:
     """The variant that is the model before training, by its name and because it has no curves."""
     variants = [*dict.fromkeys(each.variant for each in runs)]
-    shared, trained = shared_words(variants), {each.variant for each in runs if not _has_one_step(each)}
+    shared, trained = shared_words(variants), {each.variant for each in runs if _is_trained(each)}
     words = {name: own_words(name, shared).split() for name in variants if name not in trained}
     words = {
         name: [word for word in own if not BENCHMARK.fullmatch(word) and word != "model"] for name, own in words.items()

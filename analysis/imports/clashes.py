@@ -11,8 +11,9 @@ import numpy as np
 import numpy.typing as npt
 
 from minrl.analysis.imports import Series
-from minrl.analysis.imports.pieces import Family, Note, Placed
+from minrl.analysis.imports.pieces import Doubt, Family, Note, Placed
 from minrl.analysis.imports.words import SETTING, UNTRAINED, are_benchmarks, names_method, words_of
+from minrl.core.values import few
 
 _TAKEN = ("model", "task", "state", "scale", "seed", "step", "key", "value", "point", "sweep", "variant", "hardware")
 OWN = re.compile(r"(^|[._/])(id|name|dir|path|time|date|timestamp|notes|status|state|created|host\w*)$", re.I)
@@ -45,8 +46,7 @@ def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: b
         family.placed = [replace(each, prefix="/".join(filter(None, (each.prefix, text)))) for each, _, text in pairs]
         family.notes.append(Note(f"{name} tells rows apart: its values are parts of the metrics' names"))
     elif is_named and is_crossed and not any(map(names_method, {*values})):
-        axis = "model_name" if name == "model.path" else f"{name}_name" if name in _TAKEN else name
-        family.placed = [replace(each, axes={**each.axes, axis: value}) for each, value, _ in pairs]
+        family.placed = [replace(each, axes={**each.axes, axis_name(name): value}) for each, value, _ in pairs]
         family.notes.append(Note(f"every variant has the same values of {name}, so it is an axis: --at chooses one"))
     else:
         by_run = defaultdict(set)
@@ -60,6 +60,11 @@ def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: b
             for each, _, text in pairs
         ]
         family.notes.append(Note(f"{name} tells runs apart: its values are parts of the variants' names"))
+
+
+def axis_name(column: str) -> str:
+    """The run table has columns such as ``model`` already."""
+    return "model_name" if column == "model.path" else f"{column}_name" if column in _TAKEN else column
 
 
 def _longer(variant: str, text: str) -> str:
@@ -181,4 +186,8 @@ def only_real_benchmarks(families: Sequence[Family]) -> None:
             by_family[at, each.variant, each.seed, *each.axes.items()].add(each.benchmark)
     if all(len(found) < 2 for found in (*by_run.values(), *by_family.values())):
         for family in families:
+            sets = {each.benchmark or "none": each.variant for each in family.placed if each.piece.problems}
+            if len(sets) > 1:
+                told = few([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
+                family.doubts.append(Doubt(f"the files name different tasks ({told}). Are the problems the same?"))
             family.placed = [replace(each, benchmark="") for each in family.placed]

@@ -45,6 +45,7 @@ class Roles:
     has_problems: bool = False
     is_numbered: bool = False
     notes: list[str] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
 
     @property
     def identity(self) -> list[str]:

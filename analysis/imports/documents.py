@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.imports.sheet import Sheet
+from minrl.analysis.imports.table_files import json_in
 from minrl.analysis.imports.words import (
     FINAL,
     HELD_OUT,
@@ -24,10 +24,6 @@ from minrl.analysis.imports.words import (
     names_method,
     words_of,
 )
-from minrl.core.encodings import decoded
-from minrl.core.errors import ConfigError
-from minrl.core.limits import LINE_BYTES, NESTING, LimitError, lines_of, parsed_json
-from minrl.core.tables import open_table
 from minrl.core.tables.json_rows import rows_of
 
 Row = dict[str, Any]
@@ -58,12 +54,7 @@ _PLURALS = {"seeds": "seed", "steps": "step", "iterations": "iteration", "epochs
 def read_json(file: Path) -> list[Sheet]:
     """The tables in a file of JSON or of JSON lines. Raises `ConfigError` if it is neither."""
     is_lines = file.suffix.lower() != ".json"
-    try:
-        content = _lines(file) if is_lines else parsed_json(decoded(file.read_bytes()))
-    except LimitError as error:
-        raise error if str(error).startswith(str(file)) else LimitError(f"{file}: {error}") from None
-    except ValueError:  # the table reader knows more forms, and names the place of a mistake
-        content = _other_form(file)
+    content = json_in(file)
     tables = _Tables()
     if isinstance(content, dict) and _is_frame(content):
         content = list(rows_of(content))
@@ -73,50 +64,6 @@ def read_json(file: Path) -> list[Sheet]:
         Sheet(rows, file, is_log=is_lines, part=name if several else "", notes=tables.notes)
         for name, rows in tables.rows.items()
     ]
-
-
-def _other_form(file: Path) -> list[Any]:
-    try:
-        return _lines(file)
-    except LimitError:
-        raise
-    except ValueError:
-        return [json.loads(json.dumps(row, default=float)) for _, row in open_table(file).rows()]
-
-
-def _lines(file: Path) -> list[Any]:
-    """The objects of all lines. An incomplete last line, as from a killed run, is skipped."""
-    if file.stat().st_size <= LINE_BYTES and (together := _at_once(file.read_bytes().splitlines())):
-        return together
-    rows: list[Any] = []
-    broken = None
-    for number, line in enumerate(lines_of(file), 1):
-        if line.isspace():
-            continue
-        if broken is not None:
-            raise broken
-        try:
-            rows.append(parsed_json(line))
-        except LimitError as error:
-            raise LimitError(f"{file}: line {number}: {error}") from None
-        except ValueError as error:
-            if not rows or line.rstrip()[-1:] in b"}],":
-                raise
-            broken = error
-    if not all(isinstance(row, dict) for row in rows) or not rows:
-        raise ConfigError(f"{file} has no object in each line")
-    return rows
-
-
-def _at_once(lines: Sequence[bytes]) -> list[Any]:
-    """Parses all lines as one list, which is twice as fast. Returns nothing unless each is a plain object."""
-    if any(line[:1] != b"{" or line.count(b"{") + line.count(b"[") > NESTING for line in lines):
-        return []
-    try:
-        rows: list[Any] = json.loads(b"[" + b",".join(lines) + b"]")
-    except (ValueError, RecursionError):
-        return []
-    return rows if len(rows) == len(lines) else []
 
 
 def _is_frame(content: Mapping[str, Any]) -> bool:

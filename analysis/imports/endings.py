@@ -21,7 +21,7 @@ UNFINISHED = dict.fromkeys(_FAILURES.split(), "failed") | dict.fromkeys(
     ("running", "interrupted", "incomplete", "unfinished", "partial", "pending"), "interrupted"
 )
 
-
+_ENDED = ("completed", "complete", "finished")
 _FLAGS = (
     "exit_code",
     "return_code",
@@ -34,6 +34,15 @@ _FLAGS = (
     "error",
     "exception",
 )
+
+
+def is_about_end(name: str) -> bool:
+    """Whether `reported_state` reads a setting of this name."""
+    return is_status(name) or _flag(name) in (*_FLAGS, *_ENDED)
+
+
+def _flag(name: str) -> str:
+    return "_".join(words_of(name)).removeprefix("is_").removeprefix("has_")
 
 
 def with_divergence(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
@@ -61,7 +70,7 @@ def reported_state(cell: Cell) -> str:
     """
     lasts = {name: f"{values[-1]:g}" for name, (_, values) in cell.run.metrics.items() if len(values)}
     for name, text in (lasts | cell.run.settings).items():
-        words, key = words_of(text), "_".join(words_of(name)).removeprefix("is_").removeprefix("has_")
+        words, key = words_of(text), _flag(name)
         if is_status(name) and (word := next((it for it in words if it in UNFINISHED or it == "diverged"), "")):
             return word
         is_set = bool(words) and words[0] not in ("0", "false", "no", "none", "null", "ok", "nan", "n", "na")
@@ -69,7 +78,7 @@ def reported_state(cell: Cell) -> str:
             continue
         if key in _FLAGS and is_set and (name not in lasts or (text == "1" and key != "error") or key.endswith("code")):
             return "diverged" if key == "diverged" else "failed"
-        if key in ("completed", "complete", "finished") and words in (["0"], ["false"], ["no"]):
+        if key in _ENDED and words in (["0"], ["false"], ["no"]):
             return "unfinished"
     return ""
 

@@ -33,6 +33,7 @@ from minrl.analysis.measures.headlines import Meaning
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
+OTHER_NAMES = "other names of runs"
 _SAMPLE = 20  # fewer problems are examples to look at, and no evaluation
 
 
@@ -210,7 +211,7 @@ def _match(family: Family, used: Sequence[Family], is_only: bool) -> str | None:
         best = min(map(rank, main.metrics))
         shares_result = any(rank(key) == best < Meaning.unknown for key in family.metrics & main.metrics)
         if 2 * len(names) < min(len(family.variants), len(known)) and not (is_more and shares_result):
-            return "other names of runs"
+            return OTHER_NAMES
         if any(re.search(r"(?i)[_ ](vs\.?|minus)[_ ]", name) for name in family.variants if name not in names):
             return "differences between runs"
         if _is_sample(family) and (first.title or len(names) < len(family.variants)):
@@ -232,7 +233,7 @@ def _match(family: Family, used: Sequence[Family], is_only: bool) -> str | None:
         others = [name for name in family.variants if name not in names]
         placed = [each for each in placed if each.variant not in others]
         if not placed:
-            return "other names of runs"
+            return OTHER_NAMES
         family.notes += [Note(f"left out, because only further files have them: {few(others, 6)}")] if others else []
     seeds, own = defaultdict(set), defaultdict(set)
     for each in (each for other in used for each in other.placed):

@@ -10,24 +10,19 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-import pandas as pd
-import pyarrow as pa
-from pyarrow import csv, parquet
-
 from minrl.analysis.imports.documents import read_json
 from minrl.analysis.imports.formats import console
+from minrl.analysis.imports.markdown import read_markdown
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.sheet import Sheet, named_part
+from minrl.analysis.imports.table_files import tables_in
 from minrl.analysis.imports.tables import NoNumbersError
-from minrl.analysis.imports.texts import read_markdown, read_printed
+from minrl.analysis.imports.texts import read_printed
 from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError
-from minrl.core.tables import frame_of, read_table
-from minrl.core.tables.columnar import read_sheets
-from minrl.core.tables.sizes import check_parquet, check_text
+from minrl.core.tables.sizes import check_text
 
 TABLES = (".csv", ".tsv", ".parquet", ".json", ".jsonl", ".ndjson", ".xlsx", ".xls", ".arrow", ".feather")
-LARGE = 20e6  # bytes; smaller files are read in a few seconds in any format
 
 
 def is_table(path: Path) -> bool:
@@ -35,46 +30,11 @@ def is_table(path: Path) -> bool:
     return path.suffix.lower() in TABLES
 
 
-def read_frame(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
-    """The table in a file. The index is the row number in the file. Raises `ConfigError` if it cannot be read."""
-    frame = _read_large(path) if path.is_file() and path.stat().st_size > LARGE else None
-    if frame is None:
-        frame = read_table(path, expected)
-    if frame.empty:
-        raise ConfigError(f"{path} has no rows")
-    return frame
-
-
-def _read_large(path: Path) -> pd.DataFrame | None:
-    """Reads the file with Arrow, which needs a tenth of the time and memory. None if the file is not simple enough."""
-    try:
-        if path.suffix.lower() == ".parquet":
-            check_parquet(path)
-            table = parquet.read_table(path)
-        elif path.suffix.lower() in (".csv", ".tsv"):
-            with open(path, "rb") as opened:
-                check_text(opened, is_packed=False, is_lines=True)
-            separator = "\t" if path.suffix.lower() == ".tsv" else ","
-            table = csv.read_csv(path, parse_options=csv.ParseOptions(delimiter=separator))
-        else:
-            return None
-    except (pa.ArrowException, OSError, LimitError):  # the other reader reports it with the file's name
-        return None
-    numbers = sum(pa.types.is_floating(kind) or pa.types.is_integer(kind) for kind in table.schema.types)
-    if not numbers or "" in table.column_names or len(set(table.column_names)) < table.num_columns:
-        return None
-    frame: pd.DataFrame = table.to_pandas(self_destruct=True, split_blocks=True)
-    frame.index = pd.RangeIndex(1, len(frame) + 1)
-    return frame
-
-
 def _table(file: Path, options: ReadOptions) -> list[Sheet]:
-    expected = [name for name in (options.variant, options.seed, options.step) if name is not None]
-    first = Sheet(read_frame(file, expected), file)
-    tables = read_sheets(file) if file.suffix.lower() in (".xlsx", ".xls") else {}
+    tables = tables_in(file, [name for name in (options.variant, options.seed, options.step) if name is not None])
     if len(tables) < 2:
-        return [first]
-    return [Sheet(frame_of(table), file, named_part(file, name), part=name) for name, table in tables.items()]
+        return [Sheet(rows, file) for rows in tables.values()]
+    return [Sheet(rows, file, named_part(file, name), part=name) for name, rows in tables.items()]
 
 
 def _text(file: Path, options: ReadOptions) -> list[Sheet]:

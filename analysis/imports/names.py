@@ -183,7 +183,8 @@ def _short_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
             name.parts, name.seed = copy.parts, int(number)
     shown = few([f"s{number}" for number in next(iter(by_stem.values()), [])], 4)
     if as_steps:
-        return [Note(f"{shown} in the names count as steps", "If they are seeds", _pattern(names, _SHORT, "seed"))]
+        other, question = _pattern(names, _SHORT, "seed"), f"are {shown} in the names steps, or seeds?"
+        return [Note(f"{shown} in the names count as steps", "If they are seeds", other, question=question)]
     if len(by_stem) == 1 and len({name.text for name in names}) == 1 < len(names):
         return [Note(f"{shown} in the names count as seeds", "If they are variants", AS_WRITTEN)]
     return []
@@ -285,13 +286,18 @@ def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
         other = (
             ("If they are seeds", _pattern(trained, _BARE, "seed")) if are_same and len(trained) == len(names) else ()
         )
-        return [Note(f"{shown} count as parts of the variants", *other)] if other else []
+        if not other:
+            return []
+        question = "" if _are_settings(numbers) else f"every variant has {shown}. Are they seeds?"
+        return [Note(f"{shown} count as parts of the variants", other[0], other[1], question=question)]
     for name, (stem, number) in zip(trained, filter(None, found), strict=True):
         name.is_numbered = as_seeds and not recorded and _is_said(name)
         name.parts = stem.split("/")
         name.seed, name.step = (number, name.step) if as_seeds else (name.seed, number)
     meaning = "steps" if as_steps else "repeats" if any(name.is_numbered for name in trained) else "seeds"
-    return [] if recorded else [Note(f"{shown} count as {meaning}", "If they are not", AS_WRITTEN)]
+    is_usual = meaning != "seeds" or numbers[-1] - numbers[0] < len(numbers) or {*numbers} <= {0, 1, *USUAL_SEEDS}
+    question = "" if is_usual else f"are {shown} seeds, or values of a setting?"
+    return [] if recorded else [Note(f"{shown} count as {meaning}", "If they are not", AS_WRITTEN, question=question)]
 
 
 def _some_repeats(names: Sequence[Name]) -> list[Note]:
@@ -313,7 +319,10 @@ def _is_said(name: Name) -> bool:
 
 
 def _are_seeds(numbers: Sequence[int]) -> bool:
-    """Whether they are small, and look neither like sizes (4, 8, 16) nor like steps (10, 20, 30)."""
+    return not _are_settings(numbers) and all(number < 100 or number in USUAL_SEEDS for number in numbers)
+
+
+def _are_settings(numbers: Sequence[int]) -> bool:
+    """Whether they look like sizes (4, 8, 16) or like steps (10, 20, 30)."""
     are_sizes = max(numbers) >= 4 and all(number & (number - 1) == 0 for number in numbers)
-    are_round = all(number % 5 == 0 for number in numbers)
-    return not are_sizes and not are_round and all(number < 100 or number in USUAL_SEEDS for number in numbers)
+    return are_sizes or all(number % 5 == 0 for number in numbers)

@@ -17,6 +17,7 @@ class ReadOptions:
     experiment: of an MLflow store with several.
     kind: read only this kind of files.
     metrics: columns that are metrics, whatever their names suggest.
+    accept_draft: the reading is right, although the files allow another one.
     """
 
     variant: str | None = None
@@ -29,10 +30,12 @@ class ReadOptions:
     experiment: str | None = None
     kind: str | None = None
     metrics: tuple[str, ...] = ()
+    accept_draft: bool = False
 
     def arguments(self) -> list[str]:
         """The same options for the command line, without the metrics."""
         named = ("variant", "seed", "pattern", "step", "until", "experiment", "kind")
         given = [(name, value) for name in named if (value := getattr(self, name)) is not None]
         pairs = [*given, *(("axis", axis) for axis in self.axes)]
-        return [text for name, value in pairs for text in (f"--{name}", str(value))] + ["--newest"] * self.newest
+        flags = ["--newest"] * self.newest + ["--accept-draft"] * self.accept_draft
+        return [text for name, value in pairs for text in (f"--{name}", str(value))] + flags

@@ -14,6 +14,18 @@ NO_STEP = 1  # the step of values that have none, until they are placed at the e
 
 
 @dataclass(frozen=True)
+class Doubt:
+    """A choice that the files do not settle. It makes the study a draft.
+
+    variants: those whose results depend on it; empty for all. options: the arguments that choose another reading.
+    """
+
+    question: str
+    variants: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class Piece:
     """Values of one run, of one split and benchmark. Whatever the file does not say is None or empty.
 
@@ -44,6 +56,7 @@ class Part:
     kind: as for `--kind`. source: the position of its source among those that the user gave.
     file: None for a server. named_by: the path that names its runs; None if the runs have names of their own.
     title: which part of the file it is, if the file has several. notes: how it was read. counter: the column of steps.
+    columns: of a table, the one for each role. doubts: choices that had an alternative.
     """
 
     kind: str
@@ -54,6 +67,8 @@ class Part:
     notes: Sequence[str] = ()
     counter: str | None = None
     source: int = 0
+    columns: Mapping[str, str] = field(default_factory=dict)
+    doubts: Sequence[Doubt] = ()
 
     @cached_property
     def metrics(self) -> frozenset[str]:
@@ -83,6 +98,7 @@ class Placed:
     axes: Mapping[str, str] = field(default_factory=dict)
     label: str = ""
     is_numbered: bool = False
+    file: Path | None = None
 
     @property
     def has_steps(self) -> bool:
@@ -94,12 +110,14 @@ class Note:
     """A decision that the user must know.
 
     other: what the other reading does. options, sources: the arguments that choose it, if they differ from those given.
+    question: set if the files do not settle it.
     """
 
     text: str
     other: str = ""
     options: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
+    question: str = ""
 
 
 @dataclass
@@ -114,6 +132,7 @@ class Family:
     notes: list[Note] = field(default_factory=list)
     used: set[str] = field(default_factory=set)
     in_order: set[str] = field(default_factory=set)
+    doubts: list[Doubt] = field(default_factory=list)
 
     @property
     def variants(self) -> list[str]:

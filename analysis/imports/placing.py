@@ -17,7 +17,7 @@ from minrl.analysis.imports.clashes import OWN, differ, slot, tell_apart, use_di
 from minrl.analysis.imports.names import AS_WRITTEN, STAMP, Name, read_names
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.patterns import by_pattern
-from minrl.analysis.imports.pieces import Family, Note, Part, Piece, Placed
+from minrl.analysis.imports.pieces import Doubt, Family, Note, Part, Piece, Placed
 from minrl.analysis.imports.roles import COLUMNS, RUNS
 from minrl.analysis.imports.scores import of_shards
 from minrl.analysis.imports.words import (
@@ -32,6 +32,7 @@ from minrl.analysis.imports.words import (
     words_of,
 )
 from minrl.core.errors import ConfigError
+from minrl.core.values import few
 
 GENERAL = ("table", "json", "jsonl", "markdown", "console")  # kinds of files that any script may have written
 _ENDINGS = re.compile(
@@ -67,13 +68,38 @@ def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
         split = split or (path.split if has_splits else "")
         found = Placed(piece, variants[at] or fallback, seeds[at], step, split, benchmark, prefixes[at], at_axes, label)
         is_numbered = piece.is_numbered or any(name.is_numbered and name.seed == seeds[at] for name in (own, path))
-        family.placed.append(replace(found, is_numbered=is_numbered and seeds[at] is not None))
+        family.placed.append(replace(found, is_numbered=is_numbered and seeds[at] is not None, file=part.file))
+    named = list(family.placed)
     use_dimensions(family, is_named=len({*variants}) > 1)
     if not options.newest and options.seed is None and options.pattern is None:
         number_repeats(family, ["/".join(name.raw) for name in paths])
     tell_apart(family, [name.text for name in inner], [name.text for name in paths], options.newest)
+    _check_names(family, named, options)
     family.placed = [replace(each, variant=label_of(each.variant)) for each in family.placed]
     return family
+
+
+def _check_names(family: Family, named: Sequence[Placed], options: ReadOptions) -> None:
+    """Variants that had to get longer names are in doubt. Raises `ConfigError` if the user has chosen these names."""
+    split: dict[str, dict[str, Placed]] = defaultdict(dict)
+    for before, after in zip(named, family.placed, strict=True):
+        split[before.variant].setdefault(after.variant, after)
+    several = {name: [*own.values()] for name, own in split.items() if len(own) > 1 and len(split) > 1}
+    if not several:
+        return
+    name, (first, second, *_) = next(iter(several.items()))
+    one, other = ({**it.piece.run.settings, **it.piece.dimensions} for it in (first, second))
+    differing = few([key for key in one if one[key] != other.get(key)], 3) or "their paths"
+    if f"--variant {options.variant}" in family.used:
+        raise ConfigError(
+            f"--variant {options.variant}: several rows or runs are {name}, and differ in {differing}. Name that with "
+            "--axis, or choose rows in a study file (`minrl describe`)"
+        )
+    question = (
+        f"several results are called {name}, and differ in {differing}. Are {first.variant!r} and {second.variant!r} "
+        "different variants, or must --variant name another column?"
+    )
+    family.doubts.append(Doubt(question, tuple(label_of(it.variant) for own in several.values() for it in own)))
 
 
 def _without_subfolders(variants: Sequence[str]) -> tuple[list[str], list[str]]:

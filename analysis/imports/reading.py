@@ -9,11 +9,12 @@ from pathlib import Path
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.account import account
 from minrl.analysis.imports.assemble import assemble
+from minrl.analysis.imports.doubts import doubts_of
 from minrl.analysis.imports.families import Choice, choose
 from minrl.analysis.imports.joining import join
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.patterns import mismatch
-from minrl.analysis.imports.pieces import Note
+from minrl.analysis.imports.pieces import Doubt, Family, Note
 from minrl.analysis.imports.placing import GENERAL
 from minrl.analysis.imports.roles import ATTEMPT, COLUMNS, ROW
 from minrl.analysis.imports.sources import KINDS, Found, Progress, read_sources
@@ -30,11 +31,15 @@ class Reading:
 
     lines: a few lines for the user: runs, variants, seeds, steps, the headline, skipped files and other readings.
     warnings: those that the study does not keep. The others are in its plan.
+    doubts, families, root: of a detected reading, its open questions, the files that it uses, and their folder.
     """
 
     study: Imported
     lines: Sequence[str]
     warnings: Sequence[str]
+    doubts: Sequence[Doubt] = ()
+    families: Sequence[Family] = ()
+    root: Path = Path()
 
 
 def read_study(
@@ -54,8 +59,10 @@ def read_study(
             )
     study, warnings, notes = assemble(name, join(choice.used, options.newest), options.until, options.axes)
     if other == ATTEMPT:
-        notes.append(Note("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT)))
-    return Reading(study, account(study, found, choice, notes, [command, *given], options), warnings)
+        question = "" if options.newest else "the step counter starts again in one file. Is each attempt its own run?"
+        notes.append(Note("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT), question=question))
+    lines = account(study, found, choice, notes, [command, *given], options)
+    return Reading(study, lines, warnings, doubts_of(study, choice, notes, options), choice.used, found.root)
 
 
 def _runs_in_one_file(choice: Choice) -> str | None:

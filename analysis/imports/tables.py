@@ -17,7 +17,7 @@ from minrl.analysis.imports.columns import Frame
 from minrl.analysis.imports.dimensions import Roles, conflicts, count
 from minrl.analysis.imports.layouts import long_form
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import NO_STEP, Part, Piece
+from minrl.analysis.imports.pieces import NO_STEP, Doubt, Part, Piece
 from minrl.analysis.imports.roles import ATTEMPT, COLUMNS, NOT_LOGGED, NUMBERED, ROW, is_of_training, roles_of
 from minrl.analysis.imports.scores import ByStep, Ids, Scores
 from minrl.analysis.imports.settings import LONGEST
@@ -83,7 +83,9 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
         roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
     pieces = list(_Splitter(sheet, frame, roles).pieces())
     notes = [*dict.fromkeys([*(sheet.notes if roles.step else ()), *roles.notes, *[COUNTED] * sheet.is_counted])]
-    return Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
+    part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
+    columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
+    return replace(part, columns=columns, doubts=[*map(Doubt, roles.doubts)])
 
 
 def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
@@ -124,6 +126,8 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
         codes, texts = frame.codes(name)
         totals = [at for at, text in enumerate(texts) if name_key(text).partition("_±")[0] in _TOTALS]
         totals = [at for at in totals if name == roles.benchmark or name_key(texts[at]) != "overall"]
+        if name in (roles.variant, roles.run):
+            totals = [at for at in totals if _sums_up(frame, roles, codes == at, ~np.isin(codes, totals))]
         if totals and len(totals) < len(texts):
             kept &= ~np.isin(codes, totals)
             roles.notes.append(f"left out rows that sum up others: {name} {texts[totals[0]]!r}")
@@ -139,6 +143,22 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
         return frame
     roles.steps = None if roles.steps is None else roles.steps[kept]
     return Frame(frame.table[kept], frame.source, frame.left_out)
+
+
+def _sums_up(frame: Frame, roles: Roles, own: npt.NDArray[np.bool_], others: npt.NDArray[np.bool_]) -> bool:
+    """Whether rows with a name such as "mean" are no variant: they have no seed, or are a statistic of the rest."""
+    if roles.seed is not None and (frame.codes(roles.seed)[0][own] < 0).all():
+        return True
+    for name in roles.metrics:
+        values = frame.floats(name)
+        rest, total = (each[~np.isnan(each)] for each in (values[others], values[own]))
+        if len(rest) > 1 and len(total):
+            scale = len(rest) / len(total)
+            known = (rest.mean(), np.median(rest), rest.mean() * scale, rest.std(), rest.std(ddof=1))
+            is_one_row = len(total) == 1 and roles.seed is None
+            if any(np.isclose(total.mean(), it, rtol=0.02 if is_one_row else 1e-4) for it in known):
+                return True
+    return False
 
 
 def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plain: bool) -> Frame:
@@ -169,6 +189,8 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
     naming = roles.run or roles.variant
     if options.step != ROW and naming and not roles.seed and (position > 0).mean() < 0.2:
         roles.notes.append(f"a {naming} that comes again counts as another variant, with a number")
+        twice = frame.table[naming].iloc[int(position.argmax())]
+        roles.doubts.append(f"{frame.source} has several rows for the {naming} {twice}. Which one counts?")
         names = [f"{name} ({at + 1})" if at else name for name, at in zip(frame.table[naming], position, strict=True)]
         return Frame(frame.table.assign(**{naming: names}), frame.source, frame.left_out)
     if options.step != ROW and (roles.variant or roles.run) and position.max() + 1 < _MANY:

@@ -32,7 +32,7 @@ from minrl.analysis.compare.width import Widths
 from minrl.analysis.judging.sensitivity import at_value, with_values
 from minrl.analysis.measures.budget import has_logged
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs
+from minrl.analysis.runs import Runs, drafts
 from minrl.analysis.runs.comparability import check_comparable, studied
 from minrl.analysis.runs.names import kinds_of
 from minrl.analysis.runs.pool import pool
@@ -56,7 +56,7 @@ def verdicts_on(
     is_thorough: bool = False,
 ) -> list[ClaimVerdict]:
     """`judge`, with the next step for each undecided claim. is_thorough: also at other budgets and values of axes."""
-    budgets = COMPARED if is_thorough else ()
+    sources, budgets = drafts.settled(sources, "a verdict"), COMPARED if is_thorough else ()
     judged = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
     options = (f" --about {about}" if about else "") + (" --accept-differences" if accept else "")
     return with_next_steps(judged, sources, catalogue, options)

@@ -11,7 +11,7 @@ from typing import TypeVar
 import numpy as np
 
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
-from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, endpoint_of, late
+from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, as_stated, endpoint_of, late
 from minrl.analysis.measures.ends import Ends
 from minrl.analysis.measures.headlines import columns, direction, headlines, is_accuracy, meaning, more_is_better
 from minrl.analysis.measures.histories import Histories
@@ -142,15 +142,15 @@ class Collapses:
     @property
     def _scores(self) -> list[Endpoint]:
         names = self._runs.cached(headlines, lambda: headlines(self._runs))
-        return self._once("scores", lambda: [it for it in map(self._endpoint, names) if it.parts or more_is_better(it)])
+        return self._once("scores", lambda: [it for it in map(self._endpoint, names) if _is_score(it)])
 
     def _endpoint(self, name: str) -> Endpoint:
         if name != MEAN:
             ended = np.array(self._histories.run_ids)[np.isin(self._histories.states, keys.ENDED)]
-            return endpoint_of(Ends(self._histories).endpoint(name, ended.tolist()))
+            return as_stated(endpoint_of(Ends(self._histories).endpoint(name, ended.tolist())), self._runs)
         parts = tuple(benchmarks(self._runs).values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
-        return Endpoint("the mean of the benchmarks", unit, MEAN, late, parts)
+        return as_stated(Endpoint("the mean of the benchmarks", unit, MEAN, late, parts), self._runs)
 
     def _falls(self, endpoint: Endpoint) -> Iterator[tuple[str, Fall]]:
         parts = [self._histories.logged(part.key, whole=True) for part in endpoint.each_part]
@@ -176,6 +176,10 @@ class Collapses:
             rows = np.flatnonzero(is_counted & (histories.points == point))
             for at, usual in far_below(values[rows], scale).items() if len(rows) > 1 else ():
                 yield str(run_ids[rows[at]]), Collapse(_name(endpoint), usual, float(values[rows[at]]), None, size)
+
+
+def _is_score(endpoint: Endpoint) -> bool:
+    return more_is_better(endpoint) or (bool(endpoint.parts) and not endpoint.better)
 
 
 def _scales(endpoint: Endpoint, values: list[float]) -> tuple[Scale, float]:

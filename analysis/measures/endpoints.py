@@ -23,6 +23,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
+from minrl.analysis.runs import Runs, imported_plan
 from minrl.analysis.statistics.estimators import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
@@ -161,6 +162,7 @@ class Endpoint:
 
     parts: if set, the number is the mean of these metrics' numbers, and `key` is the curve of this mean.
     With the unit `LOG_RATIO`, comparisons subtract the logarithms of these numbers.
+    better: 1 or -1 if a study file states that higher or lower values are better.
     """
 
     words: str  # description in tables
@@ -168,6 +170,7 @@ class Endpoint:
     key: str
     measure: Callable[[Curves], Array]
     parts: tuple[str, ...] = ()
+    better: int = 0
 
     @property
     def heading(self) -> str:
@@ -223,6 +226,14 @@ def endpoint_of(name: str) -> Endpoint:
     plain = (each for each in ENDPOINTS.values() if each.unit != LOG_RATIO)
     units = (each.unit for each in plain if name == each.key or _is_of_family(name, each.key))
     return Endpoint(f"late {name}", next(units, SHARE if _OF_A_SET.fullmatch(name) else ""), name, late)
+
+
+def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:
+    """With the unit and direction that a study file gives its metric."""
+    stated = imported_plan(runs).get("stated", {}).get(endpoint.key)
+    if stated is None or endpoint.unit in (STEPS, LOG_RATIO):
+        return endpoint
+    return replace(endpoint, unit=endpoint.unit or stated["unit"], better=stated["better"])
 
 
 def _is_of_family(name: str, key: str) -> bool:

@@ -63,6 +63,7 @@ _COUNT = re.compile(
 def describes_evaluation(name: str) -> bool:
     """Whether a setting may change what a score means."""
     words = words_of(name)
+    words -= {"source"} if "data" not in words else set()  # ``source_file`` names the run's own outputs
     return bool(words & (OF_PROBLEMS | _OF_MEASURE)) and not words & _WITHOUT_EFFECT
 
 

@@ -12,7 +12,7 @@ from minrl.analysis.measures.benchmarks import MEAN, benchmarks, minor_metrics
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC, Endpoint
 from minrl.analysis.measures.ends import END, ENDS, STEADY, main_end
 from minrl.analysis.measures.metric_words import WORDS, endpoint_named, is_logged, named_like, words_of
-from minrl.analysis.runs import Runs, is_custom, is_imported
+from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
 from minrl.core import keys
 
 # The columns for minrl's trainer. final_score is shown only if the first column does not contain it.
@@ -114,6 +114,8 @@ def more_is_better(endpoint: Endpoint) -> bool:
 
 def direction(endpoint: Endpoint) -> int:
     """1 if higher values are better, -1 if lower ones are, and 0 if the name does not show it."""
+    if endpoint.better:
+        return endpoint.better
     if endpoint.is_share or endpoint.unit:
         return int(endpoint.is_share)
     if endpoint.parts:
@@ -141,6 +143,8 @@ def leading(runs: Runs) -> list[str]:
     """
     if runs.main_metrics:
         return [runs.main_metrics[0]]
+    if (main := imported_plan(runs).get("main")) in runs.logged:
+        return [main_end(runs.logged) if is_logged(END, [main]) else METRIC * (main in ENDPOINTS) + main]
     if (is_imported(runs) or not {*ENDS} & {*_own(runs)}) and (found := benchmarks(runs)):
         return [MEAN, *found.values()]
     minor = minor_metrics(runs)

@@ -221,6 +221,11 @@ def is_imported(runs: Runs) -> bool:
     return runs.plan is not None and IMPORTED in runs.plan
 
 
+def imported_plan(runs: Runs) -> Mapping[str, Any]:
+    """What the import has recorded about these runs; empty for minrl's own."""
+    return (runs.plan or {}).get(IMPORTED) or {}
+
+
 def without_seed(runs: Runs) -> set[str]:
     """The ids of the runs whose seed minrl has made up. Such a seed only numbers the run, and is no reason to pair it.
 

@@ -114,9 +114,11 @@ def _of_imported(sources: Sequence[Runs]) -> dict[str, Any] | None:
     names = {theirs: ours for plan in plans for theirs, ours in plan.get("names", {}).items()}
     warnings = [line for plan in plans for line in plan.get("warnings", ())]
     benchmarks = {name: key for plan in plans for name, key in plan.get("benchmarks", {}).items()}
-    base = next((plan["base"] for plan in plans if plan.get("base")), None)
     minor = [key for plan in plans for key in plan.get("minor", ())]
-    found = {"names": names, "warnings": warnings, "benchmarks": benchmarks, "base": base, "minor": minor}
+    found: dict[str, Any] = {"names": names, "warnings": warnings, "benchmarks": benchmarks, "minor": minor}
+    found |= {key: next((it[key] for it in plans if it.get(key)), None) for key in ("base", "baseline", "main")}
+    found["stated"] = {key: each for plan in plans for key, each in plan.get("stated", {}).items()}
+    found["study_files"] = [each for plan in plans for each in plan.get("study_files", ())]
     found[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in without_seed(source)})
     return {IMPORTED: found} if plans else None
 

@@ -15,7 +15,7 @@ from minrl.analysis.figures.findings import variant_names
 from minrl.analysis.figures.result_data import result_of
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
-from minrl.analysis.runs import is_imported
+from minrl.analysis.runs import drafts, is_imported
 from minrl.analysis.runs.comparability import differences, has_mixed_code, studied
 from minrl.analysis.runs.completeness import incomplete
 from minrl.analysis.runs.tuning import is_tuning
@@ -135,6 +135,7 @@ def _beside(seen: Snapshot, names: Mapping[str, str]) -> dict[str, Any] | None:
 
 
 def _warnings(seen: Snapshot) -> Iterator[str]:
+    yield from drafts.heading(seen.sources)
     warned = logged_warnings(seen.runs)
     trials = seen.runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
     named = with_trials((f"{point}, seed {seed}", warned.get(run_id, ())) for run_id, point, seed in trials)

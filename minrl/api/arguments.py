@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from minrl.core.files import runs_directory
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.core.errors import ConfigError
+from minrl.core.files import output_path, runs_directory
 
 PathLike = str | os.PathLike[str]
 
@@ -26,3 +28,17 @@ def as_text(numbers: str | int | Iterable[int]) -> str:
     return (
         ",".join(map(str, numbers)) if isinstance(numbers, Iterable) and not isinstance(numbers, str) else str(numbers)
     )
+
+
+def several(names: str | Sequence[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
+def optional_path(given: PathLike | None) -> Path | None:
+    return None if given is None else output_path(os.fspath(given))
+
+
+def x_axis_named(name: str) -> XAxis:
+    if name not in list(XAxis):
+        raise ConfigError(f"x={name!r} is none of {', '.join(XAxis)}")
+    return XAxis(name)

@@ -24,6 +24,7 @@ from minrl.analysis.opening import (
     read_files,
     study_name,
 )
+from minrl.analysis.runs import drafts
 from minrl.analysis.runs.archive import BUILT_IN
 from minrl.api.arguments import PathLike, runs_folder, tracking_address
 from minrl.api.study import Study
@@ -53,25 +54,28 @@ def open_study(
     experiment: str | None = None,
     kind: str | None = None,
     metrics: str | Sequence[str] = (),
+    accept_draft: bool = False,
 ) -> Study:
     """Opens runs like `minrl compare`, and logs how files were read. ``"shipped"`` opens minrl's own runs.
 
-    sweeps: one or several data frames, files, folders, addresses, names of sweeps or imported studies, sweep files or
-    archives. A data frame is read like a table in a file; levels of its index that have names are columns, too.
+    sweeps: one or several data frames, files, folders, study files, addresses, names of sweeps or imported studies,
+    sweep files or archives. A data frame is read like a table in a file; named levels of its index are columns, too.
     runs_dir: the runs folder; by default MINRL_RUNS_DIR or ``runs``.
     tracking_uri: the MLflow store; by default MLFLOW_TRACKING_URI, or mlflow.db in the runs folder.
     `variant`, `seed`, `pattern`, `axis`, `step`, `until`, `newest`, `experiment`, `kind`: how to read runs of other
     tools, like the options of `minrl import`. metrics: columns that are metrics, whatever their names suggest.
+    accept_draft: the reading is right, although the files allow another one.
 
     Raises `ConfigError` if a source is not found or cannot be read, and if the sources cannot be pooled.
     """
     options = ReadOptions(variant, seed, pattern, _tuple(axis), step, until, newest, experiment, kind, _tuple(metrics))
+    options = replace(options, accept_draft=accept_draft)
     with _as_arguments(sweeps) as given:
         sources = find_sources(given, runs_folder(runs_dir), tracking_address(tracking_uri), options, PYTHON)
     sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
     found = sources.runs(environments=True)
     warnings = [*sources.warnings, *lasting_warnings(found)]
-    _log([*sources.lines, *warnings])
+    _log([*_cleaned(drafts.heading(found)), *sources.lines, *warnings])
     study = Study(found, sources.lines, warnings, named=sources)
     study.runs  # noqa: B018  # raises now if the sources cannot be pooled
     return study
@@ -92,6 +96,7 @@ def import_runs(
     experiment: str | None = None,
     kind: str | None = None,
     force: bool = False,
+    accept_draft: bool = False,
 ) -> Study:
     """Keeps runs of other tools in the runs folder, like `minrl import`, and opens them.
 
@@ -102,7 +107,7 @@ def import_runs(
 
     folder, options = (
         runs_folder(runs_dir),
-        ReadOptions(variant, seed, pattern, _tuple(axis), step, until, newest, experiment, kind),
+        ReadOptions(variant, seed, pattern, _tuple(axis), step, until, newest, experiment, kind, (), accept_draft),
     )
     with _as_arguments(sources) as given:
         name = name or study_name(given, options)

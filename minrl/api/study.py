@@ -26,13 +26,14 @@ from minrl.analysis.figures.needs import Figure
 from minrl.analysis.figures.printing import check_width
 from minrl.analysis.figures.style import is_built_in
 from minrl.analysis.measures.curves import curves
-from minrl.analysis.measures.x_axis import XAxis, budget_named
+from minrl.analysis.measures.x_axis import budget_named
 from minrl.analysis.opening import Sources
 from minrl.analysis.report.figures import FORMATS, draw, folders_of, write
 from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.archive import ENDING
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.completeness import completeness
+from minrl.analysis.runs.drafts import settled
 from minrl.analysis.runs.pool import pool as pool_runs
 from minrl.analysis.runs.pool import with_one_seed
 from minrl.analysis.runs.recorded import Step
@@ -49,11 +50,12 @@ from minrl.analysis.selection import (
     only_seeds,
 )
 from minrl.analysis.tables.benchmarks import benchmark_frame
-from minrl.api.arguments import PathLike, as_text, runs_folder
+from minrl.analysis.tables.views import View, view
+from minrl.api.arguments import PathLike, as_text, optional_path, runs_folder, several, x_axis_named
 from minrl.api.shown import Html, NoFigure
 from minrl.core import former
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path, output_path
+from minrl.core.files import local_path
 from minrl.core.values import few, plural
 from minrl.trainer.config import defaults
 
@@ -139,7 +141,7 @@ class Study:
 
         Raises `ConfigError` for an unknown metric or x.
         """
-        return curves(self._pooled, logged_metric(self._pooled, metric), _x_axis(x), window)
+        return curves(self._pooled, logged_metric(self._pooled, metric), x_axis_named(x), window)
 
     def figure(
         self,
@@ -171,7 +173,7 @@ class Study:
             name = logged_metric(self._pooled, name, list(known))
         if against is not None and name not in WITH_BASELINE:
             raise ConfigError(f"against={against!r} is for {', '.join(WITH_BASELINE)}, not for {name!r}: leave it out")
-        axis = _x_axis(x)
+        axis = x_axis_named(x)
         asked = find_variants(self._sources, variants)
         self._pooled.check([label for label in asked or () if not is_built_in(label)])
         slices.check_settings(self._pooled, [key for key in at or () if key not in defaults()])
@@ -259,7 +261,7 @@ class Study:
         baseline = find_side(self._sources, against) if against else reference(slices.at(self._pooled, at or {}))
         side = find_side(self._sources, of) if of else None
         found, _ = self.comparisons(compared(self._sources, side, baseline), at, accept_differences, budget, unpaired)
-        return brief(found, beside(found, baseline, _several(metrics), side))
+        return brief(found, beside(found, baseline, several(metrics), side))
 
     def require(
         self,
@@ -277,12 +279,13 @@ class Study:
         of: by default the only other variant. expect_runs: how many runs it must have.
         The other arguments and the errors are as in `compare`.
         """
-        asked = [parse(each) for each in _several(requirements)]
+        asked = [parse(each) for each in several(requirements)]
         if not asked or against is None:
             raise ConfigError("name a requirement and a baseline, as in require('accuracy >= -0.01', against='grpo')")
         against = find_variant(self._sources, against)
         of = find_variant(self._sources, of) if of else only_other(self._sources, against)
-        comparisons, warnings = self.comparisons([of, against], at, accept_differences, budget, unpaired)
+        study = self._settled("a gate", [of, against])
+        comparisons, warnings = study.comparisons([of, against], at, accept_differences, budget, unpaired)
         return Gate(comparisons, against, judge(comparisons, of, against, asked, expect_runs), warnings)
 
     def publication(
@@ -314,8 +317,8 @@ class Study:
             return Publication(gate)
         against = find_variant(self._sources, against) if against else reference(slices.at(self._pooled, at or {}))
         variants = [find_variant(self._sources, of), against] if of else everyone(self._sources, against)
-        found, _ = self.comparisons(variants, at, accept_differences, budget, unpaired)
-        return Publication(Results(found, against, _several(metrics), self.warnings, self._seeds, accept_differences))
+        found, _ = self._settled("a text for a paper").comparisons(variants, at, accept_differences, budget, unpaired)
+        return Publication(Results(found, against, several(metrics), self.warnings, self._seeds, accept_differences))
 
     def save_baseline(
         self,
@@ -331,8 +334,8 @@ class Study:
         Returns lines on the margins that suit it. Raises `ConfigError` unless `of` has two or more complete runs.
         """
         of = find_variant(self._sources, of) if of else only_other(self._sources, None, "--save-baseline stores")
-        comparisons, _ = self.comparisons([of], at, accept_differences, budget)
-        return save_baseline(comparisons, of, local_path(os.fspath(path), "path"), _several(metrics))
+        comparisons, _ = self._settled("a baseline file", [of]).comparisons([of], at, accept_differences, budget)
+        return save_baseline(comparisons, of, local_path(os.fspath(path), "path"), several(metrics))
 
     def comparisons(
         self,
@@ -348,6 +351,13 @@ class Study:
         for line in notes:
             self._note(line)
         return found, [*self.warnings, *notes]
+
+    def view(self, name: str, metric: str | None = None, at: Mapping[str, Any] | None = None) -> View:
+        """The table of `minrl compare --view`: gain, conditions or best. Its `frame` has the numbers.
+
+        metric: by default the main one. Raises `ConfigError` for an unknown name, and if the runs lack what it needs.
+        """
+        return view(Comparisons(self._sources, at=at, warns=True), name, metric)
 
     def benchmarks(
         self, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False
@@ -470,8 +480,8 @@ class Study:
         The other arguments are as in `figure` and `compare`.
         Raises `ConfigError` for an unknown name, and for runs that differ in more than their variants.
         """
-        runs, chosen = pool_runs(self._sources, accept_differences), None if variants is None else _several(variants)
-        drawn = draw(runs, chosen, against, _x_axis(x), at or {}, _several(metrics), accept_differences)
+        runs, chosen = pool_runs(self._sources, accept_differences), None if variants is None else several(variants)
+        drawn = draw(runs, chosen, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
         if drawn.left_out:
             self._note(f"no {', '.join(drawn.left_out)}: figure(NAME) gives the reason")
         return {drawing.name: drawing.figure for drawing in drawn.drawings}
@@ -500,17 +510,18 @@ class Study:
         Returns for each folder: sweep, page, figures, findings, pictures (the formats written), files, notes,
         left_out.
         """
-        formats, chosen = _several(formats), None if variants is None else _several(variants)
+        formats, chosen = several(formats), None if variants is None else several(variants)
         if isinstance(width, str):
             check_width(width)
+            settled(self._sources, "a figure for a paper")
         if unknown := [each for each in formats if each not in FORMATS]:
             raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
         sweeps = [pool_runs(self._sources, accept_differences)] if pool else [*map(with_one_seed, self._sources)]
         # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
         drawn = [
-            draw(it, chosen, against, _x_axis(x), at or {}, _several(metrics), accept_differences) for it in sweeps
+            draw(it, chosen, against, x_axis_named(x), at or {}, several(metrics), accept_differences) for it in sweeps
         ]
-        folders = folders_of(sweeps, self._named.runs_dir, _path(out))
+        folders = folders_of(sweeps, self._named.runs_dir, optional_path(out))
         return [write(each, folder, formats, width) for each, folder in zip(drawn, folders, strict=True)]
 
     def report(
@@ -530,9 +541,9 @@ class Study:
         from minrl.dashboards.report import report_file, write_page
 
         shown = Session(
-            self._named, self._named.runs_dir, self._named.tracking_uri, accept_differences, against, _several(metrics)
+            self._named, self._named.runs_dir, self._named.tracking_uri, accept_differences, against, several(metrics)
         )
-        write_page(shown, file := report_file(shown, _path(out)))
+        write_page(shown, file := report_file(shown, optional_path(out)))
         return file
 
     def export(
@@ -544,8 +555,11 @@ class Study:
         samples: includes the responses. force: replaces an existing file, which otherwise raises `ConfigError`.
         """
         check_archive(target := local_path(os.fspath(path), "path"), force)
-        patterns = None if keys is None else [former.metric(each) for each in _several(keys)]
+        patterns = None if keys is None else [former.metric(each) for each in several(keys)]
         return write_archive(target, self._sources, patterns, samples, force)
+
+    def _settled(self, what: str, variants: Sequence[str] | None = None) -> Study:
+        return Study(settled(self._sources, what, variants), self.reading, self.warnings, note=self._note)
 
     def _judged(
         self,
@@ -581,17 +595,3 @@ def check_archive(path: Path, force: bool) -> None:
         raise ConfigError(f"{path} must end in {ENDING}")
     if path.exists() and not force:
         raise ConfigError(f"{path} exists: give --force to replace it, or another name")
-
-
-def _several(names: str | Sequence[str]) -> list[str]:
-    return [names] if isinstance(names, str) else list(names)
-
-
-def _path(given: PathLike | None) -> Path | None:
-    return None if given is None else output_path(os.fspath(given))
-
-
-def _x_axis(name: str) -> XAxis:
-    if name not in list(XAxis):
-        raise ConfigError(f"x={name!r} is none of {', '.join(XAxis)}")
-    return XAxis(name)

@@ -125,7 +125,7 @@ def claims_command(
     is_brief, console = not (as_json or details), open_console()
     with Notes(are_held=is_brief) as notes:
         say = notes.add
-        sources = found_sources("claims", sweeps, reading, runs_dir, tracking_uri, as_json, say)
+        sources = found_sources("claims", sweeps, reading, runs_dir, tracking_uri, as_json, say, announces=False)
         metrics = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(given.metrics if given else ()))
         found = read_runs(sources, metrics, echo=say)
         # The default file depends on the sweep's name, which an archive or a sweep file contains.

@@ -27,7 +27,7 @@ from minrl.cli.result_options import (
     warn_of_system_texts,
     with_seeds,
 )
-from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
+from minrl.cli.sources import Sweeps, announce_draft, found_sources, read_runs, with_reading_options
 from minrl.core.errors import ConfigError
 from minrl.core.escapes import for_file_name
 from minrl.core.files import local_path, output_path
@@ -64,6 +64,15 @@ Against = Annotated[
     ),
 ]
 Details = Annotated[bool, typer.Option("--details", help="Print all metrics, the methods and the conditions.")]
+ViewOption = Annotated[
+    str | None,
+    typer.Option(
+        "--view",
+        metavar="gain|conditions|best",
+        help="Print another table: the gain from step 0, variants by conditions, or the best checkpoints.",
+        show_default=False,
+    ),
+]
 Metric = Annotated[
     list[str] | None,
     typer.Option(help="Compare this metric, by any name that it was logged under; repeatable.", show_default=False),
@@ -142,6 +151,7 @@ def compare_command(
     methods: Methods = None,
     summary: Summary = None,
     details: Details = False,
+    view: ViewOption = None,
     *,
     reading: ReadOptions,
 ) -> None:
@@ -164,6 +174,7 @@ def compare_command(
     from minrl.analysis.compare.record import of_table
     from minrl.analysis.opening import is_baseline_file
     from minrl.analysis.publication.results import Results
+    from minrl.analysis.runs.drafts import settled
     from minrl.analysis.runs.slices import read_values
 
     stored = [name for name in against or () if is_baseline_file(name)]
@@ -172,11 +183,21 @@ def compare_command(
     _check_requirements(require or (), expect_runs)
     files = {kind: it for kind, it in (("table", table), ("methods", methods), ("summary", summary)) if it is not None}
     _check_files(files, sweeps, bool(require), save_baseline)
+    if view is not None and any((of, against, require, files, save_baseline, csv, as_json, markdown, details)):
+        raise ConfigError("--view prints one table of all variants: combine it only with --metric and --at")
     values, is_short = read_values(at or []), not (details or markdown or as_json or save_baseline)
     with Notes(are_held=is_short, to_stderr=markdown or as_json) as notes:
         reading = replace(reading, metrics=tuple(metric or ()))
-        sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, echo=notes.add)
+        announces = not (is_short or require or files or save_baseline)
+        sources = found_sources("compare", sweeps, reading, runs_dir, tracking_uri, False, notes.add, announces)
         study, found = _read(sources, bool(metric or require), only_seeds, notes)
+        if announces:
+            announce_draft(found[: len(found) - len(sources.others)], echo=notes.add)
+        if files and not require:
+            settled(found, "a text for a paper")
+        if view is not None:
+            typer.echo("\n\n".join(str(study.view(view, name, values)) for name in [*(metric or [None])]))
+            return
         side, baseline = _sides(found, of, against, bool(require or files or save_baseline or out or png))
         if save_baseline is not None:
             saved = study.save_baseline(save_baseline, _one(side), metric or (), values, accept_differences, budget)

@@ -14,7 +14,7 @@ import typer
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import AsJson, At, Baseline, Png, warn_if_incomplete
-from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
+from minrl.cli.sources import Sweeps, announce_draft, found_sources, read_runs, with_reading_options
 from minrl.core.errors import ConfigError
 from minrl.core.files import output_path
 from minrl.core.values import plural
@@ -133,6 +133,7 @@ def figures_command(
     reading = replace(reading, metrics=tuple(metric or ()))
     sources = found_sources("figures", sweeps, reading, runs_dir, tracking_uri, to_stderr=as_json)
     found = read_runs(sources, ALL_KEYS if metric else METRIC_KEYS)
+    announce_draft(found[: len(found) - len(sources.others)], as_json)
     for runs in found:
         warn_if_incomplete(runs, to_stderr=as_json)
     pictures = [*(["png"] if png else []), *map(str, formats or [])]

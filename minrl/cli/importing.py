@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from minrl.cli.options import RunsDir
-from minrl.cli.sources import print_reading, with_reading_options
+from minrl.cli.sources import announce_draft, print_reading, with_reading_options
 from minrl.core.commands import command
 from minrl.core.terminal import progress_bar
 
@@ -57,6 +57,8 @@ def import_command(
     target = check_name(title, runs_dir, force or dry_run)
     with progress_bar("reading runs") as progress:
         found = read_files(sources, reading, title, "import", progress)
+    if found.doubts:
+        announce_draft([found.study.runs()])
     print_reading(found.lines, [*found.warnings, *found.study.plan["imported"]["warnings"]])
     console = open_console()
     console.print(cells_table(found.study.cells))

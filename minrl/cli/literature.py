@@ -41,13 +41,14 @@ def literature_command(
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.measures.spent import SPENT
     from minrl.analysis.report.literature import literature_html, literature_markdown
+    from minrl.analysis.runs.drafts import settled
     from minrl.core.errors import ConfigError
     from minrl.core.files import write_atomically
 
     if out is not None and out.exists() and not out.is_dir():
         raise ConfigError(f"{out} is a file: give a folder to write to")
-    sources = found_sources("literature", sweeps, reading, runs_dir, tracking_uri)
-    judged = judge_literature(read_runs(sources, (*KEY_PATTERNS, *SPENT)))
+    sources = found_sources("literature", sweeps, reading, runs_dir, tracking_uri, announces=False)
+    judged = judge_literature(settled(read_runs(sources, (*KEY_PATTERNS, *SPENT)), "a verdict"))
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)
     for path, text in (

@@ -31,6 +31,7 @@ COMMANDS = {
     "figures": ("figures:figures_command", _FIRST, "Draw figures as PNG, PDF and HTML, with their data."),
     "claims": ("claims:claims_command", _RESULTS, "Test the claims of a claims file on your runs."),
     "literature": ("literature:literature_command", _RESULTS, "Test published papers' claims on your runs."),
+    "describe": ("describe:describe_command", _RESULTS, "Save how your files are read, to edit it."),
     "import": ("importing:import_command", _RESULTS, "Store runs of TRL, verl, W&B and others as a study."),
     "export": ("export:export_command", _RESULTS, "Pack runs into an archive that minrl can open."),
     "ui": ("ui:ui_command", _RESULTS, "Open sweeps in MLflow."),
@@ -52,6 +53,7 @@ COMMANDS = {
 }
 # The other commands need the full installation.
 ON_RESULTS = ("status", "figures", "import", "compare", "claims", "literature", "report", "export", "dashboard")
+ON_RESULTS += ("describe",)
 _SHORT = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
 HELP = ["-h", "--help"]
 

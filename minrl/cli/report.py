@@ -10,7 +10,7 @@ import typer
 
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.result_options import Baseline
-from minrl.cli.sources import Sweeps, found_sources, warn_of_imports, with_reading_options
+from minrl.cli.sources import Sweeps, announce_draft, found_sources, warn_of_imports, with_reading_options
 from minrl.core.files import output_path
 from minrl.core.installation import require_full
 
@@ -65,6 +65,7 @@ def report_command(
     shown = Session(sources, runs_dir, tracking_uri, accept_differences, against, metric or ())
     if log and len(shown.stored) < len(sweeps):
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
+    announce_draft(shown.fixed[: len(shown.fixed) - len(sources.others)])
     warn_of_imports(shown.fixed)
     path = report_file(shown, out)
     write_page(shown, path)

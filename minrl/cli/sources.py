@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 Echo = Callable[..., None]  # like `typer.echo`
 SOURCES = (
-    "Files or folders of logged runs, [bold]wandb:TEAM/PROJECT[/], an MLflow server, names of sweeps or imported "
-    "studies, sweep files, or archives ([bold]toy.zip[/], or [bold]toy.zip:demo[/] for one of its sweeps)."
+    "Files or folders of logged runs, study files, [bold]wandb:TEAM/PROJECT[/], an MLflow server, names of sweeps or "
+    "imported studies, sweep files, or archives ([bold]toy.zip[/], or [bold]toy.zip:demo[/] for one of its sweeps)."
 )
 Sweeps = Annotated[list[str], typer.Argument(metavar="SOURCE...", help=SOURCES, show_default=False)]
 
@@ -53,6 +53,7 @@ _OPTIONS = (  # named like the fields of `ReadOptions`
         "KIND",
         "Read only this kind of files, such as wandb, trainer_state, tensorboard or table.",
     ),
+    _option("accept_draft", "--accept-draft", bool, None, "The reading is right, although the files allow another."),
 )
 
 
@@ -81,12 +82,18 @@ def found_sources(
     tracking_uri: str | None,
     to_stderr: bool = False,
     echo: Echo = typer.echo,
+    announces: bool = True,
 ) -> Sources:
-    """Calls `find_sources`, and prints how the files were read. to_stderr: the standard output is for programs."""
+    """Calls `find_sources`, and prints how the files were read. to_stderr: the standard output is for programs.
+
+    announces: a draft begins with its question. Otherwise the command shows it, or rejects a draft.
+    """
     from minrl.analysis.opening import find_sources
 
     with progress_bar("reading runs") as progress:
         sources = find_sources(given, runs_dir, tracking_uri, reading, command, progress)
+    if announces:
+        announce_draft(sources.others, to_stderr, echo)
     print_reading(sources.lines, sources.warnings, to_stderr, echo)
     return sources
 
@@ -99,6 +106,13 @@ def read_runs(
         found = sources.runs(metric_keys, progress, environments)
     warn_of_imports(found, echo)
     return found
+
+
+def announce_draft(sources: Sequence[Runs], to_stderr: bool = False, echo: Echo = typer.echo) -> None:
+    from minrl.analysis.runs import drafts
+
+    if first := drafts.heading(sources):
+        echo("\n".join([*first, *drafts.descriptions(sources), f"Next: {drafts.advice(sources)}.", ""]), err=to_stderr)
 
 
 def warn_of_imports(sources: Sequence[Runs], echo: Echo = typer.echo) -> None:

@@ -46,6 +46,7 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "spread between seeds": real_model.spread,
     "settings": settings.reference,
     "presets": settings.presets_reference,
+    "study file": sweep_files.study_keys,
     "sweep file": sweep_files.keys,
     "sweeps": sweep_files.built_in,
 }

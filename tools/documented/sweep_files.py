@@ -1,7 +1,8 @@
-"""The keys of a sweep file, and the sweeps that come with minrl."""
+"""The keys of sweep files and study files, and the sweeps that come with minrl."""
 
 from __future__ import annotations
 
+from minrl.analysis.study_file import description
 from minrl.sweeps.spec import KEYS, REQUIRED, find_spec, load_spec, shipped_specs, what_for
 from tools.documented.texts import linked, table
 
@@ -11,6 +12,11 @@ def keys() -> str:
         (f"`{key}`", f"`{example}`", text + (" Required." if key in REQUIRED else ""))
         for key, (example, text) in KEYS.items()
     ]
+    return table(("Key", "Example", "Meaning"), rows)
+
+
+def study_keys() -> str:
+    rows = [(f"`{name}`", f"`{key.example}`", key.text) for name, key in description.KEYS.items()]
     return table(("Key", "Example", "Meaning"), rows)
 
 

@@ -1,0 +1,79 @@
+"""Reads numbers as people write them in tables: with a decimal comma, in percent, or as a word for missing values."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+
+from minrl.analysis.stores.points import Floats
+
+_MISSING = frozenset(("", "-", "--", "na", "n/a", "#n/a", "nan", "none", "null", "?", "\N{EN DASH}", "\N{EM DASH}"))
+_COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")
+_THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
+
+
+def numbers(column: pd.Series[Any]) -> Floats | None:
+    """The column as numbers, with NaN for missing cells; None if a cell is not a number.
+
+    ``0,675`` and ``67.5%`` become 0.675, and true becomes 1. ``1,234`` without other such numbers is ambiguous and
+    not accepted.
+    """
+    if pd.api.types.is_numeric_dtype(column):
+        return column.to_numpy(np.float64, na_value=np.nan)
+    first = next((cell for cell in column.to_numpy()[:100] if not is_missing(cell)), None)
+    if isinstance(first, str) and not is_number(first):
+        return None
+    if column.dtype != object or pd.api.types.infer_dtype(column) == "string":
+        try:  # plain numbers as text, ten times faster than cell by cell
+            return np.asarray(pa.array(column, pa.string()).cast(pa.float64()).to_numpy(zero_copy_only=False))
+        except pa.ArrowException:
+            pass
+    cells = [None if is_missing(value) else value for value in column]
+    texts = [value.strip() for value in cells if isinstance(value, str)]
+    commas = [text for text in texts if "," in text]
+    decimal = bool(commas) and all(map(_COMMA.fullmatch, commas)) and not all(map(_THOUSANDS.fullmatch, commas))
+    found = np.empty(len(cells))
+    for place, cell in enumerate(cells):
+        try:
+            found[place] = np.nan if cell is None else _number(cell, decimal)
+        except (TypeError, ValueError):
+            return None
+    return found
+
+
+def is_number(text: str) -> bool:
+    """Whether a single cell is a number, with a decimal point or comma."""
+    try:
+        _number(text, _COMMA.fullmatch(text.strip()) is not None)
+    except ValueError:
+        return False
+    return True
+
+
+def is_missing(value: object) -> bool:
+    """Whether a cell is empty or contains a word for a missing value."""
+    if isinstance(value, str):
+        return value.strip().lower() in _MISSING
+    return value is None or value is pd.NA or value is pd.NaT or (isinstance(value, float) and np.isnan(value))
+
+
+def _number(cell: Any, decimal: bool) -> float:
+    if not isinstance(cell, str):
+        return float(cell)
+    text = unicodedata.normalize("NFKC", cell).strip().replace("\N{MINUS SIGN}", "-")
+    if text.lower() in ("true", "false"):
+        return float(text.lower() == "true")
+    share = text.endswith("%")
+    text = text.removesuffix("%").strip()
+    if "_" in text:
+        raise ValueError("Python's own way to write a number")
+    if decimal:
+        text = text.replace(",", ".")
+    elif _THOUSANDS.fullmatch(text) and ("." in text or text.count(",") > 1):
+        text = text.replace(",", "")
+    return float(text) / 100 if share else float(text)

@@ -1,0 +1,162 @@
+"""Tables that authors show next to a comparison: the gain from step 0, variants by conditions, and best checkpoints."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+import numpy as np
+import pandas as pd
+
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.measures.benchmarks import MEAN, mean_name
+from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.measures.headlines import columns, direction, headlines
+from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.statuses import Status, run_statuses
+from minrl.analysis.runs import MARK, drafts
+from minrl.analysis.runs.frames import as_written
+from minrl.analysis.statistics.means import LEAST, as_float, estimate
+from minrl.core.errors import ConfigError
+from minrl.core.text_table import aligned
+from minrl.core.values import few
+
+_CHOSEN = (
+    "Warning: each best checkpoint was chosen on the same data that scores it. These values are too high, more so for "
+    "noisy runs, and get no test."
+)
+
+
+@dataclass(frozen=True, repr=False)
+class View:
+    """frame: a row for each point, in the metric's unit. lines: the same as text, with what readers must know."""
+
+    frame: pd.DataFrame
+    lines: Sequence[str]
+
+    def __repr__(self) -> str:
+        return "\n".join(self.lines)
+
+
+def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View:
+    """Only complete runs count, and the others are named. Raises `ConfigError` if the runs lack what the view needs."""
+    if name not in VIEWS:
+        raise ConfigError(f"unknown view {name!r}: choose one of {', '.join(VIEWS)}")
+    runs = comparisons.runs
+    found = VIEWS[name](comparisons, metric or (headlines(runs) or columns(runs))[0])
+    status = run_statuses(comparisons.histories)
+    rows = zip(*(runs.runs[column] for column in ("run_id", "point", "seed")), strict=True)
+    left = [f"{point}, seed {seed} ({status[run]})" for run, point, seed in rows if status[run] is not Status.complete]
+    lines = [*drafts.heading(comparisons.sources), *found.lines, *[f"Left out: {few(left, 6, '; ')}."] * bool(left)]
+    return View(found.frame, lines)
+
+
+def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
+    """Values of all runs as a table of the complete ones. Copies of the untrained model count once."""
+    runs, status = comparisons.runs, run_statuses(comparisons.histories)
+    table = runs.runs[["run_id", "variant", "point", *runs.axes]].set_index("run_id")
+    table = table.loc[list(comparisons.histories.run_ids)].assign(**values)
+    is_copy = table.index.str.endswith(MARK) & table["point"].duplicated().to_numpy()
+    return table[np.array([status[run] is Status.complete for run in table.index]) & ~is_copy]
+
+
+def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.ndarray]:
+    """The endpoint that has a curve, its steps, and its values [runs, steps]."""
+    name = comparisons.endpoint(metric)
+    name = "score" if name in (*ENDS, "final_score", "averaged_score") else name
+    logged = comparisons.histories.logged(comparisons.measured(name).key, whole=True)
+    if len(logged.steps) < 2:
+        raise ConfigError(f"this view needs a curve, and {metric} has values at fewer than two steps")
+    return name, logged.steps, logged.values
+
+
+def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "") -> str:
+    if not np.isfinite(value):
+        return "-"
+    is_share = comparisons.measured(endpoint).is_share
+    return f"{100 * value:{sign}.1f}" if is_share else number(value, comparisons.scale(endpoint), 3, sign)
+
+
+def _title(comparisons: Comparisons, endpoint: str) -> str:
+    found = comparisons.measured(endpoint)
+    return found.words + (", in points" if found.is_share else f", in {found.unit}" * bool(found.unit))
+
+
+def _gain(comparisons: Comparisons, metric: str) -> View:
+    name, steps, values = _curves(comparisons, metric)
+    if steps[0] != 0:
+        raise ConfigError(f"no run has {metric} at step 0: compare the variants with the untrained model by --against")
+    table = _complete(comparisons, start=values[:, 0], end=comparisons.histories.values(comparisons.measured(name)))
+    records, text = [], partial(_text, comparisons, name)
+    for point, own in table.groupby("point", sort=False):
+        gains = (own["end"] - own["start"]).dropna()
+        is_tested = len(gains) >= LEAST and not drafts.questions(comparisons.sources)
+        low, high = map(as_float, estimate(gains).interval()) if is_tested else (np.nan, np.nan)
+        levels = own.loc[gains.index, ["start", "end"]].mean().to_dict()
+        records.append({"point": point, "runs": len(gains), **levels, "gain": gains.mean(), "low": low, "high": high})
+    frame = pd.DataFrame(records, columns=["point", "runs", "start", "end", "gain", "low", "high"])
+    rows = [
+        [
+            str(point),
+            str(n),
+            text(start),
+            text(end),
+            text(gain, "+"),
+            f"{PLUS_MINUS} {text(high - gain)}" * (low < high),
+        ]
+        for point, n, start, end, gain, low, high in frame.itertuples(index=False)
+    ]
+    lacking = int((table["end"] - table["start"]).isna().sum())
+    notes = [f"{PLUS_MINUS}: 95% interval over runs, not corrected for the other rows."] * bool(
+        frame["low"].notna().any()
+    )
+    notes += [f"Left out, without a value at step 0 or at the end: {lacking} of {len(table)} runs."] * bool(lacking)
+    head = ["", "runs", "step 0", "end", "gain", ""]
+    return View(frame, [f"Gain from step 0: {_title(comparisons, name)}", *aligned([head, *rows], "lrrrrl"), *notes])
+
+
+def _best(comparisons: Comparisons, metric: str) -> View:
+    name, steps, values = _curves(comparisons, metric)
+    measured = comparisons.measured(name)
+    if not (sign := direction(measured)):
+        raise ConfigError(f"it is not known whether higher or lower {metric} is better: state it in a study file")
+    at = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
+    best, end = values[np.arange(len(at)), at], comparisons.histories.values(measured)
+    table = _complete(comparisons, best=best, step=np.where(np.isnan(best), np.nan, steps[at]), end=end)
+    ways = {"runs": ("best", "count"), "best": ("best", "mean"), "step": ("step", "median"), "end": ("end", "mean")}
+    frame, text = table.groupby("point", sort=False).agg(**ways).reset_index(), partial(_text, comparisons, name)
+    rows = [
+        [str(it), str(n), text(top), f"{step:g}", text(end)] for it, n, top, step, end in frame.itertuples(index=False)
+    ]
+    title = f"Best checkpoint of each run: {_title(comparisons, name).removeprefix('late ')}"
+    return View(frame, [title, *aligned([["", "runs", "best", "median step", "end"], *rows], "lrrrr"), _CHOSEN])
+
+
+def _conditions(comparisons: Comparisons, metric: str) -> View:
+    """A column for each benchmark or condition, or else for each value of the axes."""
+    name, axes = comparisons.endpoint(metric), comparisons.runs.axes
+    if name == MEAN:
+        parts = comparisons.benchmarks | {mean_name(comparisons.benchmarks): MEAN}
+        values = {
+            f"_{at}": comparisons.histories.values(comparisons.measured(it)) for at, it in enumerate(parts.values())
+        }
+        frame = (
+            _complete(comparisons, **values).groupby("point", sort=False)[[*values]].mean().set_axis([*parts], axis=1)
+        )
+    elif axes:
+        table = _complete(comparisons, value=comparisons.histories.values(comparisons.measured(name)))
+        places = [", ".join(f"{it}={as_written(row[it])}" for it in axes) for _, row in table.iterrows()]
+        frame = (
+            table.assign(place=places).groupby(["variant", "place"])["value"].mean().unstack()[[*dict.fromkeys(places)]]
+        )
+    else:
+        raise ConfigError(f"{metric} has only one condition: name a benchmark, condition or axis in a study file")
+    rows = [[str(point), *(_text(comparisons, name, value) for value in own)] for point, own in frame.iterrows()]
+    lines = aligned([["", *map(str, frame.columns)], *rows], "l" + "r" * len(frame.columns))
+    title = f"Means over runs, without a test: {_title(comparisons, name)}"
+    return View(frame.rename_axis(index="point", columns=None).reset_index(allow_duplicates=True), [title, *lines])
+
+
+VIEWS: Mapping[str, Callable[[Comparisons, str], View]] = {"gain": _gain, "conditions": _conditions, "best": _best}
