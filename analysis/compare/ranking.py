@@ -16,6 +16,7 @@ from minrl.analysis.compare.methods import collapsed_variants
 from minrl.analysis.measures.headlines import leading
 from minrl.analysis.statistics.holm import holm
 from minrl.analysis.statistics.means import ALPHA, LEAST
+from minrl.core.limits import VARIANTS, LimitError
 from minrl.core.values import few
 
 SINGLE = "One run for each variant cannot show whether a difference is more than chance"
@@ -67,6 +68,11 @@ def rankings(
 ) -> dict[str, list[Ranked]]:
     """The `ranking` at each endpoint, corrected for all variants and endpoints together."""
     others = [of] if of else [name for name in comparisons.variants if name not in variants_of(against)]
+    if len(others) > VARIANTS:
+        raise LimitError(
+            f"{len(others) + 1:,} variants are above the limit of {VARIANTS:,} in one table. Compare two with "
+            "--of and --against, or name the column of variants with --variant if these are problems or runs"
+        )
     found = iter(corrected([comparisons.attempt(it, against, name, at) for name in endpoints for it in others]))
     return {
         name: sorted((next(found) for _ in others), key=lambda each: -_place(each.difference)) for name in endpoints

@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from itertools import cycle, product
 
 BLACK, ORANGE, SKY, GREEN = "#000000", "#E69F00", "#56B4E9", "#009E73"
 BLUE, VERMILLION, PURPLE, GREY = "#0072B2", "#D55E00", "#CC79A7", "#7F7F7F"
@@ -148,10 +149,15 @@ def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
         if look.colour not in {each.colour for each in taken}:
             is_clear = look.dash not in _dashes_like(look.colour, taken)
             found[variant] = look if is_clear else replace(look, dash=_free_dash(look.colour, taken))
+    combinations = cycle(product(DASHES, _COLOURS))
     for variant in variants:
         if variant not in found:
-            colour, name = _free_colour(found.values()), known[variant].name if variant in known else variant
-            found[variant] = Look(name, colour, _free_dash(colour, found.values()))
+            if len(found) < 2 * len(DASHES) * len(_COLOURS):
+                colour = _free_colour(found.values())
+                dash = _free_dash(colour, found.values())
+            else:  # looks repeat anyway, and the search would take quadratic time
+                dash, colour = next(combinations)
+            found[variant] = Look(known[variant].name if variant in known else variant, colour, dash)
     return found
 
 

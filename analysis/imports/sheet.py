@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -54,7 +55,8 @@ class Format:
 
 def shown(file: Path) -> str:
     """The path for a message: from the working folder if the file is below it."""
-    return str(file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file)
+    folder = os.getcwd()
+    return "." if str(file) == folder else str(file).removeprefix(os.path.join(folder, ""))
 
 
 def named_part(file: Path, title: str) -> Path:

@@ -13,7 +13,7 @@ from pathlib import Path
 from shlex import quote
 
 from minrl.analysis.imports import LoggedRun, baseline_file, trackers
-from minrl.analysis.imports.files import READERS, is_table, read_packed_log
+from minrl.analysis.imports.files import READERS, TABLES, is_table, read_packed_log
 from minrl.analysis.imports.formats import FORMATS, console, sidecars
 from minrl.analysis.imports.formats.reading import NO_METRICS
 from minrl.analysis.imports.mlflow_runs import read_server
@@ -37,6 +37,7 @@ ENDINGS: Mapping[str, tuple[str, ...]] = {
     "markdown": (".md", ".markdown"),
     "console": (".log", ".txt", ".out"),
 }
+_BY_ENDING = dict.fromkeys(TABLES, "table") | {end: kind for kind, endings in ENDINGS.items() for end in endings}
 KINDS = tuple(
     dict.fromkeys(
         (
@@ -56,6 +57,13 @@ _SETTINGS = re.compile(
 _OURS = ({"index.html", "late_means.csv"}, {"claims.html"}, {"differences.html"}, {"pyvenv.cfg"})
 _OF_TOOLS = (".git", ".ipynb_checkpoints", "__pycache__", "__MACOSX", "node_modules")
 _PACKED = "compressed console"
+_NO_TABLE = "no table in Markdown with numbers"
+# Whole files that cannot have results. Their readers would need a hundred times as long to find that out.
+_ONLY_TEXT = {
+    "markdown": re.compile(rb"[^|]*"),
+    "console": re.compile(rb"[A-Za-z][^:=,;|\t\n]*\n?|[A-Za-z][^\d,;|\t]*"),
+    "json": re.compile(rb'\s*\{(?:\s*"\w+"\s*:\s*"[A-Za-z]+ [^"\\]*"\s*+,?)++\}\s*'),
+}
 _START = 1 << 16  # bytes that show the format of a file
 
 
@@ -178,11 +186,8 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
         skipped |= dict.fromkeys(links, "links to folders")
         dotted = [Path(place, name) for name in sorted(names) if name.startswith(".") and is_table(Path(name))]
         skipped |= dict.fromkeys(dotted, "hidden files")
-        stored = [name for name in names if name.endswith(".json") and baseline_file.is_baseline(Path(place, name))]
-        skipped |= {Path(place, name): baseline_file.SKIPPED for name in stored}
-        names[:] = [name for name in names if name not in stored]
-        files = (Path(place, name) for name in sorted(names) if not name.startswith((".", "~$")))
-        yield from (file for file in files if file.is_file())
+        parent, listed = Path(place), (name for name in sorted(names) if not name.startswith((".", "~$")))
+        yield from (parent / name for name in listed if os.path.isfile(f"{place}/{name}"))
 
 
 class _Reader:
@@ -198,6 +203,8 @@ class _Reader:
             by_reader[self._reader_of(file)].append(file)
         self.found.skipped |= dict.fromkeys(by_reader.pop("", ()), OTHER_FILES)
         self.found.skipped |= dict.fromkeys(by_reader.pop(sidecars.FORMAT, ()), sidecars.REASON)
+        for reason in (baseline_file.SKIPPED, NO_NUMBERS, _NO_TABLE):
+            self.found.skipped |= dict.fromkeys(by_reader.pop(reason, ()), reason)
         settings, before = by_reader.pop("settings", []), len(self.found.parts)
         kinds = {reader: reader if isinstance(reader, str) else reader.kind for reader in by_reader} | {
             _PACKED: "console"
@@ -222,21 +229,26 @@ class _Reader:
         self._add_settings(settings, before)
 
     def _reader_of(self, file: Path) -> str | Format:
+        """A kind, a known format, or the reason to skip the file."""
+        name, suffix = file.name, file.suffix
         asked = self.options.kind if self.is_named else None
         kind = trackers.kind_of(file)
         if asked in trackers.KINDS or (kind and asked is None):
             return asked or str(kind)
-        if re.search(r"\.(log|out)\b.*\.gz$", file.name):
+        if suffix == ".gz" and re.search(r"\.(log|out)\b", name):
             return _PACKED
-        ending = Path(file.stem).suffix if file.suffix == ".gz" else file.suffix
-        ending = ".log" if re.search(r"\.log\.\d+$", file.name) else ending
-        kind = next((name for name, endings in ENDINGS.items() if ending.lower() in endings), None)
-        kind = kind or ("table" if is_table(Path(f"a{ending}")) or self.is_named else "")
-        if not self.is_named and _SETTINGS.search(file.name):
+        ending = Path(file.stem).suffix if suffix == ".gz" else suffix
+        ending = ".log" if suffix[1:].isdecimal() and file.stem.endswith(".log") else ending.lower()
+        kind = _BY_ENDING.get(ending, "table" if self.is_named else "")
+        if not self.is_named and suffix.lower() in (".json", ".yaml", ".yml") and _SETTINGS.search(name):
             kind = "settings"
-        if kind or file.suffix in (".eval", *console.SUFFIXES):
-            with open(file, "rb") as opened:
+        if kind or suffix in (".eval", *console.SUFFIXES):
+            with open(file, "rb", buffering=0) as opened:
                 start = opened.read(_START)
+            if not self.is_named and len(start) < _START and kind in _ONLY_TEXT and _ONLY_TEXT[kind].fullmatch(start):
+                return _NO_TABLE if kind == "markdown" else NO_NUMBERS
+            if not self.is_named and baseline_file.is_baseline(file):
+                return baseline_file.SKIPPED
             wanted = self.options.kind
             fitting = (each for each in FORMATS if wanted in (None, each.kind) or each.kind == "sidecars")
             known = next((each for each in fitting if each.recognises(file, start)), None)
@@ -296,7 +308,7 @@ class _Reader:
         elif is_used and found.skipped.get(file) == NO_METRICS:
             del found.skipped[file]
         elif not is_used:
-            found.skipped.setdefault(file, "no table in Markdown with numbers" if kind == "markdown" else NO_NUMBERS)
+            found.skipped.setdefault(file, _NO_TABLE if kind == "markdown" else NO_NUMBERS)
 
     def _add_sheet(self, kind: str, sheet: Sheet) -> ConfigError | None:
         try:

@@ -17,6 +17,7 @@ NESTING = 100  # levels of lists and mappings
 SETTING_NESTING = 20  # levels of one setting; OmegaConf needs many calls for each
 UNPACKED_BYTES = 2 * 2**30  # an archive, a compressed file or a workbook
 VALUES = 200_000_000  # of one study
+VARIANTS = 1000  # that one table compares with a baseline
 EXPANSION = 1000  # values for each byte of a file; numbers that were measured need more space than that
 ANY_EXPANSION = 20_000_000  # values that a file of any size may hold
 
