@@ -63,8 +63,10 @@ def _of_seeds(frame: Frame) -> Cells:
 def _of_chart(frame: Frame) -> Cells:
     """A chart exported from W&B, with columns ``<run> - <metric>`` and the minimum and maximum of each point."""
     step = frame.first(STEPS)
-    plain = [name for name in frame.names if name != step and not _EXTREMES.search(name)]
-    if step is None or not any(" - " in name or _HAS_SEED.search(name) for name in plain):
+    is_export = " - " not in frame.names[0] and any(" - " in name and _EXTREMES.search(name) for name in frame.names)
+    axis = step or (frame.names[0] if is_export else None)
+    plain = [name for name in frame.names if name != axis and not _EXTREMES.search(name)]
+    if axis is None or not any(" - " in name or _HAS_SEED.search(name) for name in plain):
         return {}
     if not all(" - " in name or _HAS_SEED.search(name) for name in plain if frame.numbers(name) is not None):
         return {}
@@ -78,6 +80,10 @@ def _of_chart(frame: Frame) -> Cells:
             )
         if frame.numbers(name) is not None:
             found[name] = (run, metric) if mark else (name, VALUE)
+    if step is None and not any(metric in STEPS for _, metric in found.values()):
+        raise ConfigError(
+            f"{frame.source} is a chart over {axis!r}, without steps. Set its x axis to Step in W&B and export it again"
+        )
     return found
 
 
@@ -128,8 +134,9 @@ def _melted(frame: Frame, column: str, cells: Cells) -> Frame:
     kept = [name for name in frame.names if name not in cells and not _EXTREMES.search(name)]
     shared = [name for name in kept if frame.numbers(name) is None or not _is_of_all(name)]
     by_value: dict[str, dict[str, str]] = {}
+    has_steps = frame.first(STEPS) is not None  # otherwise each run may have its own column of steps
     for name, (value, metric) in cells.items():
-        if name_key(metric) not in map(name_key, STEPS):
+        if not has_steps or name_key(metric) not in map(name_key, STEPS):
             by_value.setdefault(value, {})[name] = metric
     tables = [_of_one(frame, shared, names).assign(**{column: value}) for value, names in by_value.items()]
     table = pd.concat(tables)

@@ -9,6 +9,7 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,11 +18,13 @@ import numpy as np
 from minrl.analysis.imports import Log, LoggedRun, Series, ordered
 from minrl.analysis.stores.open import readable
 from minrl.analysis.stores.points import Points
+from minrl.core import keys
 from minrl.core.addresses import public
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import read_yaml
 
 DATABASES = (".db", ".sqlite", ".sqlite3")
+PARENT = "mlflow.parent"  # the tag that `_marked` adds
 _RUN_NAME = "mlflow.runName"
 _RUNS = "SELECT run_uuid, name, start_time FROM runs WHERE experiment_id = ? AND lifecycle_stage = 'active'"
 _POINTS = "SELECT key, step, CASE WHEN is_nan THEN NULL ELSE value END FROM metrics WHERE run_uuid = ? ORDER BY rowid"
@@ -41,18 +44,14 @@ def read_database(file: Path, experiment: str | None) -> list[LoggedRun]:
             chosen = known[_experiment([name for name in known if known[name] in filled], experiment, str(file))]
             runs = ask(_RUNS, (chosen,)).fetchall()
             params, tags = (_by_run(ask(f"SELECT run_uuid, key, value FROM {table}")) for table in ("params", "tags"))
-            return [
-                _run(
-                    str(name or run_id),
-                    run_id,
-                    params[run_id],
-                    tags[run_id],
-                    started,
-                    ask(_POINTS, (run_id,)),
-                    str(file),
-                )
-                for run_id, name, started in runs
-            ]
+            return _marked(
+                {
+                    run_id: _run(
+                        str(name or run_id), params[run_id], tags[run_id], started, ask(_POINTS, (run_id,)), str(file)
+                    )
+                    for run_id, name, started in runs
+                }
+            )
     except sqlite3.DatabaseError as error:
         raise NoStoreError(f"{file} cannot be read as a database of MLflow: {error}") from error
 
@@ -62,15 +61,15 @@ def read_folder(folder: Path, experiment: str | None) -> list[LoggedRun]:
     found = {str(_meta(meta).get("name")): meta.parent for meta in sorted(folder.glob("*/meta.yaml"))}
     filled = [name for name, place in found.items() if any(place.glob("*/metrics"))]
     place = found[_experiment(filled, experiment, str(folder))]
-    runs = []
+    runs = {}
     for run in sorted(path.parent for path in place.glob("*/meta.yaml")):
         meta = _meta(run / "meta.yaml")
         if meta.get("lifecycle_stage") == "deleted":
             continue
         params, tags = (_texts(run / kind) for kind in ("params", "tags"))
         rows = _lines(run / "metrics")
-        runs.append(_run(str(meta.get("run_name")), run.name, params, tags, meta.get("start_time"), rows, str(folder)))
-    return runs
+        runs[run.name] = _run(str(meta.get("run_name")), params, tags, meta.get("start_time"), rows, str(folder))
+    return _marked(runs)
 
 
 def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
@@ -81,17 +80,30 @@ def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
         store = ServerStore(uri)
         store.experiment = _experiment(store.experiments(), experiment, public(uri))
         found = store.all_runs()
-        return [
-            _named(
-                run.tags.get(_RUN_NAME) or run.run_id,
-                run.params,
-                run.tags,
-                run.started_ms,
-                _series(points),
-                public(uri),
-            )
-            for run, points in zip(found, store.histories(found, ("*",)), strict=True)
-        ]
+        return _marked(
+            {
+                run.run_id: _named(
+                    run.tags.get(_RUN_NAME) or run.run_id,
+                    run.params,
+                    run.tags,
+                    run.started_ms,
+                    _series(points),
+                    public(uri),
+                )
+                for run, points in zip(found, store.histories(found, ("*",)), strict=True)
+            }
+        )
+
+
+def _marked(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
+    """The runs without MLflow's own tags. Those that only group other runs get the tag `PARENT`. runs: by their id."""
+    parents = {run.tags.get(keys.TAG_PARENT) for run in runs.values()}
+    marked = []
+    for run_id, run in runs.items():
+        tags = {key: value for key, value in run.tags.items() if not key.startswith("mlflow.")}
+        is_parent = tags.get(keys.TAG_KIND) == "sweep" or (run_id in parents and not run.metrics)
+        marked.append(replace(run, tags=tags | ({PARENT: "true"} if is_parent else {})))
+    return marked
 
 
 def _experiment(known: Iterable[str], asked: str | None, where: str) -> str:
@@ -107,7 +119,6 @@ def _experiment(known: Iterable[str], asked: str | None, where: str) -> str:
 
 def _run(
     name: str,
-    run_id: str,
     params: Mapping[str, str],
     tags: Mapping[str, str],
     started: Any,
@@ -116,10 +127,9 @@ def _run(
 ) -> LoggedRun:
     log = Log()
     for key, step, value in rows:
-        if value is not None:
-            log.add(key, step, value)
+        log.add(key, step, np.nan if value is None else value)
     metrics, repeated = log.metrics()
-    return _named(tags.get(_RUN_NAME) or name or run_id, params, tags, started, metrics, source, repeated)
+    return _named(tags.get(_RUN_NAME) or name, params, tags, started, metrics, source, repeated)
 
 
 def _named(
@@ -131,8 +141,7 @@ def _named(
     source: str,
     repeated: int = 0,
 ) -> LoggedRun:
-    own = {key: value for key, value in tags.items() if not key.startswith("mlflow.")}
-    return LoggedRun(name, source, dict(params), metrics, int(started or 0), repeated, own)
+    return LoggedRun(name, source, dict(params), metrics, int(started or 0), repeated, tags)
 
 
 def _series(points: Points) -> dict[str, Series]:

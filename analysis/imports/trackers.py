@@ -7,14 +7,16 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, TypeVar
 
 from minrl.analysis.imports import LoggedRun, tensorboard, trainer_state, wandb_files
-from minrl.analysis.imports.mlflow_runs import DATABASES, NoStoreError, read_database, read_folder
+from minrl.analysis.imports.mlflow_runs import DATABASES, PARENT, NoStoreError, read_database, read_folder
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import Part, Piece
 from minrl.core.errors import ConfigError
+from minrl.core.values import few
 
 __all__ = ["KINDS", "Item", "NoStoreError", "kind_of", "part_of", "read"]
 
@@ -24,14 +26,21 @@ KINDS = ("mlflow", "wandb", "trainer_state", "tensorboard")  # in order of prefe
 
 def kind_of(file: Path) -> str | None:
     """The tracker that has written this file; None for other files."""
-    is_of_mlruns = any(part == "mlruns" or (len(part) == 32 and part.isalnum()) for part in file.parts[:-1])
-    if file.suffix.lower() in DATABASES or (is_of_mlruns and _store_of(file) is not None):
+    name = file.name
+    if name.lower().endswith(DATABASES) or (
+        _is_in_mlruns(str(file).removesuffix(name)) and _store_of(file) is not None
+    ):
         return "mlflow"
-    if fnmatchcase(file.name, wandb_files.PATTERN):
+    if fnmatchcase(name, wandb_files.PATTERN):
         return "wandb"
-    if file.name == trainer_state.NAME:
+    if name == trainer_state.NAME:
         return "trainer_state"
-    return "tensorboard" if fnmatchcase(file.name, tensorboard.PATTERN) else None
+    return "tensorboard" if fnmatchcase(name, tensorboard.PATTERN) else None
+
+
+@lru_cache(1)  # files come folder by folder
+def _is_in_mlruns(folder: str) -> bool:
+    return any(part == "mlruns" or (len(part) == 32 and part.isalnum()) for part in Path(folder).parts)
 
 
 def _store_of(file: Path) -> Path | None:
@@ -42,7 +51,9 @@ def _store_of(file: Path) -> Path | None:
 
 def part_of(kind: str, runs: Sequence[LoggedRun], file: Path | None = None, counter: str | None = None) -> Part:
     """Runs that have names of their own."""
-    return Part(kind, [Piece(run) for run in runs], file, counter=counter)
+    parents = [run.name for run in runs if PARENT in run.tags]
+    notes = [f"left out runs that only group other runs ({few(parents, 3)})"] if parents else []
+    return Part(kind, [Piece(run) for run in runs if PARENT not in run.tags], file, notes=notes, counter=counter)
 
 
 def read(
