@@ -66,12 +66,21 @@ def _headline(study: Imported) -> str:
     """Names the headline as the files do."""
     plan = study.plan["imported"]
     base = f"; untrained model: {plan['base']}" if "base" in plan else ""
+    copied = {
+        f"{metric} in {key.removeprefix('accuracy.')}": None
+        for cell in study.cells
+        for key, metric in cell.run.settings.items()
+        if key.startswith("accuracy.")
+    }
+    origin = f"; accuracy is {few([*copied], 8)}" if copied else ""
     if "benchmarks" in plan:
         theirs = {ours: name for name, ours in study.names.items()}
         first = next(iter(plan["benchmarks"].values()))
         example = "" if (name := theirs.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
-        return f"headline: the mean over {few([*plan['benchmarks']], 8)}{example}{base}"
-    return f"headline: {few(headline_keys(study), 3) or 'none is known to be an accuracy or a reward'}{base}"
+        return f"headline: the mean over {few([*plan['benchmarks']], 8)}{example}{origin}{base}"
+    found = headline_keys(study)
+    origin *= any(key.endswith("accuracy") for key in found)
+    return f"headline: {few(found, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
 
 
 def headline_keys(study: Imported) -> list[str]:

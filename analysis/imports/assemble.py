@@ -17,7 +17,7 @@ from minrl.analysis.imports.checks import named, warnings_of
 from minrl.analysis.imports.clashes import agree
 from minrl.analysis.imports.endings import reported_state, with_divergence, with_states
 from minrl.analysis.imports.joining import Joined, Runs
-from minrl.analysis.imports.metric_names import name_notes, our_names
+from minrl.analysis.imports.metric_names import filtered_results, name_notes, our_names
 from minrl.analysis.imports.pieces import NO_STEP, Note
 from minrl.analysis.imports.scores import ByStep, behind, with_shared_ids
 from minrl.analysis.imports.study import Cell, Imported, as_study
@@ -85,6 +85,7 @@ def assemble(
         "base" if is_exact else "baseline": base,
         "benchmarks": benchmarks,
         "minor": _minor(cells, names, joined.side_notes),
+        "filtered": filtered_results(logged),
         "averaged": [cell.run_id for cell in cells if cell.run.is_averaged],
         "guessed_axes": sorted(
             {axis for cell in cells for axis in cell.axes if not SETTING.search(axis)}

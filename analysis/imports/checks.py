@@ -6,16 +6,21 @@ import hashlib
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
+
+import numpy as np
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.endings import UNFINISHED, reported_state
+from minrl.analysis.imports.formats.evaluations import accuracies_in
 from minrl.analysis.imports.study import Cell
 from minrl.analysis.imports.tables import EMPTY
 from minrl.analysis.imports.words import is_accuracy, is_result, words_of
+from minrl.analysis.measures.metric_words import is_time
 from minrl.analysis.runs.replicates import seed_range
 from minrl.core.values import few
 
-_OF_TIME = re.compile(r"time|second|_per_|throughput|memory|duration|mfu|perf/", re.IGNORECASE)
+_OF_TIME = re.compile(r"_per_|throughput|memory|duration|mfu|perf/", re.IGNORECASE)
 # Settings that differ between all runs: the run's name, folder and state in W&B and Hugging Face.
 _OF_RUN = re.compile(
     r"(^|[./])(name|run_name|state|status|notes|user|tags|created|sweep|group|hostname|output_dir|logging_dir|\w*experiment_name"
@@ -44,6 +49,7 @@ def warnings_of(cells: Sequence[Cell]) -> tuple[list[str], list[str], list[str]]
         *_unused(cells),
         *_problems(cells),
         *_percent(cells),
+        *_other_rankings(cells),
         *mixed,
     ]
     return lasting, [*_short(own), *_repeated(cells), *_data_order(cells)], kept
@@ -67,7 +73,7 @@ def _fingerprint(run: LoggedRun) -> str | None:
     count = 0
     for key in sorted(run.metrics):
         steps, values = run.metrics[key]
-        if not _OF_TIME.search(key) and len(set(values[:50].tolist())) > 1:
+        if not (is_time(key) or _OF_TIME.search(key)) and len(set(values[:50].tolist())) > 1:
             told.update(key.encode() + steps.tobytes() + values.tobytes())
             count += len(values)
     return told.hexdigest() if count >= _ENOUGH else None
@@ -111,10 +117,29 @@ def _percent(cells: Sequence[Cell]) -> Iterable[str]:
             return
 
 
+def _other_rankings(cells: Sequence[Cell]) -> Iterable[str]:
+    """Reports an evaluation's further accuracies that put the variants in another order than its main one."""
+    lasts: dict[tuple[str, str], dict[str, list[tuple[float, float]]]] = defaultdict(lambda: defaultdict(list))
+    for cell in cells:
+        metrics = cell.run.metrics
+        for setting, name in cell.run.settings.items():
+            prefix = f"{setting.removeprefix('accuracy.')}/" * (name not in metrics)
+            if setting.startswith("accuracy.") and (main := prefix + name) in metrics:
+                for other in accuracies_in([key.removeprefix(prefix) for key in metrics if key.startswith(prefix)]):
+                    lasts[main, prefix + other][cell.point].append(
+                        (metrics[main][1][-1], metrics[prefix + other][1][-1])
+                    )
+    for (main, other), by_variant in lasts.items():
+        means = sorted(tuple(np.mean(pairs, axis=0).round(6)) for pairs in by_variant.values())
+        if any(first[1] > second[1] for first, second in pairwise(means)):
+            yield f"{other} ranks the variants differently from {main}, which is used as accuracy: choose with --metric"
+
+
 def _stopped(cells: Sequence[Cell]) -> Iterable[str]:
     """Reports unfinished runs without curves, which do not show how far a run came."""
+    reported = [(cell, reported_state(cell)) for cell in cells if not cell.run.has_curves]
     for state in UNFINISHED:
-        found = [cell for cell in cells if not cell.run.has_curves and reported_state(cell) == state]
+        found = [cell for cell, own in reported if own == state]
         if found:
             verb = "is" if len(found) == 1 else "are"
             yield f"{named(found)} {verb} marked as {state}: comparisons leave out such early values"

@@ -4,6 +4,8 @@ Checked in the sources of TRL (0.14 to 1.20), verl (0.2 to 0.9), ms-swift (3.4, 
 0.8, and OpenRLHF and prime-rl of 2026. Similar names with another meaning are not translated:
 
 - verl's `actor/ppo_kl` is no distance to the reference model.
+- verl's `critic/rewards/mean` includes the KL penalty, if there is one.
+- TRL's `frac_reward_zero_std` counts groups that are all correct as well as those that are all wrong.
 - OpenRLHF's `kl` and ms-swift's `entropy/mean` are means over responses.
 - `objective/kl` and `objective/entropy` of TRL's PPO are sums over the tokens of a response.
 """
@@ -12,12 +14,13 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun
+from minrl.analysis.measures.headlines import Meaning, meaning
 from minrl.core import keys
 from minrl.core.values import few
 
@@ -37,7 +40,6 @@ _TRL = {  # also ms-swift and LLaMA-Factory
 }
 _TRL_PPO = {"objective/scores": keys.REWARD_MEAN, "lr": keys.ACTOR_LR}  # also the first version of RLOO
 _VERL = {  # verl's other metrics already have minrl's names
-    "critic/rewards/mean": keys.REWARD_MEAN,
     "actor/entropy": keys.ROLLOUT_ENTROPY,  # over all responses, before the first update
     "actor/entropy_loss": keys.TRAINED_ENTROPY,  # until 0.3; measured during the updates
 }
@@ -57,6 +59,7 @@ _PRIME_RL = {
 _TINKER = {
     "env/all/reward/total": keys.REWARD_MEAN,
     "env/all/correct": keys.REWARD_ACCURACY,
+    "env/all/by_group/frac_all_bad": keys.GROUP_ALL_WRONG,  # if rewards are 0 or 1
     "env/all/ac_tokens_per_turn": keys.RESPONSE_LENGTH_MEAN,  # if each episode has one turn
     "optim/entropy": keys.TRAINED_ENTROPY,  # estimated from the sampled tokens
     "kl_policy_base": keys.ROLLOUT_KL_K1,
@@ -72,14 +75,22 @@ _TOOLS: Sequence[tuple[re.Pattern[str], Mapping[str, str]]] = (
     (re.compile(r"(?:train/)?(?:completions/mean_length|completion_length)"), _TRL),
 )
 _TEST_SCORE = re.compile(r"val/test_score/(?P<set>.+)")  # verl until 0.3: the mean reward
-_AGENT_REWARD = re.compile(r"train/agg/all/[^/]+/reward/mean")  # prime-rl
+_CORE_REWARD = re.compile(r"val-core/(?P<set>.+)/reward/mean(?:@|_at_)(?P<k>\d+)")  # verl, if there is no `acc`
+_VERL_ACC = re.compile(r"val-(?:core|aux)/(?P<set>.+)/acc/mean(?:@|_at_)(?P<k>\d+)")
+_PASS1 = re.compile(r"(?:eval/)?eval_(?P<set>.+)_pass1")  # OpenRLHF: the mean reward
+_AGENT_REWARD = re.compile(r"(train/agg/all/[^/]+)/reward/mean")  # prime-rl
+_VERL_SCORE, _VERL_REWARD = "critic/score/mean", "critic/rewards/mean"  # before and after the KL penalty
+# Settings and metrics that show that a trainer drops groups before it logs: tinker-cookbook, OpenRLHF and verl.
+_FILTER_SETTING = re.compile(r"(remove_constant_reward_groups|dynamic_filtering(_enable)?|filter_groups[./]enable)$")
+_FILTER_METRIC = re.compile(r"dynamic_filtering_pass_rate$|/filter_groups/")
+_OF_ALL_SAMPLES = ("reward/", "group/", "rollout/", "response_length/")
 _HELD_OUT = (  # the held-out set, and the number of responses per problem
-    re.compile(r"val-(?:core|aux)/(?P<set>.+)/acc/mean(?:@|_at_)(?P<k>\d+)"),  # verl
-    re.compile(r"val-core/(?P<set>.+)/reward/mean(?:@|_at_)(?P<k>\d+)"),  # the same in early versions of verl
+    _VERL_ACC,
+    _CORE_REWARD,
     _TEST_SCORE,
     re.compile(r"eval[/_](?:(?P<set>.+)_)?rewards/(?:accuracy_reward|MathAccuracy)(?:/mean)?"),  # TRL, ms-swift
     re.compile(r"test/env/all/correct"),  # tinker-cookbook
-    re.compile(r"eval/eval_(?P<set>.+)_pass1"),  # OpenRLHF
+    _PASS1,
     re.compile(r"eval/(?P<set>[^/]+)/(?:effective/[^/]+/)?avg(?:@|_at_)(?P<k>\d+)"),  # prime-rl
     re.compile(r"(?:(?:eval|val|test|held_?out)[/_])?acc(?:uracy)?", re.IGNORECASE),  # a table or a script
 )
@@ -147,12 +158,34 @@ def name_notes(runs: Sequence[LoggedRun]) -> list[str]:
         notes.append("early verl measures actor/entropy_loss during the updates, not before them")
         if any("actor/kl_loss" in run.metrics for run in early):
             notes.append("early verl logs actor/kl_loss of the last micro-batch only, so it is noisy")
-    if any(_TEST_SCORE.fullmatch(key) and keys.AVERAGE_AT in name for key, name in names.items()):
-        notes.append("val/test_score is read as accuracy. It is the mean reward: check that rewards are 0 or 1")
+    if rewards := [key for key, name in names.items() if keys.AVERAGE_AT in name and _is_mean_reward(runs, key)]:
+        notes.append(f"{few(rewards, 2)} is read as accuracy. It is the mean reward: check that rewards are 0 or 1")
+    if scores := [key for key, name in names.items() if _VERL_ACC.fullmatch(key) and keys.AVERAGE_AT not in name]:
+        notes.append(f"{few(scores, 2)} is no accuracy: verl has copied the reward, which gives partial credit")
+    if filtered := filtered_results(runs):
+        notes.append(
+            f"{few([run.name or run.source for run in runs if _is_filtered(run)], 3)} logged training metrics such as "
+            f"{filtered[0]} after a filter dropped groups: compare held-out results instead"
+        )
     k3 = [key for key, name in names.items() if name == keys.ROLLOUT_KL_K3]
     if doubted := [run.name for run in runs for key in k3 if key in run.metrics and _may_be_k1(run, key)]:
         notes.append(f"kl is read as the estimator k3, but {few(doubted, 3)} may log k1, as TRL's RLOO trainer does")
     return notes
+
+
+def filtered_results(runs: Sequence[LoggedRun]) -> list[str]:
+    """The accuracies and rewards of training that some run has logged without the groups that its filter dropped."""
+    return sorted(key for key in _after_filter(runs) if Meaning.held_out_reward < meaning(key) < Meaning.unknown)
+
+
+def _after_filter(runs: Sequence[LoggedRun]) -> set[str]:
+    """All metrics of the runs that drop groups."""
+    return {key for run in runs if _is_filtered(run) for key in run.metrics}
+
+
+def _is_filtered(run: LoggedRun) -> bool:
+    is_set = any(text.lower() == "true" and _FILTER_SETTING.search(key) for key, text in run.settings.items())
+    return is_set or any(map(_FILTER_METRIC.search, run.metrics))
 
 
 def _layouts(runs: Sequence[LoggedRun]) -> dict[tuple[str, ...], list[LoggedRun]]:
@@ -172,36 +205,51 @@ def _meanings(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
         key for each in layouts for key in each if any(form.fullmatch(key) for form in (*_HELD_OUT, _TRAINING))
     }
     shares = {key for key in candidates if _is_share(runs, key)}
-    if any(map(_TEST_SCORE.fullmatch, shares)) and any(map(_has_partial_rewards, runs)):
-        shares = {key for key in shares if not _TEST_SCORE.fullmatch(key)}
-    held_out = _held_out(layouts, shares)
-    is_by_token = not _other_aggregations(runs)
+    rewards = {key for key in candidates if _is_mean_reward(runs, key)}
+    if rewards and any(map(_has_partial_rewards, runs)):
+        shares -= rewards
+    held_out = _held_out(layouts, shares, rewards)
+    filtered = _after_filter(runs)
+    is_by_token = not _other_aggregations(runs) and "actor/entropy" not in filtered
+    verl_reward = _VERL_SCORE if any(map(_has_kl_penalty, runs)) else _VERL_REWARD
     found: dict[str, set[str]] = defaultdict(set)
     for layout, members in layouts.items():
-        table = tools[layout] or {**_TRL, **usual}
-        rewards = [key for key in layout if _AGENT_REWARD.fullmatch(key)]
+        table = {**(tools[layout] or {**_TRL, **usual}), **_of_agent(members), verl_reward: keys.REWARD_MEAN}
         for key in layout:
             plain = next((name for name in (key, key.removeprefix("train/"), key.lower()) if name in table), "")
             name = table.get(plain) or held_out[layout].get(key, key)
             if _TRAINING.fullmatch(key) and key in shares:
                 name = keys.REWARD_ACCURACY
-            elif rewards == [key]:
-                name = keys.REWARD_MEAN
             elif plain == "actor/entropy" and keys.ROLLOUT_ENTROPY in layout:
                 name = key
             elif plain == "actor/entropy" and not is_by_token:
                 name = keys.TRAINED_ENTROPY
             elif plain == "actor/entropy_loss" and "actor/entropy" in layout:
                 continue  # later versions log it in addition
-            elif plain == "env/all/ac_tokens_per_turn" and not all(map(_has_single_turns, members)):
+            elif plain in _CONDITIONS and not all(map(_CONDITIONS[plain], members)):
                 name = key
-            found[key] |= {_kl_of(run, key) for run in members} if plain == "kl" else {name}
+            names = {_kl_of(run, key) for run in members} if plain == "kl" else {name}
+            found[key] |= {key if key in filtered and each.startswith(_OF_ALL_SAMPLES) else each for each in names}
     return found
 
 
-def _held_out(layouts: Collection[tuple[str, ...]], shares: Collection[str]) -> dict[tuple[str, ...], dict[str, str]]:
+def _of_agent(runs: Sequence[LoggedRun]) -> dict[str, str]:
+    """The names for runs of prime-rl with equal metrics, if they have one agent."""
+    agents = [match[1] for match in map(_AGENT_REWARD.fullmatch, runs[0].metrics) if match]
+    if len(agents) != 1:
+        return {}
+    reward = f"{agents[0]}/reward"
+    is_binary = all(f"{reward}/max" in run.metrics and not _has_partial_rewards(run, reward) for run in runs)
+    return {f"{reward}/mean": keys.REWARD_MEAN} | (
+        {f"{agents[0]}/solved_none": keys.GROUP_ALL_WRONG} if is_binary else {}
+    )
+
+
+def _held_out(
+    layouts: Collection[tuple[str, ...]], shares: set[str], rewards: set[str]
+) -> dict[tuple[str, ...], dict[str, str]]:
     """The names of held-out results. A single set counts as all problems; several sets keep their names."""
-    parts = {layout: _best_matches(layout, shares) for layout in layouts}
+    parts = {layout: _best_matches(layout, shares | rewards) for layout in layouts}
     sets = [{each.get("set") for each in found.values()} for found in parts.values()]
     is_single = all(len(each) <= 1 for each in sets) and len(set().union(*sets) - {None}) <= 1
     return {
@@ -216,10 +264,10 @@ def _held_out(layouts: Collection[tuple[str, ...]], shares: Collection[str]) -> 
     }
 
 
-def _best_matches(layout: Sequence[str], shares: Collection[str]) -> dict[str, dict[str, str | None]]:
+def _best_matches(layout: Sequence[str], results: Collection[str]) -> dict[str, dict[str, str | None]]:
     """The metrics that match the first form of `_HELD_OUT` that the run has, with the parts of their names."""
+    given = [key for key in layout if key in results]
     for form in _HELD_OUT:
-        given = layout if form is _TEST_SCORE else [key for key in layout if key in shares]
         if found := {key: match.groupdict() for key in given if (match := form.fullmatch(key))}:
             return found
     return {}
@@ -259,14 +307,44 @@ def _may_be_k1(run: LoggedRun, key: str) -> bool:
     return is_named or bool((run.metrics[key][1] < -1e-3).any())
 
 
-def _has_partial_rewards(run: LoggedRun) -> bool:
-    ends = [run.metrics[key][1] for key in ("critic/score/min", "critic/score/max") if key in run.metrics]
+def _is_mean_reward(runs: Sequence[LoggedRun], key: str) -> bool:
+    """Whether a held-out result is the mean reward. verl copies it to `acc` if the reward function returns a number."""
+    if not _VERL_ACC.fullmatch(key):
+        return any(form.fullmatch(key) for form in (_TEST_SCORE, _CORE_REWARD, _PASS1))
+    reward = key.replace("val-core/", "val-aux/", 1).replace("/acc/mean", "/reward/mean")
+    return all(_are_equal(run, key, reward) for run in runs if key in run.metrics)
+
+
+def _are_equal(run: LoggedRun, key: str, other: str) -> bool:
+    """Whether the run has logged both metrics, with the same values."""
+    if not {key, other} <= run.metrics.keys():
+        return False
+    (steps, values), (other_steps, other_values) = run.metrics[key], run.metrics[other]
+    return np.array_equal(steps, other_steps) and np.allclose(values, other_values, atol=1e-6)
+
+
+def _has_kl_penalty(run: LoggedRun) -> bool:
+    """Whether verl subtracts KL from the score. The penalty is 0 at the first step, but it is already logged."""
+    differs = {_VERL_SCORE, _VERL_REWARD} <= run.metrics.keys() and not _are_equal(run, _VERL_SCORE, _VERL_REWARD)
+    is_set = any(key.endswith("use_kl_in_reward") and text.lower() == "true" for key, text in run.settings.items())
+    return differs or is_set or "actor/reward_kl_penalty" in run.metrics or "critic/kl" in run.metrics
+
+
+def _has_partial_rewards(run: LoggedRun, reward: str = "critic/score") -> bool:
+    ends = [run.metrics[key][1] for key in (f"{reward}/min", f"{reward}/max") if key in run.metrics]
     return not all(np.isin(values, (0, 1)).all() for values in ends)
 
 
 def _has_single_turns(run: LoggedRun) -> bool:
     turns = run.metrics.get("env/all/turns_per_episode")
     return turns is not None and bool((turns[1] == 1).all())
+
+
+# Metrics that have minrl's meaning only in runs that meet a condition.
+_CONDITIONS: Mapping[str, Callable[[LoggedRun], bool]] = {
+    "env/all/ac_tokens_per_turn": _has_single_turns,
+    "env/all/by_group/frac_all_bad": lambda run: _are_equal(run, "env/all/reward/total", "env/all/correct"),
+}
 
 
 def _is_share(runs: Sequence[LoggedRun], key: str) -> bool:

@@ -56,6 +56,11 @@ def minor_metrics(runs: Runs) -> frozenset[str]:
     return frozenset(map(str, _imported(runs).get("minor", ())))
 
 
+def filtered_metrics(runs: Runs) -> frozenset[str]:
+    """The accuracies and rewards of an imported study that leave out the groups that a trainer's filter dropped."""
+    return frozenset(map(str, _imported(runs).get("filtered", ())))
+
+
 def with_mean(runs: Runs) -> Runs:
     """Adds the metric `MEAN` at each step at which a run has all benchmarks. Each benchmark has the same weight."""
     if MEAN in runs.logged or not (parts := {*benchmarks(runs).values()}):

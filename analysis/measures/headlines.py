@@ -8,10 +8,11 @@ from dataclasses import replace
 from enum import IntEnum
 from typing import Any
 
-from minrl.analysis.measures.benchmarks import MEAN, benchmarks, minor_metrics
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks, filtered_metrics, minor_metrics
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC, Endpoint
 from minrl.analysis.measures.ends import END, ENDS, STEADY, main_end
-from minrl.analysis.measures.metric_words import WORDS, endpoint_named, is_logged, named_like, words_of
+from minrl.analysis.measures.evaluation_words import counts_problems, counts_training, sets_evaluation
+from minrl.analysis.measures.metric_words import WORDS, endpoint_named, is_logged, is_time, named_like, words_of
 from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
 from minrl.core import keys
 
@@ -33,7 +34,7 @@ _TRAINING = {"train", "training", "rollout", "critic", "rewards", "group", "batc
 _OTHER = {
     *("std", "stdev", "stddev", "sd", "se", "sem", "stderr", "var", "variance", "ci", "min", "max", "worst", "count"),
     *("len", "length", "token", "tokens", "loss", "error", "false", "format", "penalty", "kl", "entropy", "steps"),
-    *("parse", "timing", "nonzero", "agreement"),
+    *("parse", "timing", "nonzero", "agreement", "filtering"),
 }
 _HARMFUL = {
     *("loss", "error", "errors", "err", "wer", "cer", "perplexity", "ppl", "nll", "bpb", "mse", "mae", "rmse", "ece"),
@@ -62,7 +63,10 @@ _PLAIN = {  # words that name no part of the problems
     *("mean", "combined", "final", "after", "post", "out", "metric", "metrics", "result", "results", "summary"),
 }
 _K = re.compile(r"(pass|avg|average|mean|maj|best)_?(?:@|at)?_?(\d+)")
-_OF_TIME = re.compile("time|second|epoch", re.IGNORECASE)
+_ID_OR_SETTING = re.compile(
+    r"(.*[/._])?(id|idx|seed|step|lr|learning_rate|beta|epsilon|temperature|top_[pk]|coeff?|weight_decay|batch_size)|index",
+    re.IGNORECASE,
+)
 
 
 class Meaning(IntEnum):
@@ -91,18 +95,24 @@ _KNOWN = {
 
 
 def meaning(name: str) -> Meaning:
-    """The meaning of a metric by the words in its name. An accuracy is held-out unless its name says otherwise."""
+    """The meaning of a metric by the words in its name.
+
+    An accuracy, or a score of a task such as F1, is held-out unless its name says otherwise. A reward is not.
+    """
     if name in _KNOWN:
         return _KNOWN[name]
     words = words_of(name)
-    if words & _OTHER or _OF_TIME.search(name) or keys.is_machine_metric(name):
+    if words & _OTHER or is_time(name) or keys.is_machine_metric(name):
         return Meaning.unknown
     if (words & _COUNT and _may_be_count(name)) or (words & _REWARD and re.search(r"(^|[./])(n|num)_", name)):
         return Meaning.unknown
     is_held_out = bool(words & _HELD_OUT)
-    if words & _ACCURACY or _AT_K.search(name.lower()):
-        return Meaning.other_accuracy if words & _TRAINING and not is_held_out else Meaning.held_out_accuracy
-    if words & _REWARD or _SCORE.search(name.lower()):
+    is_training = not is_held_out and (bool(words & _TRAINING) or name.startswith("env/all/"))  # tinker-cookbook
+    if words & _ACCURACY or (_AT_K.search(name.lower()) and not (is_held_out and words & _REWARD)):
+        return Meaning.other_accuracy if is_training else Meaning.held_out_accuracy
+    if _SCORE.search(name.lower()) and "reward" not in words:
+        return Meaning.other_reward if is_training else Meaning.held_out_reward
+    if words & _REWARD:
         return Meaning.held_out_reward if is_held_out else Meaning.other_reward
     return Meaning.unknown
 
@@ -152,7 +162,8 @@ def leading(runs: Runs) -> list[str]:
     if (end := main_end(runs.logged)) in possible:
         return [end]
     overall = [name for name in possible if words_of(name) & _OVERALL and not _part(name)]  # such as ``Average``
-    return _best(_meanings(runs, possible)) or next((each for each in (possible, overall) if len(each) == 1), [])
+    single = [each for each in (possible, overall) if len(each) == 1 and not filtered_metrics(runs)]
+    return _best(_meanings(runs, possible)) or next(iter(single), [])
 
 
 def candidates(word: str, runs: Runs) -> list[str]:
@@ -262,12 +273,25 @@ def _own(runs: Runs) -> list[str]:
 
 
 def _possible(runs: Runs) -> list[str]:
-    """Every metric once, as its endpoint if it has one, except those of time."""
+    """Every metric once, as its endpoint if it has one, except those that are no results."""
     own = _own(runs)
     logged = [key for key in runs.logged if key != MEAN and not is_shown_by(key, own)]
     others = [METRIC + key if key in ENDPOINTS else key for key in logged]
-    timeless = [key for key in others if not keys.is_machine_metric(key) and not _OF_TIME.search(key)]
-    return [*own, *timeless] or others
+    timeless = [key for key in others if not keys.is_machine_metric(key) and not is_time(key)]
+    meanings, filtered = _meanings(runs, [*own, *timeless]), filtered_metrics(runs)
+    has_accuracy = any(map(is_accuracy, meanings.values()))
+    no_results = {key for key in timeless if meanings[key] is Meaning.unknown and _is_no_result(key, has_accuracy)}
+    return [*own, *(key for key in timeless if key not in no_results and key not in filtered)] or timeless or others
+
+
+def _is_no_result(name: str, has_accuracy: bool) -> bool:
+    """Whether it is a count, a setting or an id. The number of correct answers is a result if there is no accuracy."""
+    words = words_of(name)
+    if _may_be_count(name) and not words & _OTHER - {"count"}:
+        return has_accuracy
+    is_count = words & {"n", "nb", "num", "number", "cnt", "count"} and not words & {*_SHARE, "mean", "avg", "per"}
+    checks = (counts_problems, counts_training, sets_evaluation, _ID_OR_SETTING.fullmatch)
+    return bool(is_count) or ("per" not in words and any(check(name) for check in checks))
 
 
 def is_shown_by(key: str, endpoints: Sequence[str]) -> bool:

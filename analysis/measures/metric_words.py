@@ -33,6 +33,7 @@ _PLAIN = {
     *("output", "gen", "generation", "token", "tokens", "train", "policy", "actor", "rollout", "objective"),
 }
 
+_OF_TIME = re.compile(r"(run|wall|step|train|eval|date)?time(s|rs?|stamps?|steps?)?|timings?|(milli)?seconds?|epochs?")
 _HEADLINES = ("score", "accuracy_late", "entropy_late")
 
 
@@ -57,6 +58,11 @@ def endpoint_named(name: str, logged: Collection[str], names: Mapping[str, str])
 def words_of(name: str) -> set[str]:
     """The words of a name in lower case: ``eval`` and ``acc`` for ``evalAcc@1``."""
     return set(re.findall(r"[a-z]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower()))
+
+
+def is_time(name: str) -> bool:
+    """Whether a whole word of the name is about time: ``train_runtime``, but not ``sentiment``."""
+    return any(map(_OF_TIME.fullmatch, words_of(name)))
 
 
 def named_like(word: str, logged: Collection[str]) -> list[str]:

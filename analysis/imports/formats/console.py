@@ -25,7 +25,7 @@ _MARKS = (  # each begins with fixed text, which makes the search fast
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _VERL = re.compile(r"(?<![\w/])step:(\d{1,18}) - ([^\r\n]+)")  # Ray adds the name of the process before it
 _VALUE = re.compile(r"(.+?):(?:np\.\w+\()?([-+]?(?:[\d.]+(?:e[-+]?\d+)?|nan|inf))\)?(?:\s.*)?")
-_OPENRLHF = re.compile(r"(?:Global step (\d{1,18}):|global_step (\d{1,18}), eval_metrics:) (\{.*)")
+_OPENRLHF = re.compile(r"(?:(?:Global|Eval at) step (\d{1,18}):|global_step (\d{1,18}), eval_metrics:) (\{.*)")
 _AGGREGATION = re.compile(r"'loss_agg_mode': '([\w-]+)'")  # verl prints its configuration, the actor's first
 _BLOCK, _OVERLAP = 2**22, 2**15
 
@@ -39,6 +39,9 @@ def _recognises(file: Path, start: bytes) -> bool:
     """Searches the whole file, because messages of the start-up can fill megabytes."""
     if file.suffix.lower() not in SUFFIXES or (not file.suffix and b"\0" in start):
         return False
+    if len(start) < _OVERLAP:  # the whole file
+        text = start.decode(_encoding(start), "replace")
+        return any(mark.search(text) for mark in _MARKS)
     with file.open(encoding=_encoding(start), errors="replace") as opened:
         text = ""
         for block in iter(partial(opened.read, _BLOCK), ""):
@@ -70,7 +73,9 @@ def _sheet(file: Path) -> Sheet:
     for line in map(partial(_COLOUR.sub, ""), _lines(file)):
         if "step:" in line and (found := _VERL.search(line)):
             logged.append((int(found[1]), _verl(found[2])))
-        elif ("Global step" in line or "eval_metrics" in line) and (found := _OPENRLHF.search(line)):
+        elif ("Global step" in line or "eval_metrics" in line or "Eval at" in line) and (
+            found := _OPENRLHF.search(line)
+        ):
             logged.append((int(found[1] or found[2]), numbers(pairs_in(found[3]))))
         elif "loss_agg_mode" in line and (found := _AGGREGATION.search(line)):
             settings.setdefault("loss_agg_mode", found[1])

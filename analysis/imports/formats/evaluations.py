@@ -20,6 +20,7 @@ _ACCURACY = re.compile(
     r"(?:(?:\w+_)?acc(?:uracy|_norm)?|exact_match|math_verify|extractive_match|(?:p?q?|perfect_)em"
     r"|(?:[a-z]+_)?pass(?:@1|_at_1|@k:k=1|@k_with_k)|avg@\w+)(?:[.:&].*)?"
 )
+_ANY_FORMAT = re.compile(r"flexible-extract|math_verify")  # the others need a fixed form, such as ``#### 42``
 _PROBLEMS = " by problem"  # ends the part of a sheet with responses
 _STEP = re.compile(r"(?:checkpoint|ckpt|global_step|step|iter)[-_]?\d+")
 _SEED = re.compile(r"(?:seed|s)?[-_]?\d+")
@@ -51,8 +52,8 @@ class Evaluation:
 
 
 def accuracies_in(names: Collection[str]) -> list[str]:
-    """The metrics whose names mean an accuracy or an exact match."""
-    return [name for name in names if _ACCURACY.fullmatch(name)]
+    """The metrics whose names mean an accuracy or an exact match. Those that accept any form of answer are first."""
+    return sorted(filter(_ACCURACY.fullmatch, names), key=lambda name: not _ANY_FORMAT.search(name))
 
 
 def place_of(file: Path, folder: Path) -> Path:
@@ -76,6 +77,7 @@ def sheets_of(evaluations: Sequence[Evaluation], files: Sequence[Path]) -> tuple
     for each in sorted(evaluations, key=lambda each: ("limit" not in each.settings, each.time, each.file)):
         repeats[paths[each.place, each.model], each.benchmark].append(each)
     votes = Counter((each.benchmark, name) for each in evaluations for name in each.accuracies[:1])
+    having = Counter((each.benchmark, name) for each in evaluations for name in each.accuracies)
     sheets: list[Sheet] = []
     older: dict[Path, list[str]] = defaultdict(list)
     used: set[Path] = set()
@@ -83,7 +85,8 @@ def sheets_of(evaluations: Sequence[Evaluation], files: Sequence[Path]) -> tuple
     for (path, benchmark), (*earlier, newest) in sorted(repeats.items()):
         for file in (file for each in earlier for file in {each.file, *each.response_files}):
             older[file].append(benchmark)
-        main = sorted(newest.accuracies, key=lambda name: -votes[benchmark, name])  # the same one for all models
+        # The same one for all models.
+        main = sorted(newest.accuracies, key=lambda name: (-having[benchmark, name], -votes[benchmark, name]))
         found = _sheets(newest, path, main)
         sheets += found
         used |= {newest.file, *newest.response_files}

@@ -34,16 +34,25 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     unused = {file: NO_METRICS for file, frame in frames.items() if "score" not in frame}
     frames = {file: frame for file, frame in frames.items() if file not in unused}
     splits = {file: _split(file.parent, frame) for file, frame in frames.items()}
-    graded = {splits[file] for file, frame in frames.items() if not frame["score"].isin((0, 1)).all()}
+    graded = {
+        (splits[file], column)
+        for file, frame in frames.items()
+        for column in ("acc", "score")
+        if column in frame and not frame[column].dropna().isin((0, 1)).all()
+    }
     sheets = []
     for file, frame in frames.items():
-        settings = {}
-        column = "acc" if "acc" in frame else None if splits[file] in graded else "score"
-        if column is not None and "accuracy" not in frame:
+        settings, notes = {}, []
+        column = "acc" if "acc" in frame else "score"
+        if (splits[file], column) in graded:
+            if column == "acc":  # verl copies the score if the reward function returns a number
+                frame["partial_score"] = frame.pop("acc")
+                notes.append("acc is not always 0 or 1, so it is no accuracy and is called partial_score")
+        elif "accuracy" not in frame:
             frame["accuracy"] = frame.pop("acc") if column == "acc" else frame[column]
             settings[f"accuracy.{splits[file]}"] = column
         named_by = file.parent.parent if _named_splits(file.parent) else file.parent
-        sheets.append(Sheet(frame.assign(split=splits[file]), file, named_by, settings))
+        sheets.append(Sheet(frame.assign(split=splits[file]), file, named_by, settings, notes=notes))
     return sheets, unused
 
 

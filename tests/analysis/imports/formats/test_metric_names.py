@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.metric_names import name_notes, our_names, with_token_entropy
+from minrl.analysis.imports.metric_names import filtered_results, name_notes, our_names, with_token_entropy
 
 VERL = {"critic/score/mean": 0.5}
 LENGTH, HELD_OUT = "response_length/mean", "val/all/average_at_1"
@@ -100,3 +100,50 @@ def test_tokens_of_a_turn_are_the_length_only_with_one_turn(turns) -> None:
         [run({"env/all/ac_tokens_per_turn": 9, "env/all/turns_per_episode": turns, "test/env/all/correct": 1})]
     )
     assert set(names.values()) == {HELD_OUT, *[LENGTH] * (turns == 1)}
+
+
+@pytest.mark.parametrize(
+    ("logged", "name"),
+    [
+        ({"critic/rewards/mean": 0.5}, "critic/rewards/mean"),
+        ({"critic/rewards/mean": 0.4}, "critic/score/mean"),
+        ({"critic/rewards/mean": 0.5, "actor/reward_kl_penalty": 0}, "critic/score/mean"),
+    ],
+)
+def test_the_reward_is_that_before_the_kl_penalty(logged, name) -> None:
+    assert our_names([run(VERL | {"critic/rewards/mean": 0.5}), run(VERL | logged)]) == {name: "reward/mean"}
+
+
+@pytest.mark.parametrize(
+    ("reward", "least", "name", "notes"),
+    [(0.3, 0.1, "val/all/score", 1), (0.3, 0, HELD_OUT, 1), (0.4, 0.1, HELD_OUT, 0)],
+)
+def test_an_acc_that_copies_the_reward_may_have_partial_credit(reward, least, name, notes) -> None:
+    runs = [run(VERL | {"val-core/a/acc/mean@1": 0.3, "val-aux/a/reward/mean@1": reward, "critic/score/min": least})]
+    assert (our_names(runs), len(name_notes(runs))) == ({"val-core/a/acc/mean@1": name}, notes)
+
+
+@pytest.mark.parametrize(
+    ("key", "logged", "settings"),
+    [
+        ("env/all/correct", {}, {"remove_constant_reward_groups": "true"}),
+        ("rollout/reward_mean", {"dynamic_filtering_pass_rate": 40}, {}),
+        ("critic/rewards/mean", {"training/filter_groups/evicted_samples": 3}, {}),
+        ("critic/rewards/mean", {}, {"algorithm.filter_groups.enable": "True"}),
+    ],
+)
+def test_results_after_a_filter_keep_their_names(key, logged, settings) -> None:
+    plain = run({key: 0.3, "accuracy": 0.3})
+    runs = [plain, run({key: 0.5, "accuracy": 0.3} | logged, **settings)]
+    assert key in our_names([plain])
+    assert (our_names(runs), filtered_results(runs)) == ({"accuracy": HELD_OUT}, [key])
+    assert ["after a filter" in note for note in name_notes(runs)] == [True]
+
+
+@pytest.mark.parametrize("is_binary", [True, False])
+def test_all_wrong_groups_need_rewards_of_0_or_1(is_binary) -> None:
+    penalty, agent = 0 if is_binary else 0.1, "train/agg/all/math"
+    tinker = {"env/all/by_group/frac_all_bad": 0.2, "env/all/correct": 0.5, "env/all/reward/total": 0.5 - penalty}
+    prime = {"solved_none": 0.2, "reward/mean": 0.5, "reward/min": penalty, "reward/max": 1}
+    for values in (tinker, {f"{agent}/{key}": value for key, value in prime.items()}):
+        assert ("group/all_wrong_frac" in our_names([run(values)]).values()) == is_binary
