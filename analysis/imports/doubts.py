@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from minrl.analysis.imports.families import OTHER_NAMES, Choice
+from minrl.analysis.imports.names import are_settings
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import Doubt, Family, Note
 from minrl.analysis.imports.placing import GENERAL
@@ -49,9 +50,10 @@ def _of_names(study: Imported, main: Family) -> Iterator[Doubt]:
         yield Doubt(f"is {derived} a variant, or calculated from the others?", (derived,))
     if not study.cells[0].is_alone:
         return
-    numbers = [parts for parts, _ in _by_stem(variants, _NUMBER).values()]
-    if len(numbers) > 1 and len(numbers[0]) > 2 and all(each == numbers[0] for each in numbers):
-        yield Doubt(f"every variant has {few(numbers[0], 4)} in its names. Are they seeds, steps or a setting?")
+    numbers = [sorted(map(int, parts)) for parts, _ in _by_stem(variants, _NUMBER).values()]
+    are_shared = len(numbers) > 1 and len(numbers[0]) > 2 and all(each == numbers[0] for each in numbers)
+    if are_shared and not are_settings(numbers[0]):
+        yield Doubt(f"every variant has {few([*map(str, numbers[0])], 4)} in its names. Are they seeds?")
     elif len(variants) > _MANY and main.parts[0].columns.get("variant") != "variant":
         yield Doubt(f"are there {len(variants)} variants with one run each, or do their names include seeds or steps?")
 

@@ -288,7 +288,7 @@ def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
         )
         if not other:
             return []
-        question = "" if _are_settings(numbers) else f"every variant has {shown}. Are they seeds?"
+        question = "" if are_settings(numbers) else f"every variant has {shown}. Are they seeds?"
         return [Note(f"{shown} count as parts of the variants", other[0], other[1], question=question)]
     for name, (stem, number) in zip(trained, filter(None, found), strict=True):
         name.is_numbered = as_seeds and not recorded and _is_said(name)
@@ -319,10 +319,10 @@ def _is_said(name: Name) -> bool:
 
 
 def _are_seeds(numbers: Sequence[int]) -> bool:
-    return not _are_settings(numbers) and all(number < 100 or number in USUAL_SEEDS for number in numbers)
+    return not are_settings(numbers) and all(number < 100 or number in USUAL_SEEDS for number in numbers)
 
 
-def _are_settings(numbers: Sequence[int]) -> bool:
+def are_settings(numbers: Sequence[int]) -> bool:
     """Whether they look like sizes (4, 8, 16) or like steps (10, 20, 30)."""
     are_sizes = max(numbers) >= 4 and all(number & (number - 1) == 0 for number in numbers)
     return are_sizes or all(number % 5 == 0 for number in numbers)

@@ -312,6 +312,6 @@ def _metric(name: str, given: Any) -> Metric:
     if better not in (None, "higher", "lower"):
         raise ConfigError(f"better of the metric {name} must be higher or lower, not {better!r}")
     found = Metric(
-        name, formula, _filter(parts.get("where", {}), "where"), unit, {"higher": 1, "lower": -1}.get(better, 0)
+        name, formula, _filter(parts.get("where", {}), "where"), unit, {"higher": 1, "lower": -1}.get(str(better), 0)
     )
     return replace(found, unit=unit or SHARE) if name == "accuracy" else found

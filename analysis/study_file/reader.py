@@ -210,7 +210,7 @@ class _Reader:
         single = values[is_kept & ~((rules == "mean") & earlier)]
         if len(twice := single[single.duplicated(_KEY, keep=False)]):
             raise self._conflict(name, twice[(twice[_KEY] == twice[_KEY].iloc[0]).all(axis=1)])
-        return values[is_kept]
+        return values[np.asarray(is_kept, np.bool_)]
 
     def _conflict(self, name: str, same: pd.DataFrame) -> ConfigError:
         (first, one), (second, other) = ((self._sources[it], at) for it, at in same[["source", "row"]].to_numpy()[:2])

@@ -274,5 +274,6 @@ def _shaped(table: Table, source: Source) -> Table:
             )
         rest = rows.drop(columns=[*moved])
         check_values(len(moved) * rest.size, table.file.stat().st_size)
-        rows = pd.concat([rest.assign(**{VALUE: rows[name], **fields}) for name, fields in moved.items()])
+        parts = [rest.assign(**fields).assign(**{VALUE: rows[name]}) for name, fields in moved.items()]
+        rows = pd.concat(parts)
     return Table(table.file, rows, {**table.settings, **source.constants})

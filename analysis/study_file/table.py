@@ -70,7 +70,7 @@ class Rows:
         return [*dict.fromkeys([*self.logged, *self._settings, *self._cells])]
 
     def file(self, row: int) -> Path:
-        return self._tables[self._table_of[row]].file
+        return self._tables[int(self._table_of[row])].file
 
     def where(self, row: int) -> str:
         return f"{shown(self.file(row))} (row {self._frame.index[row]})"
@@ -99,9 +99,7 @@ class Rows:
                 f"{few(self.names, _LISTED)}"
             )
         if name not in self._cells:
-            codes, values = (
-                pd.factorize(self._frame[name]) if name in self._frame.columns else (np.full(len(self), -1), [])
-            )
+            codes, values = pd.factorize(self._frame.get(name, pd.Series(index=range(len(self)))))
             texts = [*map(_text, values)]
             if name in self._settings:
                 is_set = np.array([name in table.settings for table in self._tables])[self._table_of]
@@ -181,7 +179,7 @@ class Rows:
             [cells.texts[at].removesuffix("%" * is_percent) if at >= 0 else None for at in own], dtype=object
         )
         if (values := numbers(texts)) is None:
-            bad = own[next((at for at in range(len(own)) if numbers(texts[at : at + 1]) is None), 0)]
+            bad = own[next((at for at in range(len(own)) if numbers(texts.iloc[at : at + 1]) is None), 0)]
             raise ConfigError(
                 f"{self.where(int((rows & (cells.codes == bad)).argmax()))} has {name} {cells.texts[bad][:60]!r}, "
                 "which is not a number: correct it, or use `parse`, `rename` or `exclude`"
@@ -209,7 +207,7 @@ class Rows:
 def _text(value: Any) -> str | None:
     if isinstance(value, bool | np.bool_):
         return str(value).lower()
-    if isinstance(value, float | np.floating) and float(value).is_integer() and abs(value) < 2**53:
+    if isinstance(value, float | np.floating) and float(value).is_integer() and abs(float(value)) < 2**53:
         return str(int(value))
     return None if value is None else str(value).strip() or None
 

@@ -196,7 +196,7 @@ def compare_command(
         if files and not require:
             settled(found, "a text for a paper")
         if view is not None:
-            typer.echo("\n\n".join(str(study.view(view, name, values)) for name in [*(metric or [None])]))
+            typer.echo("\n\n".join(str(study.view(view, name, values)) for name in metric or [""]))
             return
         side, baseline = _sides(found, of, against, bool(require or files or save_baseline or out or png))
         if save_baseline is not None:

@@ -52,7 +52,17 @@ COMMANDS = {
     "data": ("data:data_app", "Models and data", "Prepare data sets."),
 }
 # The other commands need the full installation.
-ON_RESULTS = ("status", "figures", "import", "compare", "claims", "literature", "report", "export", "dashboard")
+ON_RESULTS: tuple[str, ...] = (
+    "status",
+    "figures",
+    "import",
+    "compare",
+    "claims",
+    "literature",
+    "report",
+    "export",
+    "dashboard",
+)
 ON_RESULTS += ("describe",)
 _SHORT = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
 HELP = ["-h", "--help"]

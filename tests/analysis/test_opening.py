@@ -69,7 +69,7 @@ def noted(monkeypatch: pytest.MonkeyPatch) -> None:
         plan = {"imported": {**study.plan["imported"], "warnings": ["LASTING"]}}
         return reading.Reading(replace(study, plan=plan), ["HOW"], ["PASSING"])
 
-    monkeypatch.setattr(reading, "read_study", with_notes)
+    monkeypatch.setattr("minrl.analysis.study_file.opening.read_study", with_notes)
 
 
 @pytest.mark.parametrize("command", COMMANDS)
@@ -82,7 +82,7 @@ def test_all_sources_and_options_reach_one_reading(
         calls.append((list(given), options, asking))
         raise ConfigError("recorded")
 
-    monkeypatch.setattr(reading, "read_study", record)
+    monkeypatch.setattr("minrl.analysis.study_file.opening.read_study", record)
     given = ["results", str(log(results.parent / "more.csv", {"a": 1})), "wandb:team/project"]
     assert minrl(command, *given, *COMMANDS[command], *OPTIONS.split()).returncode == 2
     options = ReadOptions("v", "s", "p", ("a", "b"), "t", 0, True, "e", "k")

@@ -315,7 +315,8 @@ def test_every_advice_works_when_it_is_followed(minrl: Minrl, tmp_path: Path, na
     first = minrl("compare", "my results")
     advice = [shlex.split(each) for each in re.findall(r"`([^`]+)`", first.stdout + first.stderr)]
     commands = [each[1:] if each[0].endswith("minrl") else ["compare", "my results", *each] for each in advice]
-    followed = [minrl(*each, "--details") for each in commands]
+    followed = [minrl(*each, "--details") for each in commands if each[0] != "describe"]
+    assert all(minrl(*each).returncode == 0 for each in commands if each[0] == "describe")
     assert [done.returncode for done in followed] == [0] * len(expected), first.stdout + first.stderr
     assert [
         text for text, done in zip(expected, followed, strict=True) if text not in done.stdout.splitlines()[0]
