@@ -22,7 +22,7 @@ from minrl.analysis.runs.manifest import is_folder_name
 from minrl.analysis.runs.source import imported_study, label, open_sources, split_archive
 from minrl.analysis.stores.folders import FolderStore
 from minrl.analysis.stores.open import open_store, readable
-from minrl.analysis.study_file.description import NAME, study_file_of
+from minrl.analysis.study_file.description import NAME, load_description, study_file_of
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.commands import command as full_command
 from minrl.core.errors import ConfigError, nearest
@@ -153,6 +153,12 @@ def read_files(
         if places.count(place) > 1:
             raise ConfigError(f"{public(each)} is named twice: name it once")
     return read(given, options, name, "compare" if command == PYTHON else command, progress)
+
+
+def stated_baseline(given: Sequence[str]) -> str | None:
+    """The baseline of the study files among these sources. Raises `ConfigError` if one is not valid."""
+    found = (study_file_of(local_path(each, "SOURCE")) for each in given if each and not _is_address(each))
+    return load_description(files, ReadOptions()).baseline if (files := [*filter(None, found)]) else None
 
 
 def as_argument(given: str | os.PathLike[str]) -> str:

@@ -16,6 +16,7 @@ from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, rati
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.points import in_points, unit_of
 from minrl.analysis.compare.ranking import Ranked, are_single
+from minrl.analysis.measures.endpoints import METRIC
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.means import LEAST
@@ -60,11 +61,11 @@ def _draft(comparisons: Comparisons, column: Column) -> Brief:
     """The questions, the description and the differences, without any test."""
     found, sources = [each.difference for each in column.ranked], comparisons.sources
     first = next((each for each in found if each.n), found[0])
-    level = f" ({in_points(first, column.level, '')})" * isfinite(column.level)
+    level = _level(column, first)
     rows = [[it.of, in_points(it, it.effect) if it.n else "-", plural(it.counts[0], "run")] for it in found[:_DRAFTED]]
     rows += [[f"({len(found) - _DRAFTED} more)", "", ""]] * (len(found) > _DRAFTED)
     how = f"{unit_of(first)} above" if unit_of(first) else "minus"
-    title = f"{column.words[:1].upper()}{column.words[1:]}, {how} {first.against}{level}, not tested"
+    title = f"{_as_title(column.words, first)}, {how} {first.against}{level}, not tested"
     table = [*drafts.descriptions(sources), "", title, *aligned(rows, "lrl")]
     return Brief("\n".join(drafts.heading(sources)), table, [], f"{drafts.advice(sources)}.")
 
@@ -150,11 +151,11 @@ def _table(column: Column) -> list[str]:
     found = [each.difference for each in column.ranked]
     first = next((each for each in found if each.n), found[0])
     is_ratio = all(each.ratio for each in found if each.n and not each.failure) and first.ratio is not None
-    level = f" ({in_points(first, column.level, '')})" if isfinite(column.level) and first.ratio is None else ""
+    level = _level(column, first) if first.ratio is None else ""
     how = "times that of" if is_ratio else f"{unit_of(first)} above" if unit_of(first) else "minus"
     interval = (", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%") * any(each.is_tested for each in found)
     words = column.words.removeprefix("ratio of ") + first.budget.at_equal
-    title = f"{words[:1].upper()}{words[1:]}, {how} {_name(first, 1)}{level}{interval}"
+    title = f"{_as_title(words, first)}, {how} {_name(first, 1)}{level}{interval}"
     title += "; lower is better" * (first.direction < 0)
     shown = column.ranked
     if len(shown) > _ROWS + 1:
@@ -163,6 +164,17 @@ def _table(column: Column) -> list[str]:
     if len(shown) < len(column.ranked):
         rows.insert(_ROWS // 2, [f"({len(column.ranked) - _ROWS} more)", "", "", ""])
     return [title, *aligned(rows, "lrll")]
+
+
+def _level(column: Column, first: PairedDifference) -> str:
+    """The baseline's mean, unless the rows are compared with it at different steps."""
+    ends = {each.difference.until for each in column.ranked if each.difference.n}
+    return f" ({in_points(first, column.level, '')})" if isfinite(column.level) and len(ends) < 2 else ""
+
+
+def _as_title(words: str, found: PairedDifference) -> str:
+    """The name of a metric keeps its letters."""
+    return words if words.startswith(found.metric.removeprefix(METRIC)) else words[:1].upper() + words[1:]
 
 
 def _size(found: PairedDifference, is_ratio: bool) -> tuple[str, str]:

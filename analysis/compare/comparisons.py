@@ -280,7 +280,10 @@ class Comparisons:
             found = paired_difference(
                 comparison.of, comparison.against, measured, self.budget, values, self.looks, scale
             )
-            found = replace(found, metric=comparison.endpoint, is_checked=self.collapses.is_checked)
+            rest = found.without_collapsed and replace(found.without_collapsed, metric=comparison.endpoint)
+            found = replace(
+                found, metric=comparison.endpoint, is_checked=self.collapses.is_checked, without_collapsed=rest
+            )
             self._known[asked] = self._over_problems(found, measured)
         return self._known[asked]
 

@@ -109,6 +109,7 @@ class Compared:
             of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
             # A value that every run has for itself, such as the path of its checkpoint, only names the run.
             is_own = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
+            is_own |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in it for it in (*of, *against))
             if of and against and not is_own and {*map(_plain, of)} != {*map(_plain, against)}:
                 return f"{name} ({self.both(of, against)})"
         return None

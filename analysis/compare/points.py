@@ -16,9 +16,9 @@ def per_point(found: PairedDifference) -> float | None:
         return 0.01
     if found.unit or not is_accuracy(meaning(endpoint_of(found.metric).key)):
         return None
-    if "%" in found.metric or words_of(found.metric) & {"pct", "percent"}:
-        return 1.0
     largest = max((abs(value) for value in found.by_run.values() if isfinite(value)), default=0.0)
+    if largest <= 1 and ("%" in found.metric or words_of(found.metric) & {"pct", "percent"}):
+        return None  # small percentages, or shares such as ``accuracy_at_1pct``
     return 0.01 if largest <= 1 else 1.0 if largest <= 100 else None
 
 

@@ -6,14 +6,16 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from minrl.analysis.imports.account import headline_keys
 from minrl.analysis.imports.families import OTHER_NAMES, Choice
+from minrl.analysis.imports.layouts import VALUE
 from minrl.analysis.imports.names import are_settings
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import Doubt, Family, Note
 from minrl.analysis.imports.placing import GENERAL
 from minrl.analysis.imports.sheet import shown
 from minrl.analysis.imports.study import Imported
-from minrl.analysis.imports.words import END, START, is_result
+from minrl.analysis.imports.words import END, START, is_result, words_of
 from minrl.core.values import few
 
 _MANY = 20  # variants with one run each; few studies train as many methods
@@ -36,7 +38,7 @@ def doubts_of(study: Imported, choice: Choice, notes: Sequence[Note], options: R
     is_named = any(piece.variant is not None and piece.seed for it in choice.used[0].parts for piece in it.pieces)
     if not is_named and options.variant is None and options.pattern is None:
         found += _of_names(study, choice.used[0])
-    return [*dict.fromkeys([*found, *_of_files(choice)])]
+    return [*dict.fromkeys([*found, *_of_files(choice), *_of_headline(study, options)])]
 
 
 def _of_names(study: Imported, main: Family) -> Iterator[Doubt]:
@@ -46,6 +48,8 @@ def _of_names(study: Imported, main: Family) -> Iterator[Doubt]:
         if len(parts) > 1:
             yield Doubt(f"are {few(parts, 3)} in the names variants, or evaluations of one model, {stem}?", own)
             return
+    if VALUE in main.metrics and (others := sorted(it for it in main.metrics - {VALUE} if _is_like(it, variants))):
+        yield Doubt(f"the column {variants[0]} is a variant. Is {others[0]} one, too, or a metric?")
     if derived := next((name for name in variants if _DERIVED.fullmatch(name)), None):
         yield Doubt(f"is {derived} a variant, or calculated from the others?", (derived,))
     if not study.cells[0].is_alone:
@@ -58,6 +62,10 @@ def _of_names(study: Imported, main: Family) -> Iterator[Doubt]:
         yield Doubt(f"are there {len(variants)} variants with one run each, or do their names include seeds or steps?")
 
 
+def _is_like(column: str, variants: Sequence[str]) -> bool:
+    return any({*words_of(column)} & {*words_of(name)} for name in variants)
+
+
 def _by_stem(variants: Sequence[str], part: re.Pattern[str]) -> dict[str, tuple[list[str], tuple[str, ...]]]:
     """For each name without its last such part, these parts and the whole names."""
     found: dict[str, dict[str, str]] = defaultdict(dict)
@@ -66,6 +74,16 @@ def _by_stem(variants: Sequence[str], part: re.Pattern[str]) -> dict[str, tuple[
             last = matches[-1]
             found[(name[: last.start()].rstrip("-_/ ") + name[last.end() :]) or name][last[0]] = name
     return {stem: (sorted(own), tuple(own.values())) for stem, own in found.items()}
+
+
+def _of_headline(study: Imported, options: ReadOptions) -> Iterator[Doubt]:
+    """A main result that most variants lack is about a part of the study."""
+    main = [] if options.metrics else headline_keys(study)
+    variants = {cell.variant for cell in study.cells if cell.run.metrics}
+    having = {cell.variant for cell in study.cells if cell.run.metrics.keys() & main}
+    if main and 2 * len(having) < len(variants):
+        question = f"only {len(having)} of {len(variants)} variants have {main[0]}. Is another --metric the result?"
+        yield Doubt(question, tuple(sorted(variants - having)))
 
 
 def _of_files(choice: Choice) -> Iterator[Doubt]:

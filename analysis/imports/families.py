@@ -234,7 +234,10 @@ def _match(family: Family, used: Sequence[Family], is_only: bool) -> str | None:
         placed = [each for each in placed if each.variant not in others]
         if not placed:
             return OTHER_NAMES
-        family.notes += [Note(f"left out, because only further files have them: {few(others, 6)}")] if others else []
+        if others:
+            question = f"only further files have {few(others, 3)}. Are these runs part of the study?"
+            text = f"left out, because only further files have them: {few(others, 6)}"
+            family.notes.append(Note(text, question=question * (len(others) >= len(known))))
     seeds, own = defaultdict(set), defaultdict(set)
     for each in (each for other in used for each in other.placed):
         seeds[each.variant].add(each.seed)

@@ -16,13 +16,19 @@ from minrl.analysis.imports.clashes import axis_name
 from minrl.analysis.imports.endings import is_about_end
 from minrl.analysis.imports.joining import Joined
 from minrl.analysis.imports.metric_names import name_notes, our_names
+from minrl.analysis.imports.numbers import is_number
 from minrl.analysis.imports.pieces import Note
 from minrl.analysis.imports.reading import Reading
 from minrl.analysis.imports.sheet import shown
 from minrl.analysis.imports.study import Imported, as_study
-from minrl.analysis.measures import evaluation_words
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.endpoints import SHARE as OF_SHARES
+from minrl.analysis.measures.evaluation_words import (
+    counts_problems,
+    counts_training,
+    describes_evaluation,
+    sets_evaluation,
+)
 from minrl.analysis.study_file.description import PERCENT, SHARE, Description, Metric
 from minrl.analysis.study_file.reader import Loaded, MetricKey, ReadRun, RunKey, load
 from minrl.analysis.study_file.rows import UNMATCHED, Ledger, Progress
@@ -65,8 +71,20 @@ def read_described(description: Description, name: str, progress: Progress | Non
 
 def _is_evidence(name: str) -> bool:
     """Whether the conditions of a comparison read this setting. It can prevent a test, and changes no value."""
-    tests = ("describes_evaluation", "counts_training", "counts_problems", "sets_evaluation")
-    return name == "max_steps" or is_about_end(name) or any(getattr(evaluation_words, it)(name) for it in tests)
+    tests = (describes_evaluation, counts_training, counts_problems, sets_evaluation, is_about_end)
+    return name == "max_steps" or any(test(name) for test in tests)
+
+
+def _settings(read: ReadRun) -> dict[str, str]:
+    """Without results such as ``eval_loss``: a number is a setting only under a name that can mean nothing else."""
+
+    def is_setting(name: str, value: str) -> bool:
+        if not is_number(value):
+            return not name.startswith("accuracy.")  # a tool's choice, which the study file replaces
+        is_exact = any(test(name) for test in (counts_training, counts_problems, sets_evaluation, is_about_end))
+        return is_exact or name.partition(".")[0] in ("max_steps", "shots", "limit")
+
+    return {escape_all(name): escape_all(value) for name, value in read.settings.items() if is_setting(name, value)}
 
 
 def _check(description: Description, loaded: Loaded) -> None:
@@ -126,7 +144,7 @@ def _runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined]:
     texts = axis_values(value for key in loaded.runs for _, value in key.axes)
 
     def joined(key: RunKey, read: ReadRun) -> Joined:
-        settings = {escape_all(name): escape_all(value) for name, value in read.settings.items()}
+        settings = _settings(read)
         run = LoggedRun(
             label_of(key.variant), shown(read.file), settings, {logged[k]: v for k, v in read.curves.items()}
         )

@@ -76,8 +76,9 @@ class Rows:
         return f"{shown(self.file(row))} (row {self._frame.index[row]})"
 
     def lacks(self, row: int, role: str) -> ConfigError:
+        other = f", or write `{role}: null`" * (role in ("step", "benchmark"))
         return ConfigError(
-            f"{self.where(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null"
+            f"{self.where(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{other}"
         )
 
     def only(self, rows: Mask) -> Rows:

@@ -24,7 +24,7 @@ from minrl.core.text_table import aligned
 from minrl.core.values import few
 
 _CHOSEN = (
-    "Warning: each best checkpoint was chosen on the same data that scores it. These values are too high, more so for "
+    "Warning: each best checkpoint was chosen on the same data that scores it. These values are too good, more so for "
     "noisy runs, and get no test."
 )
 
@@ -72,6 +72,15 @@ def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.
     return name, logged.steps, logged.values
 
 
+def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
+    """The late mean of each run, over the steps of its own variant."""
+    histories, measured, found = comparisons.histories, comparisons.measured(endpoint), dict[str, float]()
+    for _, run_ids in comparisons.runs.runs.groupby("variant")["run_id"]:
+        own = histories.among(run_ids.tolist())
+        found |= dict(zip(own.run_ids, own.values(measured), strict=True))
+    return np.array([found[run] for run in histories.run_ids])
+
+
 def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "") -> str:
     if not np.isfinite(value):
         return "-"
@@ -88,7 +97,7 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
     name, steps, values = _curves(comparisons, metric)
     if steps[0] != 0:
         raise ConfigError(f"no run has {metric} at step 0: compare the variants with the untrained model by --against")
-    table = _complete(comparisons, start=values[:, 0], end=comparisons.histories.values(comparisons.measured(name)))
+    table = _complete(comparisons, start=values[:, 0], end=_ends(comparisons, name))
     records, text = [], partial(_text, comparisons, name)
     for point, own in table.groupby("point", sort=False):
         gains = (own["end"] - own["start"]).dropna()
@@ -113,8 +122,15 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
         frame["low"].notna().any()
     )
     notes += [f"Left out, without a value at step 0 or at the end: {lacking} of {len(table)} runs."] * bool(lacking)
-    head = ["", "runs", "step 0", "end", "gain", ""]
-    return View(frame, [f"Gain from step 0: {_title(comparisons, name)}", *aligned([head, *rows], "lrrrrl"), *notes])
+    head = ["", "runs", "step 0", "late", "gain", ""]
+    return View(
+        frame,
+        [
+            f"Gain from step 0: {_title(comparisons, name).removeprefix('late ')}",
+            *aligned([head, *rows], "lrrrrl"),
+            *notes,
+        ],
+    )
 
 
 def _best(comparisons: Comparisons, metric: str) -> View:
@@ -123,7 +139,7 @@ def _best(comparisons: Comparisons, metric: str) -> View:
     if not (sign := direction(measured)):
         raise ConfigError(f"it is not known whether higher or lower {metric} is better: state it in a study file")
     at = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
-    best, end = values[np.arange(len(at)), at], comparisons.histories.values(measured)
+    best, end = values[np.arange(len(at)), at], _ends(comparisons, name)
     table = _complete(comparisons, best=best, step=np.where(np.isnan(best), np.nan, steps[at]), end=end)
     ways = {"runs": ("best", "count"), "best": ("best", "mean"), "step": ("step", "median"), "end": ("end", "mean")}
     frame, text = table.groupby("point", sort=False).agg(**ways).reset_index(), partial(_text, comparisons, name)
@@ -131,7 +147,7 @@ def _best(comparisons: Comparisons, metric: str) -> View:
         [str(it), str(n), text(top), f"{step:g}", text(end)] for it, n, top, step, end in frame.itertuples(index=False)
     ]
     title = f"Best checkpoint of each run: {_title(comparisons, name).removeprefix('late ')}"
-    return View(frame, [title, *aligned([["", "runs", "best", "median step", "end"], *rows], "lrrrr"), _CHOSEN])
+    return View(frame, [title, *aligned([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _CHOSEN])
 
 
 def _conditions(comparisons: Comparisons, metric: str) -> View:
@@ -139,14 +155,12 @@ def _conditions(comparisons: Comparisons, metric: str) -> View:
     name, axes = comparisons.endpoint(metric), comparisons.runs.axes
     if name == MEAN:
         parts = comparisons.benchmarks | {mean_name(comparisons.benchmarks): MEAN}
-        values = {
-            f"_{at}": comparisons.histories.values(comparisons.measured(it)) for at, it in enumerate(parts.values())
-        }
+        values = {f"_{at}": _ends(comparisons, it) for at, it in enumerate(parts.values())}
         frame = (
             _complete(comparisons, **values).groupby("point", sort=False)[[*values]].mean().set_axis([*parts], axis=1)
         )
     elif axes:
-        table = _complete(comparisons, value=comparisons.histories.values(comparisons.measured(name)))
+        table = _complete(comparisons, value=_ends(comparisons, name))
         places = [", ".join(f"{it}={as_written(row[it])}" for it in axes) for _, row in table.iterrows()]
         frame = (
             table.assign(place=places).groupby(["variant", "place"])["value"].mean().unstack()[[*dict.fromkeys(places)]]

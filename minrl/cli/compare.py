@@ -172,11 +172,13 @@ def compare_command(
     from minrl.analysis.compare.beside import beside, compared
     from minrl.analysis.compare.contrast import is_described
     from minrl.analysis.compare.record import of_table
-    from minrl.analysis.opening import is_baseline_file
+    from minrl.analysis.opening import is_baseline_file, stated_baseline
     from minrl.analysis.publication.results import Results
     from minrl.analysis.runs.drafts import settled
     from minrl.analysis.runs.slices import read_values
 
+    if not against and save_baseline is None and (of or require or csv) and (stated := stated_baseline(sweeps)):
+        against = [stated]
     stored = [name for name in against or () if is_baseline_file(name)]
     sweeps, against = [*sweeps, *stored], [Path(name).stem if name in stored else name for name in against or ()]
     _check_flags(of, against, bool(require), png or out is not None, csv, markdown, as_json, save_baseline)

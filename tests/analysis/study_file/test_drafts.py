@@ -32,6 +32,10 @@ DOUBTFUL = {
     "seeds": {f"{a}_{n}_final.json": {"accuracy": n / 999} for a in ("de", "en") for n in (5, 31, 250)},
     "shot": {f"{a}_{n}shot.json": {"accuracy": n / 9} for a in "xy" for n in (0, 5)},
     "improvement": {"a.json": {name: {"accuracy": 0.5, "n": 1} for name in ("base", "tuned", "improvement")}},
+    "or a metric": {"a.csv": "step,grpo x,grpo y,dapo x,zeta x\n1,1,2,3,4\n2,2,3,4,5\n"},
+    "only 1 of 3": {
+        f"{a}/trainer_state.json": {"log_history": [{"step": 1, "loss": 1, a: 1}]} for a in ("reward", "x", "y")
+    },
     "differ in size": {"a.csv": "method,size,accuracy\na,s,0.1\na,l,0.2\nb,m,0.3\n"},
 }
 
@@ -119,6 +123,7 @@ def test_a_repeated_evaluation_does_not_cut_the_run(tmp_path):
 def test_views(tmp_path):
     curves = {0: (0.1, 0.5, 0.3), 1: (0.2, 0.3, 0.6), 2: (0.3, 0.3, 0.6)}
     rows = [f"x,{seed},{10 * at},{value}" for seed, own in curves.items() for at, value in enumerate(own)]
+    rows += ["z,0,0,0.1", "z,0,10,0.1"]  # a shorter variant changes nothing
     study = opened(write(tmp_path / "a", {"a.csv": "\n".join(["variant,seed,step,accuracy", *rows])}))
     gain, best = (study.view(name).frame.iloc[0] for name in ("gain", "best"))
     assert [gain["start"], gain["gain"], gain["high"]] == pytest.approx([0.2, 0.3, 0.3 + 4.30265 * 0.1 / 3**0.5])

@@ -168,6 +168,13 @@ def test_columns_that_are_not_named_still_stop_the_gate(tmp_path, column, old, n
     assert minrl.open_study(root, root / "runs").require("accuracy >= -0.1", against="old").exit_code == 3
 
 
+def test_results_that_are_not_named_prevent_no_test(tmp_path):
+    lines = scores((6.1, 7, 9.1), ",eval_loss,strict_accuracy,checkpoint").splitlines()
+    rows = [f"{it},0.{len(it)},{int(it[0] == 'n')},out/{it[:3]}" for it in lines[1:]]
+    root = folder(tmp_path, "files: a.csv\nmetrics: {accuracy: x / 10}", {"a.csv": "\n".join([lines[0], *rows])})
+    assert minrl.open_study(root, root / "runs").compare("new", "old").is_tested
+
+
 NAMES = ("mean", "sum", "base", "Overall", "final", "seed3", "train", "step_100", "gsm8k", "loss", "5shot", "a b")
 METRICS = ("accuracy", "loss", "time", "count", "seed_score", "best", "n", "score", "x")
 
