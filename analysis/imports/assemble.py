@@ -68,8 +68,9 @@ def assemble(
     ended = with_divergence([each.run for each in runs if each.run.metrics])
     for each, run in zip((each for each in runs if each.run.metrics), ended, strict=True):
         each.run = run
-    reference = base or _reference(runs)
-    is_exact = len({each.seed for each in runs if each.variant == base}) == 1  # one model has no seeds of training
+    # In a table of final results, a variant with several seeds may be the usual configuration, and trained.
+    is_untrained = len({it.seed for it in runs if it.variant == base}) == 1 or not all(map(_has_one_step, runs))
+    reference = (base if is_untrained else None) or _reference(runs)
     has_seeds = any(each.has_seed for each in runs)
     lasting = [
         *joined.lasting,
@@ -82,7 +83,7 @@ def assemble(
     names, benchmarks = benchmarks_of(cells, joined.measured, our_names(logged))
     plan = {
         "has_seeds": has_seeds,
-        "base" if is_exact else "baseline": base,
+        "base" if is_untrained else "baseline": base,
         "benchmarks": benchmarks,
         "minor": _minor(cells, names, joined.side_notes),
         "filtered": filtered_results(logged),

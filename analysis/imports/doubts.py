@@ -78,7 +78,8 @@ def _by_stem(variants: Sequence[str], part: re.Pattern[str]) -> dict[str, tuple[
 
 def _of_headline(study: Imported, options: ReadOptions) -> Iterator[Doubt]:
     """A main result that most variants lack is about a part of the study."""
-    main = [] if options.metrics else headline_keys(study)
+    are_alike = len({frozenset(cell.run.metrics) for cell in study.cells}) == 1
+    main = [] if options.metrics or are_alike else headline_keys(study)
     variants = {cell.variant for cell in study.cells if cell.run.metrics}
     having = {cell.variant for cell in study.cells if cell.run.metrics.keys() & main}
     if main and 2 * len(having) < len(variants):
@@ -94,6 +95,8 @@ def _of_files(choice: Choice) -> Iterator[Doubt]:
         is_rival = first.kind != "markdown" and (main.kind in GENERAL or first.kind not in GENERAL)
         if why == OTHER_NAMES and is_rival and len(family.variants) > 1 and any(map(is_result, family.metrics)):
             names = few(family.variants, 3)
-            files = [shown(each.file) if each.file else "the server" for each in (first, main)]
+            files = [
+                shown(it.file) + f"#{it.title}" * bool(it.title) if it.file else "a server" for it in (first, main)
+            ]
             yield Doubt(f"{files[0]} has results of other runs ({names}) than {files[1]}. Which files are the study?")
             return

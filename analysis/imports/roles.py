@@ -152,7 +152,11 @@ def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
 
 
 def _names_runs(frame: Frame, name: str) -> bool:
-    """Numbers are no names in a column of ids, and checkpoints of one run are steps."""
+    """Numbers are no names in a column of ids, and checkpoints of one run are steps, as is a label for each step."""
+    if (step := frame.first(STEPS)) and (own := _steps(frame, name)) is not None:
+        steps = frame.numbers(step)
+        if steps is not None and np.array_equal(own, steps) and len(frame.distinct(name)) < len(frame):
+            return False
     if name_key(name) in ("checkpoint", "tag"):
         return _steps(frame, name) is None and not _is_one_log(frame)
     return name_key(name) != "id" or frame.numbers(name) is None

@@ -34,6 +34,7 @@ COUNTED = "there are no steps, so rows are counted as steps"
 REPEATED = (
     f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW}`"
 )
+AVERAGED = "several rows for one step count with their mean"
 RESUMED = "the step counter goes back, as after a resume: the last attempt counts"
 RESTARTED = "the step counter starts again from its first value: the last attempt counts"
 _TOTALS = (
@@ -351,7 +352,7 @@ class _Splitter:
             given = steps[~np.isnan(values)]
             if len(np.unique(given)) < len(given):
                 if has_several_per_step(given):
-                    self.roles.notes.append("several rows for one step count with their mean")
+                    self.roles.notes.append(AVERAGED)
                 if (np.diff(given) < 0).any() or not has_several_per_step(given):
                     self.roles.notes.append(RESTARTED if _starts_again(given) else RESUMED)
 

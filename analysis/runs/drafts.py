@@ -34,7 +34,7 @@ def heading(sources: Sequence[Runs]) -> list[str]:
 def descriptions(sources: Sequence[Runs]) -> list[str]:
     """The lines of the study files that would describe these readings."""
     lines = [f"  {line}" for draft in _drafts(sources) for line in draft["description"].splitlines()]
-    return ["As a study file, minrl's reading is:", *lines] if lines else []
+    return ["A description to start from:", *lines] if lines else []
 
 
 def advice(sources: Sequence[Runs]) -> str:
@@ -45,7 +45,7 @@ def advice(sources: Sequence[Runs]) -> str:
 def settled(sources: Sequence[Runs], what: str, variants: Collection[str] | None = None) -> list[Runs]:
     """The same runs, which are no draft for these variants. Raises `ConfigError` if a doubt can change `what`."""
     if asked := questions(sources, variants):
-        raise ConfigError(f"{what} cannot rest on a draft. {asked[0]} To settle this, {advice(sources)}")
+        raise ConfigError(f"{what} cannot rest on a draft: {asked[0]} To settle this, {advice(sources)}")
     return [_without_draft(each) if _drafts([each]) else each for each in sources]
 
 

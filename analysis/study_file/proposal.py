@@ -17,13 +17,21 @@ from minrl.analysis.imports.pieces import Family, Part, Placed
 from minrl.analysis.imports.placing import GENERAL
 from minrl.analysis.imports.reading import Reading
 from minrl.analysis.imports.table_files import documents_in, tables_in
-from minrl.analysis.imports.words import HELD_OUT, rank, words_of
+from minrl.analysis.imports.tables import AVERAGED, COUNTED, RESTARTED, RESUMED
+from minrl.analysis.imports.words import BENCHMARK, HELD_OUT, rank, words_of
 from minrl.analysis.study_file.description import BY_NAME, PERCENT, ROW
 from minrl.analysis.study_file.rows import VALUE
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.limits import lines_of
 
+_REPAIRS = {
+    **dict.fromkeys((RESUMED, RESTARTED), ("repeats", "last")),
+    AVERAGED: ("repeats", "mean"),
+    COUNTED: ("step", ROW),
+}
 _WORD = re.compile(r"\{\w+\}|[^\W_]+|.")
+_LONGEST = 5_000  # bytes of a line that are searched
 _MOST_SEARCHED = 50  # entries of each object in JSON
 
 
@@ -48,6 +56,7 @@ def propose(reading: Reading, folder: Path) -> dict[str, Any]:
     roles = _roles(part, family, {*re.findall(r"\{(\w+)\}", json.dumps([found, form]))}, is_in_content)
     ours = reading.study.names.get(shown[0], "") if shown else ""
     name = "accuracy" if ours.startswith("val/") and keys.AVERAGE_AT in ours else metric
+    name = column if name == metric and "rows" in form else name
     where = {part.columns["key"]: metric} if "key" in part.columns else {}
     details: dict[str, Any] = {"from": part.columns.get("value", column)} | ({"where": where} if where else {})
     if name == "accuracy" and any(
@@ -56,7 +65,8 @@ def propose(reading: Reading, folder: Path) -> dict[str, Any]:
         details["unit"] = PERCENT
     metrics = {name: details if len(details) > 1 else details["from"]} | ({} if part.kind in GENERAL else {"*": "*"})
     base, is_alone = reading.study.plan["imported"].get("base"), len(reading.families) == 1
-    return found | form | roles | {"metrics": metrics} | ({"untrained": base} if base and is_alone else {})
+    is_kept = base and is_alone and "{" not in roles.get("variant", "")  # a template gives it another name
+    return found | form | roles | {"metrics": metrics} | ({"untrained": base} if is_kept else {})
 
 
 def as_yaml(content: Mapping[str, Any]) -> str:
@@ -74,29 +84,35 @@ def _flow(value: Any) -> str:
 
 
 def _files(placed: Sequence[Placed], folder: Path, is_in_content: bool, kind: str) -> dict[str, Any]:
-    """Patterns for these files. What differs in their paths, but for seed, step and benchmark, is the variant."""
-    by_form: dict[tuple[int, frozenset[str]], list[list[str]]] = defaultdict(list)
-    for file, each in {each.file: each for each in placed}.items():
-        path = os.path.relpath(str(file), folder)
-        path = re.sub(r"/checkpoint-\d+/trainer_state\.json$|/trainer_state\.json$|/events\.out\.[^/]+$", "", path)
-        known = {"seed": each.seed, "step": each.step, "benchmark": each.benchmark or None}
-        for role, value in known.items() if not is_in_content else ():
-            if value is not None:
-                edges = (r"(?<![\d.])0*", r"(?!\.?\d)") if role != "benchmark" else (r"(?<![^\W_])", r"(?![^\W_])")
-                path = re.sub(rf"(.*){re.escape(str(value)).join(edges)}", rf"\1{{{role}}}", path, count=1, flags=re.I)
-        by_form[path.count("/"), frozenset(re.findall(r"\{\w+\}", path))].append(path.split("/"))
-    patterns = [_merged(paths, is_in_content) for paths in by_form.values()]
-    levels = {tuple(dict.fromkeys(re.findall(r"\{name\d\}", each))) for each in patterns}
-    found: dict[str, Any] = {}
-    if len(levels) == 1 and len(min(levels)) > 1:
-        found["variant"] = "/".join(min(levels))
-    else:
-        patterns = [re.sub(r"\{name\d\}", "*", it.replace("{name1}", "{variant}")) for it in patterns]
-    return (
-        {"files": patterns if len(patterns) > 1 else patterns[0]}
-        | ({} if kind in GENERAL else {"format": kind})
-        | found
-    )
+    """The keys that name these files. Paths of several forms get an entry of ``sources`` each."""
+    by_form: dict[tuple[int, frozenset[str]], dict[tuple[str, ...], str]] = defaultdict(dict)
+    for each in placed:
+        path = os.path.relpath(str(each.file), folder)
+        path = re.sub(r"(/checkpoint-\d+)?/trainer_state\.json$|/events\.out\.[^/]+$", "", path)
+        path = path if is_in_content else _with_roles(path, each)
+        by_form[path.count("/"), frozenset(re.findall(r"\{\w+\}", path))][tuple(path.split("/"))] = each.variant
+    sources = [_source(variants, is_in_content) for variants in by_form.values()]
+    return (sources[0] if len(sources) == 1 else {"sources": sources}) | ({} if kind in GENERAL else {"format": kind})
+
+
+def _with_roles(path: str, placed: Placed) -> str:
+    """With placeholders for the seed, the step and the benchmark."""
+    for role, value in (("seed", placed.seed), ("step", placed.step), ("benchmark", placed.benchmark or None)):
+        if value is not None:
+            edges = (r"(?<![^\W_])", r"(?![^\W_])") if role == "benchmark" else (r"(?<![\d.])0*", r"(?!\.?\d)")
+            path = re.sub(rf"(.*){re.escape(str(value)).join(edges)}", rf"\1{{{role}}}", path, count=1, flags=re.I)
+    return path
+
+
+def _source(variants: Mapping[tuple[str, ...], str], is_in_content: bool) -> dict[str, Any]:
+    """variants: by path. What differs between these paths is the variant."""
+    names = {*variants.values()}
+    files = _merged([*variants], is_in_content or len(names) == 1)
+    levels = [*dict.fromkeys(re.findall(r"\{name\d+\}", files))]
+    if len(levels) > 1:
+        return {"files": files, "variant": "/".join(levels)}
+    is_set = not is_in_content and not levels
+    return {"files": files.replace("{name1}", "{variant}")} | ({"set": {"variant": min(names)}} if is_set else {})
 
 
 def _merged(paths: Sequence[Sequence[str]], is_in_content: bool) -> str:
@@ -127,8 +143,7 @@ def _layout(part: Part, family: Family, metric: str) -> tuple[str, dict[str, Any
     if part.file is None or part.kind not in GENERAL:
         return metric, {}
     if part.kind == "console":
-        step = "step {step} *" * any(piece.has_steps for piece in part.pieces)
-        return VALUE, {"lines": f"{step}{metric}: {{{VALUE}}}"}
+        return VALUE, {"lines": _line(part.file, metric)}
     try:
         if part.kind in ("json", "jsonl"):
             return _in_json(documents_in(part.file), family, part.columns.get("value", metric))
@@ -144,12 +159,20 @@ def _layout(part: Part, family: Family, metric: str) -> tuple[str, dict[str, Any
     return VALUE, {"columns": form.replace("{name1}", "{variant}")} | where
 
 
+def _line(file: Path, metric: str) -> str:
+    """The form of the first line with this metric."""
+    form = re.compile(rf"(?i)(?:(step[\s:=]*)\d+.*?)?({re.escape(metric)}['\"]?\s*[:=]\s*)")
+    found = next(filter(None, (form.search(it[:_LONGEST].decode(errors="replace")) for it in lines_of(file))), None)
+    step = f"{found[1]}{{step}}*" if found and found[1] else ""
+    return f"{step}{found[2] if found else f'{metric}: '}{{{VALUE}}}"
+
+
 def _in_json(documents: Sequence[Any], family: Family, metric: str) -> tuple[str, dict[str, Any]]:
     values = {
         "variant": {
             text for it in family.placed for text in (it.piece.run.name, it.variant, *it.piece.dimensions.values())
         },
-        "benchmark": {it.piece.benchmark for it in family.placed},
+        "benchmark": {*(it.piece.benchmark for it in family.placed), *filter(BENCHMARK.fullmatch, metric.split("/"))},
     }
     paths = [path for each in documents[:_MOST_SEARCHED] for path in _paths(each, metric.rpartition("/")[2])]
     wanted = metric.split("/")
@@ -192,6 +215,8 @@ def _roles(part: Part, family: Family, known: set[str], is_in_content: bool) -> 
             found["repeat" if role == "seed" and part.pieces[0].is_numbered else role] = columns[role]
     if any(piece.problems for piece in part.pieces) and part.kind in GENERAL:
         found |= {"response": ROW} if "problem" in columns else {"problem": ROW}
+    notes = {note for each in family.parts for note in each.notes}
+    found |= {key: value for note, (key, value) in _REPAIRS.items() if note in notes}
     splits = [piece.split for piece in part.pieces if {*words_of(piece.split)} & HELD_OUT]
     found |= {"where": {columns["split"]: splits[0]}} if "split" in columns and splits else {}
     return {role: text for role, text in found.items() if role not in BY_NAME or text != role}

@@ -68,7 +68,7 @@ class Loaded:
 
 
 def load(description: Description, keeps: Callable[[str], bool], progress: Progress | None = None) -> Loaded:
-    """keeps: which other columns become settings of the runs in which they are constant.
+    """keeps: which other columns become settings of the runs.
 
     Raises `ConfigError` with the file, the row and the key of the study file.
     """
@@ -96,6 +96,7 @@ class _Reader:
         self._values: dict[str, list[pd.DataFrame]] = defaultdict(list)
         self._sources: list[tuple[Source, Rows]] = []
         self._by_position: set[str] = set()
+        self._cut: set[int] = set()  # the runs that have steps after `until`
 
     def add(self, source: Source, rows: Rows) -> None:
         ledger = self.found.ledger
@@ -103,11 +104,14 @@ class _Reader:
         rows = _filtered(source, rows, ledger)
         roles = _roles(source, rows)
         steps = rows.whole_numbers(roles["step"], "step") if "step" in roles else np.full(len(rows), NO_STEP)
+        runs = self._run_numbers(source, rows, roles, steps)
         if self._until is not None:
             is_early = steps <= self._until
             ledger.exclude("until", int((~is_early).sum()))
-            rows, steps, roles = rows.only(is_early), steps[is_early], {k: it.only(is_early) for k, it in roles.items()}
-        keys = {"run": self._run_numbers(source, rows, roles), "part": self._part_numbers(source, rows, roles)}
+            self._cut |= {*runs[~is_early].tolist()}
+            rows, roles = rows.only(is_early), {role: cells.only(is_early) for role, cells in roles.items()}
+            runs, steps = runs[is_early], steps[is_early]
+        keys = {"run": runs, "part": self._part_numbers(source, rows, roles)}
         for role, numbers in (("problem", self._problems), ("response", self._responses)):
             keys[role] = numbers.of(*roles[role]) if role in roles else np.full(len(rows), -1)
         placed = pd.DataFrame(keys | {"step": steps, "source": len(self._sources), "row": np.arange(len(rows))})
@@ -121,7 +125,8 @@ class _Reader:
             self._by_position |= {metric.name} if source.roles.get("problem") == ROW and ROW not in rows else set()
         self._sources.append((source, rows))
 
-    def _run_numbers(self, source: Source, rows: Rows, roles: Mapping[str, Cells]) -> Ints:
+    def _run_numbers(self, source: Source, rows: Rows, roles: Mapping[str, Cells], steps: Ints) -> Ints:
+        """A run's settings are those of its last step."""
         for role in ("variant", *source.axes):
             if (roles[role].codes < 0).any():
                 raise rows.lacks(int(roles[role].codes.argmin()), role)
@@ -140,7 +145,9 @@ class _Reader:
         used = {name for it in source.metrics for name in operands(it.formula)} | {*source.conditions}
         used |= {name for role, text in source.roles.items() if text and role in roles for name in columns_of(text)}
         others = [name for name in rows.names if name not in used and name not in roles and self._keeps(name)]
-        for key, at, settings in zip(keys, firsts, rows.constant(others, groups, len(keys)), strict=True):
+        is_last = steps == pd.Series(steps).groupby(groups).transform("max").to_numpy()
+        constants = rows.only(is_last).constant(others, groups[is_last], len(keys))
+        for key, at, settings in zip(keys, firsts, constants, strict=True):
             run = self.found.runs.setdefault(key, ReadRun(rows.file(at)))
             run.settings = settings | run.settings
         return self._runs.of(groups, keys)
@@ -260,6 +267,8 @@ class _Reader:
                 series = np.array([step[a] for a, _ in spans]), np.array([means[a:b].mean() for a, b in spans])
             if series[0][0] >= 0:
                 own.curves[key] = series
+            elif run[start] in self._cut:
+                raise ConfigError(f"until: {name} has no step, and is from the end of a longer run: remove one of them")
             elif len(series[0]) == 1:
                 own.finals[key] = float(series[1][0])
             else:

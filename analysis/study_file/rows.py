@@ -83,6 +83,8 @@ def tables_of(source: Source, ledger: Ledger, progress: Progress | None = None) 
             ledger.read.add(file)
             if progress is not None:
                 progress(done, len(files))
+    if source.lines is not None and not any(len(table.rows.columns) for table in found):
+        raise ConfigError(f"lines: no line of {few(source.files, 3)} contains {source.lines!r}")
     return [_shaped(table, source) for table in found]
 
 
@@ -111,12 +113,24 @@ def matching(source: Source, ledger: Ledger) -> dict[Path, dict[str, str]]:
 
 
 def _names(folder: Path, start: Path) -> Iterator[str]:
-    """The files at or below `start`, without hidden ones, as paths from `folder`."""
+    """The files at or below `start`, without hidden ones, as paths from `folder`. No folder is entered twice."""
     top = os.path.join(folder, start)
     if os.path.isfile(top):
         yield str(start)
-    for place, folders, names in os.walk(top):
-        folders[:] = sorted(name for name in folders if not name.startswith(".") or "__" in name)
+    entered = [Path(top).resolve()]
+
+    def is_new(path: Path) -> bool:
+        if not path.is_symlink():
+            return True
+        target = path.resolve()
+        if any(target.is_relative_to(each) or each.is_relative_to(target) for each in entered):
+            return False
+        entered.append(target)
+        return True
+
+    for place, folders, names in os.walk(top, followlinks=True):
+        visible = sorted(name for name in folders if not name.startswith(".") or "__" in name)
+        folders[:] = [name for name in visible if is_new(Path(place, name))]
         prefix = os.path.normpath(os.path.join(start, os.path.relpath(place, top)))
         yield from (name if prefix == "." else f"{prefix}/{name}" for name in sorted(names) if not name.startswith("."))
 

@@ -19,7 +19,7 @@ _OPERATOR = re.compile(r"\s+([-+*/])\s+(?![^{]*\})")
 _NUMBER = re.compile(r"-?(\d+\.?\d*|\.\d+)(e-?\d+)?")
 _MOST_WILDCARDS = 12  # matching gets slow with more
 # What a placeholder and a star match in a path, in a name, and in a line of text.
-PATH, NAME, LINE = (r"[^/]+?", r"[^/]*?"), (r".+?", r".*?"), (r"[^\s,;|]+", r".*?")
+PATH, NAME, LINE = (r"[^/]+?", r"[^/]*?"), (r".+?", r".*?"), (r"[^\s,;|}]+", r".*?")
 
 
 def fields_of(template: str) -> list[str]:

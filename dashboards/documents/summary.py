@@ -63,7 +63,8 @@ def _of(seen: Snapshot) -> dict[str, Any]:
     try:
         tested = [each for each in judged(seen) if each["verdict"] in TESTED]
     except ConfigError as error:
-        mind, tested = [*mind, f"Claims could not be tested: {_first_line(error)}"], []
+        is_draft = bool(drafts.questions(seen.sources))  # its first warning says so
+        mind, tested = [*mind, *[f"Claims could not be tested: {_first_line(error)}"] * (not is_draft)], []
     columns = _columns(seen)
     names = variant_names(seen.comparisons.variants)
     result = result_of(seen.comparisons, seen_against(seen))

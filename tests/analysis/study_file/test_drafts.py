@@ -81,6 +81,11 @@ CLEAR = {
     "a table": {"a.csv": TIDY},
     "folders": {f"{a}/seed{n}/metrics.csv": CURVE.format(n + 2 + len(a)) for a in ("x", "yy") for n in range(3)},
     "benchmarks": {f"{a}_{b}.json": {"accuracy": len(a + b) / 20} for a in ("x", "yy") for b in ("gsm8k", "mbpp")},
+    "a printed log that was resumed": {
+        f"{a}.log": "".join(f"step {n} | acc={n * len(a) / 100}\n" for n in (1, 2, 3, 4, 5, 6, 7, 8, 7, 8, 9))
+        for a in ("x", "yy")
+    },
+    "an untrained model": {"base.json": {"acc": 0.1}} | {f"x-s{n}/step_5.json": {"acc": n / 4} for n in (1, 2, 3)},
     "TRL": {
         f"{a}/checkpoint-2/trainer_state.json": {"log_history": [{"step": n, "reward": n * len(a)} for n in (1, 2)]}
         for a in ("x", "yy")
@@ -113,6 +118,18 @@ def test_only_a_statistic_of_other_rows_is_no_variant(tmp_path):
     assert {*opened(named).runs["variant"]} == {"mean", "sum", "x"}
     summed = write(tmp_path / "b", {"a.csv": "variant,accuracy\nx,0.2\ny,0.4\nmean,0.3\n"})
     assert {*opened(summed).runs["variant"]} == {"x", "y"}
+
+
+def test_a_label_for_each_step_names_no_run(tmp_path):
+    rows = [f"{line},ckpt-{step},{step},0.{step}" for line in "xy" for step in (10, 20, 30)]
+    study = opened(write(tmp_path / "a", {"a.csv": "\n".join(["line,label,step,accuracy", *rows])}))
+    assert {*study.runs["variant"]} == {"x", "y"}
+
+
+def test_a_variant_with_seeds_is_not_called_untrained(tmp_path):
+    study = opened(write(tmp_path / "a", {"a.csv": "variant,seed,accuracy\n" + seeded({"a": 0.6, "base": 0.5})}))
+    assert "untrained" not in study.publication().methods()
+    assert "than base" in study.brief().answer
 
 
 def test_a_repeated_evaluation_does_not_cut_the_run(tmp_path):

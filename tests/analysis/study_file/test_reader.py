@@ -130,6 +130,33 @@ def test_an_accuracy_in_percent_needs_its_unit(tmp_path):
         values(folder(tmp_path, "files: a.csv\nmetrics: accuracy", {"a.csv": "variant,accuracy\na,52\n"}))
 
 
+def test_until_rejects_the_final_result_of_a_longer_run(tmp_path):
+    text = "until: 1\nsources: [{files: a.csv, metrics: x}, {files: b.csv, metrics: y}]"
+    with pytest.raises(ConfigError, match="until: y"):
+        values(folder(tmp_path, text, {"a.csv": "variant,step,x\na,1,1\na,2,2\n", "b.csv": "variant,y\na,3\n"}))
+
+
+def test_the_status_of_the_last_step_counts(tmp_path):
+    ends = [
+        (name, seed, "failed" if name == "new" and seed else "done") for name in ("old", "new") for seed in range(3)
+    ]
+    rows = [
+        f"{name},{seed},{step},0.5{seed},{it}" for name, seed, end in ends for step, it in ((2, end), (1, "running"))
+    ]
+    root = folder(
+        tmp_path, "files: a.csv\nmetrics: accuracy", {"a.csv": "\n".join(["variant,seed,step,accuracy,status", *rows])}
+    )
+    assert minrl.open_study(root, root / "runs").require("accuracy >= -0.1", against="old").exit_code == 3
+
+
+def test_links_to_other_folders_are_followed_once(tmp_path):
+    folder(tmp_path / "elsewhere", "", {"a.csv": "x\n2\n"})
+    root = folder(tmp_path / "files", 'files: "{variant}/a.csv"\nmetrics: x', {"a/a.csv": "x\n1\n"})
+    for name, target in (("b", tmp_path / "elsewhere"), ("latest", root / "a"), ("up", tmp_path)):
+        (root / name).symlink_to(target)
+    assert values(root) == {("a", 0, "x", 1): 1, ("b", 0, "x", 1): 2}
+
+
 def test_options_replace_keys(tmp_path):
     root = folder(tmp_path, "files: a.csv\nwhere: {variant: a}\nvariant: variant\nmetrics: x", {"a.csv": TABLE})
     assert values(root, variant="size") == {("small", 0, "x", 1): 1, ("large", 0, "x", 1): 2}
