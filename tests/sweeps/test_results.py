@@ -45,7 +45,7 @@ def runs_dir(recorded_here: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_results_after_an_offline_sweep(runs_dir: Path, minrl: Minrl, write_spec: WriteSpec) -> None:
     code, printed = minrl("sweep", str(write_spec(seeds=[0, 1])), "--offline")
-    assert (code, "+0.250" in printed) == (0, True), printed
+    assert (code, "raft  +25.0" in printed) == (0, True), printed
     assert open_study("small", runs_dir).compare("raft", "grpo").effect == 0.25
     found = late_means(read_ledger(runs_dir / "small"))  # for the description in MLflow
     assert {variant: means[SCORE] for variant, means in found.items()} == {"grpo": [0.25] * 2, "raft": [0.5] * 2}
