@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pandas as pd
 
 from minrl.analysis.measures.evaluation_words import describes_evaluation
-from minrl.analysis.runs import IMPORTED, Runs, is_custom, is_imported
+from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
 from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.recorded import recorded_table
@@ -51,7 +51,7 @@ def provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 
 def _of_source(source: Runs) -> dict[str, Provenance]:
-    plan, is_own = _plan(source), not is_imported(source) and not is_custom(source)
+    plan, is_own = imported_plan(source), not is_imported(source) and not is_custom(source)
     names = [name for name in source.runs.columns if (matches(name, _OWN) if is_own else _is_described(name))]
     logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
     rows = zip(source.runs["run_id"], *(source.runs[name].tolist() for name in names), strict=True)
@@ -81,7 +81,7 @@ def _is_described(name: str) -> bool:
 
 def guessed_axes(pool: Runs) -> Collection[str]:
     """The axes that the import has added to tell rows apart. Nothing shows that such rows are different runs."""
-    return {axis for source in pool.pooled_from or (pool,) for axis in _plan(source).get("guessed_axes", ())}
+    return {axis for source in pool.pooled_from or (pool,) for axis in imported_plan(source).get("guessed_axes", ())}
 
 
 def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
@@ -91,7 +91,7 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
         found = {
             run: {int(step): name for name, steps in by_key[key].items() for step in steps}
             for source in pool.pooled_from or (pool,)
-            for run, by_key in _plan(source).get("problem_sets", {}).items()
+            for run, by_key in imported_plan(source).get("problem_sets", {}).items()
             if key in by_key
         }
         rows = pool.cached(PROBLEMS, lambda: _problems(pool))
@@ -107,7 +107,3 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
 def _problems(pool: Runs) -> pd.DataFrame:
     table, columns = recorded_table(PROBLEMS, pool), ["key", "problem_id", "step", "run_id"]
     return pd.DataFrame(columns=columns) if table is None else table.select(columns).to_pandas()
-
-
-def _plan(source: Runs) -> Mapping[str, Any]:
-    return (source.plan or {}).get(IMPORTED) or {}

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
-from typing import Any
 
 import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.outcomes import end_keys, held_out_keys
-from minrl.analysis.runs import IMPORTED, Runs
+from minrl.analysis.runs import Runs, imported_plan
 from minrl.core import keys
 
 MEAN = "benchmark_mean"  # the metric that `with_mean` adds
@@ -22,7 +21,9 @@ def benchmarks(runs: Runs) -> dict[str, str]:
 
     An import may name them. Otherwise they are the held-out sets, without "all" and the levels of difficulty.
     """
-    named = {str(name): str(key) for name, key in _imported(runs).get("benchmarks", {}).items() if key in runs.logged}
+    named = {
+        str(name): str(key) for name, key in imported_plan(runs).get("benchmarks", {}).items() if key in runs.logged
+    }
     sets = {key.split("/")[1] for key in runs.logged if key.startswith("val/")}
     if not named and sum(map(_is_benchmark, sets)) > 1:
         named = {name: key for name, (key, _) in held_out_keys(runs).items() if _is_benchmark(name)}
@@ -47,18 +48,18 @@ def mean_name(names: Collection[str]) -> str:
 
 def base_variant(runs: Runs) -> str | None:
     """The variant of an imported study that is the untrained model; None if these runs have none."""
-    name = _imported(runs).get("base")
+    name = imported_plan(runs).get("base")
     return str(name) if name in set(runs.runs["variant"]) else None
 
 
 def minor_metrics(runs: Runs) -> frozenset[str]:
     """The metrics of an imported study that are no headline, because few variants have them or they are side notes."""
-    return frozenset(map(str, _imported(runs).get("minor", ())))
+    return frozenset(map(str, imported_plan(runs).get("minor", ())))
 
 
 def filtered_metrics(runs: Runs) -> frozenset[str]:
     """The accuracies and rewards of an imported study that leave out the groups that a trainer's filter dropped."""
-    return frozenset(map(str, _imported(runs).get("filtered", ())))
+    return frozenset(map(str, imported_plan(runs).get("filtered", ())))
 
 
 def with_mean(runs: Runs) -> Runs:
@@ -78,7 +79,3 @@ def with_mean(runs: Runs) -> Runs:
 
 def _is_benchmark(name: str) -> bool:
     return name != keys.VAL_ALL and not name.startswith(keys.LEVEL)
-
-
-def _imported(runs: Runs) -> dict[str, Any]:
-    return dict((runs.plan or {}).get(IMPORTED) or {})

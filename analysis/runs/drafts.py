@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.analysis.runs import IMPORTED, Runs
+from minrl.analysis.runs import IMPORTED, Runs, imported_plan
 from minrl.core.errors import ConfigError
 
 ACCEPT = "add --accept-draft if the reading is right"
@@ -14,7 +14,7 @@ _MOST = 3  # questions that are shown
 
 
 def _drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
-    plans = ((each.plan or {}).get(IMPORTED) or {} for source in sources for each in source.pooled_from or (source,))
+    plans = (imported_plan(each) for source in sources for each in source.pooled_from or (source,))
     return [plan["draft"] for plan in plans if "draft" in plan]
 
 
@@ -50,5 +50,5 @@ def settled(sources: Sequence[Runs], what: str, variants: Collection[str] | None
 
 
 def _without_draft(runs: Runs) -> Runs:
-    plan = {key: value for key, value in (runs.plan or {})[IMPORTED].items() if key != "draft"}
+    plan = {key: value for key, value in imported_plan(runs).items() if key != "draft"}
     return replace(runs, plan={**(runs.plan or {}), IMPORTED: plan})

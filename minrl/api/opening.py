@@ -26,7 +26,7 @@ from minrl.analysis.opening import (
 )
 from minrl.analysis.runs import drafts
 from minrl.analysis.runs.archive import BUILT_IN
-from minrl.api.arguments import PathLike, runs_folder, tracking_address
+from minrl.api.arguments import PathLike, runs_folder, several, tracking_address
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 
@@ -68,7 +68,9 @@ def open_study(
 
     Raises `ConfigError` if a source is not found or cannot be read, and if the sources cannot be pooled.
     """
-    options = ReadOptions(variant, seed, pattern, _tuple(axis), step, until, newest, experiment, kind, _tuple(metrics))
+    options = ReadOptions(
+        variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, tuple(several(metrics))
+    )
     options = replace(options, accept_draft=accept_draft)
     with _as_arguments(sweeps) as given:
         sources = find_sources(given, runs_folder(runs_dir), tracking_address(tracking_uri), options, PYTHON)
@@ -107,7 +109,9 @@ def import_runs(
 
     folder, options = (
         runs_folder(runs_dir),
-        ReadOptions(variant, seed, pattern, _tuple(axis), step, until, newest, experiment, kind, (), accept_draft),
+        ReadOptions(
+            variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, (), accept_draft
+        ),
     )
     with _as_arguments(sources) as given:
         name = name or study_name(given, options)
@@ -172,10 +176,6 @@ def _fits_parquet(column: pd.Series[Any]) -> bool:
         return not pa.types.is_nested(pa.array(column, from_pandas=True).type)
     except (pa.ArrowException, OverflowError):
         return False
-
-
-def _tuple(names: str | Sequence[str]) -> tuple[str, ...]:
-    return (names,) if isinstance(names, str) else tuple(names)
 
 
 def _log(lines: Sequence[str]) -> None:

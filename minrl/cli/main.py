@@ -52,7 +52,8 @@ COMMANDS = {
     "data": ("data:data_app", "Models and data", "Prepare data sets."),
 }
 # The other commands need the full installation.
-ON_RESULTS: tuple[str, ...] = (
+ON_RESULTS = (
+    "describe",
     "status",
     "figures",
     "import",
@@ -63,7 +64,6 @@ ON_RESULTS: tuple[str, ...] = (
     "export",
     "dashboard",
 )
-ON_RESULTS += ("describe",)
 _SHORT = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
 HELP = ["-h", "--help"]
 
