@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from rich.console import Console
 from scipy.special import betaincinv
 
-from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Claim, Direction, Kind, Request
 from minrl.analysis.claims.decision import decide
 from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.measures.endpoints import Curves, late
@@ -105,17 +105,17 @@ class Studies:
         self._interaction, self._effects, self._sd = interaction, effects or {}, sd
         self._outcomes: dict[tuple[str, str], tuple[Array, Array]] = {}
 
-    def differences(self, test: Comparison) -> Array:
+    def differences(self, test: Request) -> Array:
         return self._subtract(test, 0)
 
-    def truth(self, test: Comparison) -> Array:
+    def truth(self, test: Request) -> Array:
         """The true mean [studies] of what the estimate applies to: these base models, or all from the same recipe."""
         if subject(self._design.units) == "recipe":
             effects = [np.mean([self._effects.get(role, 0.0) for role in side]) for side in (test.of, test.against)]
             return np.full(self._studies, effects[0] - effects[1]) * (test.relevant or 1.0)
         return np.asarray(self._subtract(test, 1).mean(axis=-1))
 
-    def _subtract(self, test: Comparison, which: int) -> Array:
+    def _subtract(self, test: Request, which: int) -> Array:
         sides = [[self._role(test.endpoint, role)[which] for role in side] for side in (test.of, test.against)]
         return np.asarray(np.mean(sides[0], axis=0) - np.mean(sides[1], axis=0)) * (test.relevant or 1.0)
 
@@ -153,7 +153,7 @@ def _looked_at(drawn: Array) -> Estimate:
     return estimate(drawn, looks=LOOKS)
 
 
-def _simulated(claims: Sequence[Claim], studies: Studies) -> list[list[tuple[Comparison, Array, Array]]]:
+def _simulated(claims: Sequence[Claim], studies: Studies) -> list[list[tuple[Request, Array, Array]]]:
     return [[(test, studies.differences(test), studies.truth(test)) for test in claim.tests] for claim in claims]
 
 
@@ -164,7 +164,7 @@ def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Ge
     all tests gives no protection. The claims are independent.
     """
 
-    def planted(test: Comparison, edge: bool) -> tuple[Comparison, Array, Array]:
+    def planted(test: Request, edge: bool) -> tuple[Request, Array, Array]:
         relevant, noise = test.relevant or 1.0, rng.normal(0, SD, (studies, n))
         mean = 0.0 if test.test is Kind.superiority else 1.0
         if not edge:
@@ -177,7 +177,7 @@ def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Ge
 
 
 def wrong(
-    claims: Sequence[Sequence[tuple[Comparison, Array, Array]]], estimated: Callable[[Array], Estimate]
+    claims: Sequence[Sequence[tuple[Request, Array, Array]]], estimated: Callable[[Array], Estimate]
 ) -> NDArray[np.bool_]:
     """Which studies have a wrong verdict [studies]. Claims are lists of tests with differences and true means."""
     decision = decide([[(test, estimated(differences)) for test, differences, _ in claim] for claim in claims])
@@ -189,14 +189,14 @@ def wrong(
     return found
 
 
-def truths(tests: Sequence[tuple[Comparison, Array]]) -> tuple[Any, Any, Any, Any]:
+def truths(tests: Sequence[tuple[Request, Array]]) -> tuple[Any, Any, Any, Any]:
     """The truth about a claim [studies]: whether it holds, a test fails, one difference is small, and all are small."""
     holds, fails, small = zip(*(_truth(test, mean) for test, mean in tests), strict=True)
     some, every = np.logical_or.reduce, np.logical_and.reduce
     return every(holds), some(fails), some(small), every(small)
 
 
-def _truth(test: Comparison, mean: Array) -> tuple[Any, Any, Any]:
+def _truth(test: Request, mean: Array) -> tuple[Any, Any, Any]:
     relevant = test.relevant or 0.0
     if test.test is Kind.superiority:
         ahead = mean if test.direction is Direction.greater else -mean

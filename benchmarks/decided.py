@@ -21,8 +21,8 @@ import numpy as np
 
 from benchmarks.page import table
 from minrl.analysis.claims.decision import ClaimStatus, decide
+from minrl.analysis.claims.literature import judge_literature
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
-from minrl.analysis.judging.literature import judge_literature
 from minrl.analysis.measures.ends import ENDS
 from minrl.analysis.measures.evaluation_time import evaluation_seconds, evaluations, final_seconds
 from minrl.analysis.measures.spent import by_step

@@ -15,12 +15,12 @@ import numpy as np
 
 from benchmarks.calibration import wrong
 from benchmarks.page import table
-from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Claim, Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus, decide
 from minrl.analysis.claims.outlook import Undecided, outlooks
 from minrl.analysis.statistics.means import estimate
 
-BETTER = Comparison("score", ("a",), ("b",), Kind.superiority, Direction.greater, 1.0)
+BETTER = Request("score", ("a",), ("b",), Kind.superiority, Direction.greater, 1.0)
 
 
 def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.random.Generator) -> list[bool]:

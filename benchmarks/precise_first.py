@@ -19,19 +19,19 @@ from numpy.typing import NDArray
 
 from benchmarks.calibration import LOOKS, Rate, wrong
 from benchmarks.page import table
-from minrl.analysis.claims.catalogue import Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.measured import measure
 from minrl.analysis.claims.study_size import fastest, units_for_noise
 from minrl.analysis.claims.verdicts import Finding
 from minrl.analysis.compare.values import Values
 from minrl.analysis.measures.cost import Cost
-from minrl.analysis.measures.evaluations import Drawn, by_problem
+from minrl.analysis.measures.evaluations import RecordedEvaluations, by_problem
 from minrl.analysis.statistics.means import ALPHA, Array, estimate
 
 PROBLEMS, FIRST_K = 96, 4
 TRAINING = 0.01  # standard deviation of a run's accuracy between training seeds
-TEST = Comparison("final_score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.02)
+TEST = Request("final_score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.02)
 COST = Cost(training=100.0, response=1.0, problems=PROBLEMS)
 
 
@@ -59,7 +59,10 @@ def simulate(rng: np.random.Generator) -> Study:
 def choose(counts: NDArray[np.int64]) -> int:
     """What the command chooses from the correct responses of the first seeds [variants, seeds, problems]."""
     names = tuple(map(str, range(PROBLEMS)))
-    drawn = [[Drawn(names, each[None].astype(float), None, FIRST_K, 1) for each in variant] for variant in counts]
+    drawn = [
+        [RecordedEvaluations(names, each[None].astype(float), None, FIRST_K, 1) for each in variant]
+        for variant in counts
+    ]
     noise = np.mean([by_problem(pair, [1, -1]).noise for pair in zip(*drawn, strict=True)])
     pairs = Values(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
     finding = Finding(TEST, pairs, ClaimStatus.undecided, measure(TEST, pairs, LOOKS))

@@ -137,7 +137,7 @@ def test_the_front_door_imports_no_package_before_a_command_is_chosen() -> None:
 def test_the_driver_of_a_sweep_and_analysis_need_no_torch() -> None:
     driver = "minrl.sweeps.submission minrl.sweeps.running.tuner minrl.sweeps.running.trial"
     assert heavy_ones(driver, allowed={"ray", "pandas", "numpy", "hydra"}) == {}
-    study = "minrl.api.study minrl.cli.figures minrl.cli.claims minrl.analysis.tables"
+    study = "minrl.api.study minrl.cli.figures minrl.cli.claims minrl.analysis.publication.tables"
     assert heavy_ones(study, allowed={"pandas", "plotly", "numpy"}) == {}
     everything = " ".join(map(module_of, sources("analysis")))
     assert heavy_ones(everything, allowed={"pandas", "plotly", "numpy", "mlflow", "hydra"}) == {}

@@ -53,9 +53,7 @@ KEPT = (
 )
 MARKS = "not (long or vllm or deepspeed or postgres or chaos or gpu or fetch or machines or upstream)"
 ALGORITHM, ENGINES = "tests/trainer/algorithm/test_", "tests/trainer/engines/test_"
-MEASURES, STATISTICS, CLAIMS, JUDGING = (
-    f"tests/analysis/{name}/test_" for name in ("measures", "statistics", "claims", "judging")
-)
+MEASURES, STATISTICS, CLAIMS = (f"tests/analysis/{name}/test_" for name in ("measures", "statistics", "claims"))
 TESTS = {  # module: files of its tests, the nearest first
     "trainer/loop.py": ["tests/trainer/test_loop.py"],
     "trainer/step/measure.py": ["tests/trainer/step/test_measure.py"],
@@ -82,12 +80,12 @@ TESTS = {  # module: files of its tests, the nearest first
     "analysis/statistics/estimators.py": [f"{STATISTICS}estimators.py"],
     "analysis/statistics/holm.py": [f"{STATISTICS}holm.py"],
     "analysis/statistics/looks.py": [f"{STATISTICS}looks.py"],
-    "analysis/statistics/means.py": [f"{STATISTICS}means.py", f"{CLAIMS}decision.py", f"{JUDGING}judge.py"],
+    "analysis/statistics/means.py": [f"{STATISTICS}means.py", f"{CLAIMS}decision.py", f"{CLAIMS}judge.py"],
     "analysis/statistics/power.py": [f"{STATISTICS}power.py"],
-    "analysis/claims/decision.py": [f"{CLAIMS}decision.py", f"{JUDGING}judge.py"],
-    "analysis/judging/judge.py": [
-        f"{JUDGING}judge.py",
-        f"{JUDGING}sensitivity.py",
+    "analysis/claims/decision.py": [f"{CLAIMS}decision.py", f"{CLAIMS}judge.py"],
+    "analysis/claims/judge.py": [
+        f"{CLAIMS}judge.py",
+        f"{CLAIMS}sensitivity.py",
         f"{CLAIMS}budgets.py",
         "tests/analysis/claims/test_advice.py",
     ],

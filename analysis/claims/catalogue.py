@@ -8,10 +8,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.compare.request import Comparison, Direction, Kind
+from minrl.analysis.compare.request import Direction, Kind, Request
 from minrl.analysis.measures.x_axis import XAxis
 
-__all__ = ["Catalogue", "Claim", "Comparison", "Direction", "Kind"]
+__all__ = ["Catalogue", "Claim", "Direction", "Kind", "Request"]
 
 
 @dataclass(frozen=True)
@@ -24,8 +24,8 @@ class Claim:
 
     id: int
     statement: str
-    tests: tuple[Comparison, ...]
-    beside: tuple[Comparison, ...] = ()
+    tests: tuple[Request, ...]
+    beside: tuple[Request, ...] = ()
     where: str = ""
     paper: str = ""
     question: str = ""

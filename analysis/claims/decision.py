@@ -22,7 +22,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from minrl.analysis.claims.catalogue import Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Claim, Direction, Kind, Request
 from minrl.analysis.statistics.means import ALPHA, Array, Estimate
 
 AT_ONCE = 2  # statements about one claim that can be wrong at the same time
@@ -48,7 +48,7 @@ OF_PAPERS: Mapping[str, str] = {ClaimStatus.supported: "same direction", ClaimSt
 NOT_EQUIVALENT, FAILS = "not equivalent", "a test fails"
 
 
-def label(status: ClaimStatus, claim: Claim, failed: Comparison | None = None) -> str:
+def label(status: ClaimStatus, claim: Claim, failed: Request | None = None) -> str:
     """The verdict as shown to readers. Files contain the status itself.
 
     failed: the test that contradicts the claim, if known. A claim of equivalence has no direction, so its opposite is
@@ -63,7 +63,7 @@ def label(status: ClaimStatus, claim: Claim, failed: Comparison | None = None) -
 
 
 @dataclass(frozen=True)
-class Evidence:
+class PValues:
     """p-values of three statements: the test holds, its opposite holds, the difference is too small to matter."""
 
     holds: Array
@@ -71,7 +71,7 @@ class Evidence:
     negligible: Array
 
 
-def evidence(test: Comparison, found: Estimate) -> Evidence:
+def evidence(test: Request, found: Estimate) -> PValues:
     """The uncorrected evidence of an estimate for `test`. All p-values are 1 for a description and for too few units.
 
     The opposite of superiority is superiority in the other direction. The opposite of equivalence is a relevant
@@ -79,15 +79,15 @@ def evidence(test: Comparison, found: Estimate) -> Evidence:
     """
     nothing = np.ones_like(found.mean)
     if test.relevant is None or not found.is_shown:
-        return Evidence(nothing, nothing, nothing)
+        return PValues(nothing, nothing, nothing)
     if test.test is Kind.superiority:
         sides = (found.above(), found.below())
         holds, fails = sides if test.direction is Direction.greater else sides[::-1]
-        return Evidence(holds, fails, found.within(test.relevant))
+        return PValues(holds, fails, found.within(test.relevant))
     if test.test is Kind.non_superiority:
-        return Evidence(found.below(test.relevant), found.above(test.relevant), nothing)
+        return PValues(found.below(test.relevant), found.above(test.relevant), nothing)
     outside = np.minimum(found.above(test.relevant), found.below(-test.relevant))
-    return Evidence(found.within(test.relevant), np.minimum(1.0, 2 * outside), nothing)
+    return PValues(found.within(test.relevant), np.minimum(1.0, 2 * outside), nothing)
 
 
 @dataclass(frozen=True)
@@ -116,7 +116,7 @@ class Decision:
         return next((status for status, claims in shown.items() if claims[claim]), ClaimStatus.undecided)
 
 
-def decide(claims: Sequence[Sequence[tuple[Comparison, Estimate]]], family: int | None = None) -> Decision:
+def decide(claims: Sequence[Sequence[tuple[Request, Estimate]]], family: int | None = None) -> Decision:
     """Decides the tested claims of one question together. Each claim is a sequence of tests with their estimates.
 
     A claim holds if all of its tests hold. One failed test is enough to contradict it, and one difference that is too
@@ -137,16 +137,16 @@ def decide(claims: Sequence[Sequence[tuple[Comparison, Estimate]]], family: int 
     return Decision(p, np.full_like(p, level), *(verdicts[:, number] for number in range(4)))
 
 
-def _stacked(parts: Sequence[Evidence]) -> Evidence:
+def _stacked(parts: Sequence[PValues]) -> PValues:
     """The p-values of a claim's tests [tests, ...], Bonferroni-corrected for statements that one test can show."""
-    return Evidence(
+    return PValues(
         np.array([part.holds for part in parts]),
         len(parts) * np.array([part.fails for part in parts]),
         len(parts) * np.array([part.negligible for part in parts]),
     )
 
 
-def _shown(said: Evidence, level: float) -> tuple[Any, Any, Any, Any]:
+def _shown(said: PValues, level: float) -> tuple[Any, Any, Any, Any]:
     """Whether a claim is supported, contradicted, without a relevant difference, or not fully true.
 
     A difference that is too small to matter does not contradict a claim.

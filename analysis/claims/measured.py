@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from minrl.analysis.claims.catalogue import Comparison
-from minrl.analysis.claims.decision import Evidence, evidence
+from minrl.analysis.claims.catalogue import Request
+from minrl.analysis.claims.decision import PValues, evidence
 from minrl.analysis.compare.estimator import is_interim, looks_of
 from minrl.analysis.compare.values import Values
 from minrl.analysis.statistics.looks import Looks
@@ -24,12 +24,12 @@ class Measured:
 
     found: Estimate
     about: About
-    evidence: Evidence
+    evidence: PValues
     heterogeneity: Heterogeneity | None
     without_collapsed: Estimate | None = None
 
 
-def measure(test: Comparison, pairs: Values, looks: Looks, about: About | None = None) -> Measured:
+def measure(test: Request, pairs: Values, looks: Looks, about: About | None = None) -> Measured:
     """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
     about = (about or subject(pairs.bases)) if pairs.samples is None else pairs.samples.about
     found = pairs.estimate(looks, about)

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from minrl.analysis.claims.advice import Advice
-from minrl.analysis.claims.catalogue import Comparison, Kind
+from minrl.analysis.claims.catalogue import Kind, Request
 from minrl.analysis.claims.decision import AT_ONCE
 from minrl.analysis.claims.verdicts import ClaimVerdict, Outlook
 from minrl.analysis.compare.accounts import listed
@@ -46,13 +46,13 @@ class Undecided:
 
     id: int
     question: str
-    tests: Sequence[tuple[Comparison, Estimate]]
+    tests: Sequence[tuple[Request, Estimate]]
     family: int
     bases: int = 1
     is_confirmation: bool = False
 
     @cached_property
-    def weakest(self) -> tuple[Comparison, Estimate]:
+    def weakest(self) -> tuple[Request, Estimate]:
         """The test with the least power. The claim can have no more."""
         return min(self.tests, key=lambda each: self._with(each[0], each[1], max(MORE), 1, False).chance)
 
@@ -66,7 +66,7 @@ class Undecided:
         narrows = is_narrower(design(found, more, bases=self.bases), found, _level(together), _level(self.family))
         return narrows and not self.is_confirmation and self.new_seeds(more, together).chance >= power
 
-    def _with(self, test: Comparison, found: Estimate, more: int, together: int, pooled: bool) -> NewSeeds:
+    def _with(self, test: Request, found: Estimate, more: int, together: int, pooled: bool) -> NewSeeds:
         assert test.relevant is not None
         new = design(found, more, pooled, self.bases)
         power = new.power(test.relevant, _level(together), test.test is Kind.equivalence)

@@ -14,7 +14,7 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
 from minrl.analysis.claims.declared import first_sweep
 from minrl.analysis.claims.former import in_todays_form
 from minrl.analysis.measures.budget import is_measurable
@@ -149,11 +149,11 @@ class _Reader:
             may_differ=None if may_differ is None else tuple(map(str, _list(may_differ, f"{place}: may_differ"))),
         )
 
-    def _comparisons(self, entries: Any, place: str) -> tuple[Comparison, ...]:
+    def _comparisons(self, entries: Any, place: str) -> tuple[Request, ...]:
         numbered = enumerate(_list(entries, f"{place}: tests"), start=1)
         return tuple(self._comparison(entry, f"{place}, test {number}") for number, entry in numbered)
 
-    def _comparison(self, entry: Any, place: str) -> Comparison:
+    def _comparison(self, entry: Any, place: str) -> Request:
         entry = _mapping(entry, place, ("endpoint", "of", "against", "test"), TEST_KEYS)
         endpoint = metric(str(entry["endpoint"]))
         self._known_endpoint(endpoint, f"{place}: endpoint")
@@ -177,7 +177,7 @@ class _Reader:
                 f"{place}: {endpoint} has no smallest difference that matters: add "
                 f"`{endpoint}: {{difference: ..., because: ...}}` to relevant"
             )
-        return Comparison(
+        return Request(
             endpoint=endpoint,
             own=self._own.get(endpoint),
             of=of,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from minrl.analysis.claims.catalogue import Comparison, Kind
+from minrl.analysis.claims.catalogue import Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint
 from minrl.analysis.measures.endpoints import STEPS
@@ -79,7 +79,7 @@ def _nearest(joint: Joint) -> float:
     return min(abs(joint.low), abs(joint.high))
 
 
-def _end(value: float, test: Comparison) -> str:
+def _end(value: float, test: Request) -> str:
     """An end of an interval, with more digits if it would otherwise look like 0 or like the relevant difference."""
     usual = 1 if test.measured.unit == STEPS else 3
     limits = (0.0, test.relevant)

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from minrl.analysis.claims.catalogue import Claim, Comparison, Kind
-from minrl.analysis.claims.decision import ClaimStatus, Evidence, decide, label
+from minrl.analysis.claims.catalogue import Claim, Kind, Request
+from minrl.analysis.claims.decision import ClaimStatus, PValues, decide, label
 from minrl.analysis.claims.measured import Measured, is_interim
 from minrl.analysis.compare.accounts import marks
 from minrl.analysis.compare.estimator import Doubt, Method
@@ -29,7 +29,7 @@ class Finding:
     width: the sources of the interval's width, if `with_widths` was used and they are known.
     """
 
-    comparison: Comparison
+    comparison: Request
     pairs: Values
     status: ClaimStatus
     measured: Measured | None = None
@@ -118,7 +118,7 @@ class Outlook:
     """
 
     options: tuple[NewSeeds, ...]
-    test: Comparison
+    test: Request
     claims: tuple[int, ...] = ()
     seeds: int | None = None
     variants: tuple[str, ...] = ()
@@ -147,7 +147,7 @@ class ClaimVerdict:
     confirms: the ids of all claims that the runs confirm (`analysis.claims.declared`); empty in an ordinary study.
     level: the level at which each statement about the claim is tested.
     at_budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
-    by_value: the verdicts at each value of each axis that the claim does not name (`analysis.judging.sensitivity`).
+    by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
     tuned: the settings that `minrl tune` has chosen for each variant.
     unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
     doubt: what takes away the verdict that the intervals alone would give.
@@ -258,7 +258,7 @@ class ClaimVerdict:
         return told(self.kinds)
 
 
-def joint(test: Comparison, found: Estimate, several: int) -> Joint:
+def joint(test: Request, found: Estimate, several: int) -> Joint:
     """What a test shows after correction for `several` tests. The interval also covers those of its checks."""
     missed = ALPHA / several
     # Equal differences have a single point as their interval. It only counts if their p is small enough.
@@ -274,7 +274,7 @@ def joint(test: Comparison, found: Estimate, several: int) -> Joint:
     return Joint(low, high, decide([[(test, found)]], several).status(0))
 
 
-def _evidence(finding: Finding) -> Evidence:
+def _evidence(finding: Finding) -> PValues:
     assert finding.measured is not None
     return finding.measured.evidence
 

@@ -20,7 +20,7 @@ import pandas as pd
 from minrl.analysis.compare.difference import PairedDifference, paired_difference
 from minrl.analysis.compare.estimator import Method, looks_of
 from minrl.analysis.compare.over_problems import ByProblem
-from minrl.analysis.compare.request import Comparison, Kind, Options
+from minrl.analysis.compare.request import Kind, Options, Request
 from minrl.analysis.compare.selection import check_settings, select
 from minrl.analysis.compare.values import Values, settled, values_of
 from minrl.analysis.compare.width import Width, Widths
@@ -290,13 +290,13 @@ class Comparisons:
 
     def _values(
         self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
-    ) -> tuple[Comparison, Values]:
+    ) -> tuple[Request, Values]:
         sides = variants_of(of), variants_of(against)
         self.runs.check([name for side in sides for name in side if name not in self.variants])
         selection = select(self.runs, *sides, at)
         if self._checks:
             check_settings(self.runs, selection, self._varied, self._warns)
-        asked = Comparison(self.endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
+        asked = Request(self.endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
         asked = settled(self.runs, selection, asked, self.options)
         asked = replace(asked, own=self.measured(MEAN)) if asked.endpoint == MEAN else asked
         return asked, values_of(self.runs, selection, asked, self.options)

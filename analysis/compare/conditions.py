@@ -23,8 +23,8 @@ from minrl.analysis.measures.shared_steps import Measurement
 from minrl.analysis.runs import MARK, drafts
 from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.stores.points import matches
 from minrl.analysis.statistics.means import LEAST
-from minrl.analysis.stores.points import matches
 from minrl.core import keys
 from minrl.core.values import few
 

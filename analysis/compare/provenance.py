@@ -13,7 +13,7 @@ from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
 from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.recorded import recorded_table
-from minrl.analysis.stores.points import matches
+from minrl.analysis.runs.stores.points import matches
 
 NOT_SET = as_written(None)
 # minrl's settings that decide which problems there are, how responses are sampled in evaluations, and how they count.

@@ -16,7 +16,7 @@ from minrl.analysis.compare.beside import Column
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import Ranked
-from minrl.analysis.compare.require import Answer, Judged, overall
+from minrl.analysis.compare.require import Answer, TestedRequirement, overall
 from minrl.analysis.measures.collapses import Collapses, Fall
 from minrl.analysis.runs import drafts, imported_plan, without_seed
 from minrl.analysis.statistics.falls import highest_rate
@@ -42,7 +42,7 @@ def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequ
 
 
 def of_requirements(
-    comparisons: Comparisons, against: str, judged: Sequence[Judged], warnings: Sequence[str]
+    comparisons: Comparisons, against: str, judged: Sequence[TestedRequirement], warnings: Sequence[str]
 ) -> Record:
     """One comparison for each requirement."""
     answer = overall(judged)
@@ -78,7 +78,7 @@ def _verdict(ranked: Ranked) -> str:
     return "undecided" if found.is_tested else "untested" if found.n else "not_compared"
 
 
-def _answer(found: Judged) -> str:
+def _answer(found: TestedRequirement) -> str:
     if found.answer is not Answer.opposite:
         return found.answer.name
     if found.flaws or found.collapses:
@@ -86,7 +86,7 @@ def _answer(found: Judged) -> str:
     return "not_comparable" if found.difference.failure else "opposite" if found.difference.is_tested else "alarm"
 
 
-def _requirement(comparisons: Comparisons, found: Judged) -> Record:
+def _requirement(comparisons: Comparisons, found: TestedRequirement) -> Record:
     asked = found.requirement
     return {
         **{"verdict": _answer(found), "metric": found.difference.metric, "requirement": str(asked)},

@@ -47,7 +47,7 @@ class Direction(StrEnum):
 
 
 @dataclass(frozen=True)
-class Comparison:
+class Request:
     """One test of a claim: the mean of `of` minus the mean of `against` for each unit. Roles are the paper's names.
 
     relevant: the smallest difference that matters, in the endpoint's unit; None for a description.
@@ -86,7 +86,7 @@ class Comparison:
         measured = self.measured
         return self.budget is XAxis.step or isinstance(measured, PairEndpoint) or is_measurable(measured)
 
-    def at_budget(self, budget: XAxis) -> Comparison:
+    def at_budget(self, budget: XAxis) -> Request:
         """The same test at equal `budget`, unless it already has one. The final evaluation exists only at equal steps.
 
         Endpoints that compare two runs at a common level of their own keep it.

@@ -82,7 +82,7 @@ class Fit:
 
 
 @dataclass(frozen=True)
-class Judged:
+class TestedRequirement:
     """A requirement with its result.
 
     chances: what further seeds would give. adds: whether they are added to the runs, because more looks are planned.
@@ -118,7 +118,7 @@ def parse(text: str) -> Requirement:
 
 def judge(
     comparisons: Comparisons, of: str, against: str, asked: Sequence[Requirement], runs: int | None = None
-) -> list[Judged]:
+) -> list[TestedRequirement]:
     """Tests every requirement on `of` minus `against`.
 
     runs: how many runs `of` must have. By default it must have all that its sweep has planned, or without a plan one
@@ -141,7 +141,7 @@ def judge(
         _check_margin(each, difference)
         others = (it for it in difference.conditions if it.name != ALL_RUNS)
         conditions = (*others, all_runs(is_counted, flaws))
-        judged = Judged(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
+        judged = TestedRequirement(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
         judged = replace(judged, collapses=collapsed(_own(difference)), is_counted=is_counted)
         if not judged.collapses and judged.difference.failure is None:
             judged = _with_chances(
@@ -259,19 +259,19 @@ def _without_final(comparisons: Comparisons, found: PairedDifference, metric: st
     return {run for run, has in new.items() if is_due and not has}
 
 
-def overall(found: Sequence[Judged]) -> Answer:
+def overall(found: Sequence[TestedRequirement]) -> Answer:
     """All requirements must hold. One whose opposite holds is enough to fail."""
     answers = {each.answer for each in found}
     return next((each for each in (Answer.opposite, Answer.undecided) if each in answers), Answer.shown)
 
 
-def decided(asked: Requirement, difference: PairedDifference, several: int = 1) -> Judged:
+def decided(asked: Requirement, difference: PairedDifference, several: int = 1) -> TestedRequirement:
     """The answer for complete runs. several: the number of requirements."""
     found = difference.found
     assert found is not None
     if not (difference.is_tested or difference.method is Method.repeats):
-        return Judged(asked, difference, Answer.undecided)
-    judged, tests = Judged(asked, difference, Answer.undecided), _tests(asked, several)
+        return TestedRequirement(asked, difference, Answer.undecided)
+    judged, tests = TestedRequirement(asked, difference, Answer.undecided), _tests(asked, several)
     if not difference.is_tested:
         beyond = as_float(found.interval(1 - 2 * ALPHA / several)[1] - found.mean)
         judged = replace(judged, alarm=asked.margin + (-beyond if asked.at_least else beyond))
@@ -292,7 +292,7 @@ def _tests(asked: Requirement, several: int) -> dict[Answer, Callable[[Estimate]
     }
 
 
-def _with_chances(judged: Judged, several: int, seconds: float | None) -> Judged:
+def _with_chances(judged: TestedRequirement, several: int, seconds: float | None) -> TestedRequirement:
     """Their power is that of deciding an unchanged trainer. seconds: the time of one seed of both variants."""
     found, asked = judged.difference.found, judged.requirement
     if found is None or judged.answer is not Answer.undecided or judged.doubt or judged.difference.untested:
@@ -320,7 +320,7 @@ def fit_for(allowed: float, sd: float, se: float, df: float) -> Fit:
     return Fit(sd, power_at(allowed / se, df), enough, allowed + enough)
 
 
-def lines(found: Judged) -> list[str]:
+def lines(found: TestedRequirement) -> list[str]:
     """The answer, then its limits and what to do."""
     each, margin = found.difference, found.requirement.margin
     asked = f"{found.requirement}{each.budget.at_equal}"
@@ -350,7 +350,7 @@ def lines(found: Judged) -> list[str]:
     return [*told, *(f"  warning: {line}" for line in warnings(found))]
 
 
-def _answer(found: Judged) -> str:
+def _answer(found: TestedRequirement) -> str:
     if found.alarm is not None:
         return "alarm" if found.answer is Answer.opposite else "undecided, no alarm"
     if found.doubt is not None:
@@ -360,7 +360,7 @@ def _answer(found: Judged) -> str:
     ]
 
 
-def warnings(found: Judged) -> list[str]:
+def warnings(found: TestedRequirement) -> list[str]:
     """Whether the margin is too small for the spread of the baseline, and whether a run may be missing."""
     each, fit, told = found.difference, found.fit, [*found.cautions]
     if fit is not None and fit.is_too_small:
@@ -380,7 +380,7 @@ def warnings(found: Judged) -> list[str]:
     return told
 
 
-def next_step(found: Judged) -> NextStep | None:
+def next_step(found: TestedRequirement) -> NextStep | None:
     """None if a test has decided the requirement."""
     each = found.difference
     if found.flaws:

@@ -18,7 +18,7 @@ from minrl.analysis.compare.conditions import Compared, Condition, State, failin
 from minrl.analysis.compare.departures import departures
 from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample, Samples, two_sided
 from minrl.analysis.compare.provenance import provenance
-from minrl.analysis.compare.request import Comparison, Options
+from minrl.analysis.compare.request import Options, Request
 from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, place
 from minrl.analysis.measures.budget import AT_THE_END, Budget
 from minrl.analysis.measures.collapses import Collapses
@@ -131,13 +131,13 @@ class Values:
         return replace(mean(self), checks=tuple(checks))
 
 
-def settled(pool: Runs, selection: Selection, comparison: Comparison, options: Options) -> Comparison:
+def settled(pool: Runs, selection: Selection, comparison: Request, options: Options) -> Request:
     """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`Ends`)."""
     ends = Ends(Histories(pool).among(selection.run_ids)) if selection.runs else Ends(Histories(pool))
     return replace(comparison, endpoint=ends.endpoint(comparison.endpoint, selection.compared(options.unpaired)))
 
 
-def values_of(pool: Runs, selection: Selection, comparison: Comparison, options: Options) -> Values:
+def values_of(pool: Runs, selection: Selection, comparison: Request, options: Options) -> Values:
     """`of` minus `against`, in pairs or as two samples. Runs that are not selected have no influence on it."""
     if comparison.own is None and imported_plan(pool).get("stated") and isinstance(comparison.measured, Endpoint):
         comparison = replace(comparison, own=as_stated(endpoint_of(comparison.endpoint), pool))
@@ -145,7 +145,7 @@ def values_of(pool: Runs, selection: Selection, comparison: Comparison, options:
     return pool.cached(asked, lambda: _values_of(pool, selection, comparison, options))  # claims share tests
 
 
-def _values_of(pool: Runs, selection: Selection, comparison: Comparison, options: Options) -> Values:
+def _values_of(pool: Runs, selection: Selection, comparison: Request, options: Options) -> Values:
     if not selection.runs:
         missing = no_run_of(selection.absent, place(comparison.at))
         return Values(np.empty(0), (), (), tuple(selection.gaps(pool)), absent=selection.absent, missing=missing)
@@ -178,7 +178,7 @@ class _Measured:
 
     histories: Histories
     selection: Selection
-    comparison: Comparison
+    comparison: Request
     options: Options
     is_ratio: bool = False
 

@@ -9,7 +9,13 @@ from statistics import median
 import numpy as np
 
 from minrl.analysis.compare.values import Values
-from minrl.analysis.measures.evaluations import RECORDED, ByProblem, Drawn, Evaluations, by_problem
+from minrl.analysis.measures.evaluations import (
+    RECORDED,
+    Evaluations,
+    ProblemDifferences,
+    RecordedEvaluations,
+    by_problem,
+)
 from minrl.analysis.runs import Runs, is_custom, is_imported
 from minrl.analysis.runs.archive import ENDING
 from minrl.analysis.statistics.components import Components, components
@@ -93,7 +99,7 @@ class Widths:
         noise = float(np.mean([unit.noise for unit in units])) / one.repeats
         return Sampled(noise, one.k * one.logged * len(one.problems))
 
-    def _units(self, endpoint: str, pairs: Values) -> tuple[list[ByProblem], Drawn] | None:
+    def _units(self, endpoint: str, pairs: Values) -> tuple[list[ProblemDifferences], RecordedEvaluations] | None:
         """The differences of each unit by problem, and the evaluations of one run."""
         if endpoint not in RECORDED or not pairs.weights or len(pairs.values) < 2:
             return None

@@ -18,7 +18,7 @@ _BEFORE_SECOND_AXIS = 0.94  # the share of the width that panels with two y axes
 
 
 @dataclass(frozen=True)
-class Cell:
+class GridCell:
     """A panel's place, counted from 1, and its axes as traces name them (``x2``). second: the y axis on its right."""
 
     row: int
@@ -34,7 +34,7 @@ class Grid:
 
     data: list[Spec] = field(default_factory=list)
     layout: Spec = field(default_factory=dict)
-    cells: dict[tuple[int, int], Cell] = field(default_factory=dict)
+    cells: dict[tuple[int, int], GridCell] = field(default_factory=dict)
 
     @property
     def spec(self) -> Spec:
@@ -60,7 +60,7 @@ class Grid:
         for number, (row, col) in enumerate(places):
             x, y = axis_name("x", number + 1), axis_name("y", number * (1 + secondary_y) + 1)
             second = axis_name("y", 2 * number + 2) if secondary_y else None
-            self.cells[row + 1, col + 1] = Cell(row + 1, col + 1, x, y, second)
+            self.cells[row + 1, col + 1] = GridCell(row + 1, col + 1, x, y, second)
             left, top = sum(widths[:col]) + col * horizontal_spacing, 1 - row * (height + vertical_spacing)
             bottom = 0.0 if tall_first and not col else max(0.0, top - height)
             self.layout[axis_key(x)] = {"anchor": y, "domain": [left, min(1.0, left + widths[col])]}
@@ -91,7 +91,7 @@ class Grid:
         for cell in self._chosen(row, col):
             update(self.layout[axis_key(str(cell.second if secondary_y else cell.y))], properties)
 
-    def _chosen(self, row: int | None, col: int | None) -> list[Cell]:
+    def _chosen(self, row: int | None, col: int | None) -> list[GridCell]:
         if row is not None and col is not None:
             return [self.cells[row, col]]
         return [cell for cell in self.cells.values() if row in (None, cell.row) and col in (None, cell.col)]

@@ -15,12 +15,12 @@ from minrl.analysis.figures.findings import difference_from
 from minrl.analysis.figures.grid import Grid
 from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import BANDED, LATE, add_curves, drawn_looks, held_out
+from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, table_1
 from minrl.analysis.figures.paper_rows import RUNS, SHORT
 from minrl.analysis.figures.style import Look, looks
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.paper import ARXIV, LLAMA, QWEN, table_1
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.intervals import t_interval
 

@@ -11,9 +11,9 @@ from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.overlay import PAPER_PAIR, SECOND_DASH, overlay_panels, second_axes
 from minrl.analysis.figures.panels import ACCURACY, ENTROPY, KL, LEVELS, SHARE, drawn_looks, held_out
+from minrl.analysis.figures.paper import LLAMA, QWEN
 from minrl.analysis.figures.paper_rows import RUNS, SHORT, add_paper_curves, finish_paper_row, paper_curves, paper_note
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.paper import LLAMA, QWEN
 from minrl.analysis.runs import Runs
 
 _METRICS = {"entropy": ENTROPY, "kl_loss": KL}

@@ -21,10 +21,10 @@ from minrl.analysis.figures.panels import (
     add_panel,
     drawn_looks,
 )
+from minrl.analysis.figures.paper import LLAMA
 from minrl.analysis.figures.paper_rows import RUNS, SHORT, add_paper_curves, finish_paper_row, paper_curves, paper_note
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.paper import LLAMA
 from minrl.analysis.runs import Runs
 
 VARIANTS = (

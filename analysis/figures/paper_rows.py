@@ -8,9 +8,9 @@ import pandas as pd
 
 from minrl.analysis.figures.grid import Grid, update
 from minrl.analysis.figures.panels import curve_line, curves_by_point
+from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, digitised_curves
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.curves import COLUMNS
-from minrl.analysis.paper import ARXIV, LLAMA, QWEN, digitised_curves
 
 SHORT = {QWEN: "Qwen2.5-Math-7B", LLAMA: "LLaMA-3.2-3B"}
 RUNS, PAPER = "runs", "paper, digitised"  # values of the column `source` in a drawing's table

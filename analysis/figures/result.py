@@ -29,7 +29,7 @@ from minrl.analysis.figures.canvas import (
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.grid import Grid, Spec, axis_key, axis_name
-from minrl.analysis.figures.result_data import Panel, Result, Row, in_percent, result_of
+from minrl.analysis.figures.result_data import Result, ResultPanel, VariantRow, in_percent, result_of
 from minrl.analysis.figures.style import BLUE, FAINT_INK, GREY, GRID, INK, VERMILLION
 from minrl.analysis.measures.headlines import columns
 from minrl.analysis.runs import Runs
@@ -84,7 +84,7 @@ def result_figures(found: Result, medium: Medium) -> list[Spec]:
 class _Band:
     """Panels side by side, which share the names of their rows. across: the number of places."""
 
-    panels: Sequence[Panel]
+    panels: Sequence[ResultPanel]
     across: int
     is_main: bool = False
 
@@ -136,7 +136,7 @@ class _Sheet:
             start += self.height(band)
         return spec
 
-    def _add_panel(self, spec: Spec, band: _Band, panel: Panel, place: int, domain: list[float]) -> None:
+    def _add_panel(self, spec: Spec, band: _Band, panel: ResultPanel, place: int, domain: list[float]) -> None:
         """Each panel has a y axis in pixels, an x axis for the dots, and one in pixels for the numbers."""
         layout, font, heights = spec["layout"], self.font, self._row_heights(band)
         number = 1 + sum(key.startswith("yaxis") for key in layout)
@@ -170,7 +170,7 @@ class _Sheet:
                 layout["annotations"].append(above | {"text": _joined(column.heading), "xref": x_text, "x": at})
             at += column.width(font)
 
-    def _columns(self, band: _Band, panel: Panel) -> list[_Column]:
+    def _columns(self, band: _Band, panel: ResultPanel) -> list[_Column]:
         """The main panel has intervals, and means if there is space. The others have only differences."""
         word = "mean" if any(len(row.dots) > 1 for row in panel.rows) else "value"
         means = _Column([word] * band.is_main, [[row.mean_text] for row in panel.rows], False)
@@ -191,7 +191,7 @@ class _Sheet:
         differences = _Column(wrapped(heading, room, self.font), cells, True)
         return [means, differences] if self.is_wide else [differences]
 
-    def _title(self, band: _Band, panel: Panel) -> list[str]:
+    def _title(self, band: _Band, panel: ResultPanel) -> list[str]:
         room = self.right_of_names / band.across - _GAP * self.font
         if not band.is_main:
             return wrapped(panel.title, room, self.font, bold=True)
@@ -232,7 +232,7 @@ def _names(names: Sequence[str], room: float, font: float) -> list[list[str]]:
     return [lines if short.count(lines) == 1 else full for lines, full in zip(short, whole, strict=True)]
 
 
-def _guides(panel: Panel, middles: Sequence[float], ends: Sequence[float], height: float) -> list[Spec]:
+def _guides(panel: ResultPanel, middles: Sequence[float], ends: Sequence[float], height: float) -> list[Spec]:
     """A faint line along each row, and a dotted one at the baseline's mean."""
     along = {"x": [*ends, None] * len(middles), "y": [y for middle in middles for y in (middle, middle, None)]}
     found: list[Spec] = [along | {"line": {"color": "#F2F2F2", "width": 1}}]
@@ -241,7 +241,7 @@ def _guides(panel: Panel, middles: Sequence[float], ends: Sequence[float], heigh
     return [trace | {"type": "scatter", "mode": "lines", "hoverinfo": "skip", "name": "guides"} for trace in found]
 
 
-def _marks(panel: Panel, middles: Sequence[float], size: float, width: float) -> list[Spec]:
+def _marks(panel: ResultPanel, middles: Sequence[float], size: float, width: float) -> list[Spec]:
     """A trace with the runs, and one with the means."""
     values = [dot.value for row in panel.rows for dot in row.dots]
     reach = size * (max(values, default=0) - min(values, default=0)) / width
@@ -279,7 +279,7 @@ def _lanes(values: Sequence[float], reach: float) -> list[int]:
     return found
 
 
-def _numbers(column: _Column, rows: Sequence[Row], at: float, middles: Sequence[float]) -> Spec:
+def _numbers(column: _Column, rows: Sequence[VariantRow], at: float, middles: Sequence[float]) -> Spec:
     return {
         **{"type": "scatter", "mode": "text", "name": "numbers", "hoverinfo": "skip", "cliponaxis": False},
         **{"x": [at] * len(rows), "y": middles, "textposition": "middle right"},
@@ -288,7 +288,7 @@ def _numbers(column: _Column, rows: Sequence[Row], at: float, middles: Sequence[
     }
 
 
-def _scale(panel: Panel, width: float, font: float) -> Spec:
+def _scale(panel: ResultPanel, width: float, font: float) -> Spec:
     """A range with all runs, and as many round ticks as fit. Plotly would leave a narrow panel with only one."""
     values = [dot.value for row in panel.rows for dot in row.dots] or [0.0, 1.0]
     room = (max(values) - min(values)) * max(0.04, font / width) or abs(values[0]) / 10 or 1.0
@@ -316,7 +316,7 @@ def _written(ticks: Sequence[float], step: float) -> list[str]:
     return [f"{tick:{form}}".replace("-", "\N{MINUS SIGN}") for tick in ticks]
 
 
-def _starred(row: Row, interval: str = "") -> str:
+def _starred(row: VariantRow, interval: str = "") -> str:
     return f"{row.difference} {interval}".strip() + "*" * bool(row.side)
 
 

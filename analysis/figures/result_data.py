@@ -56,7 +56,7 @@ class Dot:
 
 
 @dataclass(frozen=True)
-class Row:
+class VariantRow:
     """The runs of one variant, and its difference from the baseline. Values that do not exist are None or "".
 
     label: the variant; or the point, if the runs allow no differences (only one variant, or `minrl tune`).
@@ -85,14 +85,14 @@ class Row:
 
 
 @dataclass(frozen=True)
-class Panel:
+class ResultPanel:
     """One endpoint or benchmark. is_headline: whether the finding is about it."""
 
     endpoint: str
     title: str
     unit: str
     is_headline: bool
-    rows: tuple[Row, ...]
+    rows: tuple[VariantRow, ...]
 
 
 @dataclass(frozen=True)
@@ -104,7 +104,7 @@ class Result:
 
     against: str
     against_name: str
-    panels: tuple[Panel, ...]
+    panels: tuple[ResultPanel, ...]
     finding: str
     key: str
     notes: tuple[str, ...]
@@ -120,7 +120,7 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     for endpoint, ranked in found.items():
         measured = comparisons.measured(endpoint)
         rows = _compared(comparisons, endpoint, ranked, names) if is_compared else _by_point(comparisons, endpoint)
-        panels.append(Panel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
+        panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
     order = {row.label: place for panel in panels[:1] for place, row in enumerate(panel.rows)}
     panels = [replace(each, rows=tuple(sorted(each.rows, key=lambda row: order[row.label]))) for each in panels]
     notes = run_notes_of([each.difference for ranked in found.values() for each in ranked])
@@ -139,7 +139,7 @@ def in_percent(found: Result) -> Result:
     return replace(found, panels=tuple(panels))
 
 
-def _row_in_percent(row: Row, decimals: int) -> Row:
+def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
     def text(value: float | None, sign: str = "") -> str:
         return "" if value is None else _minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")  # rounds as the share
 
@@ -150,7 +150,7 @@ def _row_in_percent(row: Row, decimals: int) -> Row:
         texts["interval"] = f"{row.interval.partition(PLUS_MINUS)[0]}{PLUS_MINUS} {text(row.half)})"
     numbers = {name: it and 100 * it for name in ("mean", "effect", "low", "high", "half") for it in [vars(row)[name]]}
     dots = tuple(replace(dot, value=100 * dot.value) for dot in row.dots)
-    return Row(**(vars(row) | texts | numbers | {"dots": dots}))
+    return VariantRow(**(vars(row) | texts | numbers | {"dots": dots}))
 
 
 def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict[str, list[Ranked]]:
@@ -168,7 +168,9 @@ def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict
     return found if MEAN in found else found | rankings(comparisons, against, sets) | found
 
 
-def _compared(comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[Row]:
+def _compared(
+    comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked], names: Mapping[str, str]
+) -> list[VariantRow]:
     """The rows in the order of `ranked`, with the baseline before the first variant that is below it."""
     first = ranked[0].difference
     known = [run for each in ranked for run in each.difference.accounts]
@@ -176,7 +178,7 @@ def _compared(comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked],
     dots = _dots(comparisons, endpoint, unused, first.against, known)
     scale = comparisons.scale(endpoint)
 
-    def row(variant: str) -> Row:
+    def row(variant: str) -> VariantRow:
         return _row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
 
     rows = [_with_difference(row(each.difference.of), each) for each in ranked]
@@ -186,7 +188,7 @@ def _compared(comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked],
     return rows
 
 
-def _by_point(comparisons: Comparisons, endpoint: str) -> list[Row]:
+def _by_point(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
     """A row for each point, highest mean first."""
     runs, scale = comparisons.runs, comparisons.scale(endpoint)
     dots = [each for own in _dots(comparisons, endpoint, set()).values() for each in own]
@@ -203,12 +205,12 @@ def _by_point(comparisons: Comparisons, endpoint: str) -> list[Row]:
     return sorted(rows, key=lambda row: inf if row.mean is None else -row.mean)
 
 
-def _row(label: str, name: str, dots: Sequence[Dot], scale: float) -> Row:
+def _row(label: str, name: str, dots: Sequence[Dot], scale: float) -> VariantRow:
     mean = sum(dot.value for dot in dots) / len(dots) if dots else None
-    return Row(label, name, tuple(dots), mean, "" if mean is None else _minus(number(mean, scale, DIGITS)))
+    return VariantRow(label, name, tuple(dots), mean, "" if mean is None else _minus(number(mean, scale, DIGITS)))
 
 
-def _with_difference(row: Row, ranked: Ranked) -> Row:
+def _with_difference(row: VariantRow, ranked: Ranked) -> VariantRow:
     found = ranked.difference
     if not found.n:
         return replace(row, mark=found.mark, difference="not compared")
@@ -270,7 +272,7 @@ def _unfinished(runs: Runs) -> str:
     return f"{state.isin(keys.ENDED).sum()} of {len(state) + len(runs.missing)} runs have finished: no finding yet"
 
 
-def _key(panels: Sequence[Panel], against: str) -> str:
+def _key(panels: Sequence[ResultPanel], against: str) -> str:
     """Explains the marks that these panels have, and no others."""
     rows = [row for panel in panels for row in panel.rows]
     kinds = {dot.kind for row in rows for dot in row.dots}

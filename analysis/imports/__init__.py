@@ -16,7 +16,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from minrl.analysis.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.points import Floats, Ints
 
 Column = tuple[str, Ints, Ints, Floats]  # many values of a metric: its name, their positions in the log, steps, values
 Series = tuple[Ints, Floats]  # steps [n], sorted and without duplicates, and their values [n]

@@ -8,6 +8,9 @@ from pathlib import Path
 from minrl.core.encodings import encoding_of
 from minrl.core.errors import ConfigError
 
+VERSION = 1
+DESCRIBED = ("model", "task")
+
 FORMAT = "minrl-baseline"
 _START = 4096  # bytes of a file in which the name of the format must be
 

@@ -8,10 +8,15 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from minrl.analysis.imports.groups import lists_by_key
-from minrl.analysis.imports.words import GENERIC, words_of
+from minrl.analysis.imports.words import (
+    GENERIC,
+    words_of,
+)
 from minrl.core.tables import name_key
 from minrl.core.terminal import escape_all
 from minrl.core.values import few, kept_as_text, only_spelling, written
+
+_TAKEN = ("model", "task", "state", "scale", "seed", "step", "key", "value", "point", "sweep", "variant", "hardware")
 
 Named = Sequence[tuple[str, int | None]]  # the variant and seed of each run
 
@@ -91,3 +96,8 @@ def _alike(found: Named, key: Callable[[str], str]) -> list[list[str]]:
     distinct = [group for group in groups.values() if len(set(group)) == len({seed for _, seed in group})]
     counted = [Counter(name for name, _ in group) for group in distinct]
     return [[name for name, _ in names.most_common()] for names in counted if len(names) > 1]
+
+
+def axis_name(column: str) -> str:
+    """The run table has columns such as ``model`` already."""
+    return "model_name" if column == "model.path" else f"{column}_name" if column in _TAKEN else column

@@ -13,8 +13,8 @@ import numpy as np
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.endings import UNFINISHED, reported_state
 from minrl.analysis.imports.formats.evaluations import accuracies_in
+from minrl.analysis.imports.formats.sheet import Skip
 from minrl.analysis.imports.groups import lists_by_key
-from minrl.analysis.imports.sheet import Skip
 from minrl.analysis.imports.study import Cell
 from minrl.analysis.imports.words import is_accuracy, is_result, words_of
 from minrl.analysis.measures.metric_words import is_time

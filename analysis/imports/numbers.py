@@ -10,7 +10,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.stores.points import Floats
+from minrl.analysis.runs.stores.points import Floats
 
 _MISSING = frozenset(("", "-", "--", "na", "n/a", "#n/a", "nan", "none", "null", "?", "\N{EN DASH}", "\N{EM DASH}"))
 _COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")

@@ -1,110 +1,94 @@
-"""Reads files, folders and servers of other tools as one study."""
+"""Reads files by their study file, or else by detection. A detected reading that is in doubt becomes a draft."""
 
 from __future__ import annotations
 
+import os
+import shlex
+from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
-from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.account import account, all_notes, as_choices
-from minrl.analysis.imports.assemble import assemble
-from minrl.analysis.imports.doubts import doubts_of
-from minrl.analysis.imports.families import Choice, choose
-from minrl.analysis.imports.joining import join
+import numpy as np
+
+from minrl.analysis.imports.detection.account import headline_keys
+from minrl.analysis.imports.detection.proposal import as_yaml, propose
+from minrl.analysis.imports.detection.reading import read_study
+from minrl.analysis.imports.formats.sheet import shown
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.patterns import mismatch
-from minrl.analysis.imports.pieces import Doubt, Family, Note
-from minrl.analysis.imports.placing import GENERAL
-from minrl.analysis.imports.roles import ATTEMPT, COLUMNS, ROW
-from minrl.analysis.imports.sources import KINDS, Found, Progress, read_sources
-from minrl.analysis.imports.study import Imported
-from minrl.analysis.imports.tables import RESTARTED
-from minrl.analysis.imports.words import names_measure
+from minrl.analysis.imports.study import Imported, Reading
+from minrl.analysis.imports.study_file.description import NAME, load_description, study_file_of
+from minrl.analysis.imports.study_file.rows import Progress
+from minrl.analysis.imports.study_file.study import read_described
 from minrl.analysis.runs import IMPORTED
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.values import few
+from minrl.core.addresses import public
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path, write_atomically
+from minrl.core.terminal import escape_all
 
 
-@dataclass(frozen=True)
-class Reading:
-    """A study, and how it was read.
-
-    lines: a few lines for the user: runs, variants, seeds, steps, the headline, skipped files and other readings.
-    warnings: those that the study does not keep. The others are in its plan.
-    doubts, families, root: of a detected reading, its open questions, the files that it uses, and their folder.
-    """
-
-    study: Imported
-    lines: Sequence[str]
-    warnings: Sequence[str]
-    doubts: Sequence[Doubt] = ()
-    families: Sequence[Family] = ()
-    root: Path = Path()
-
-
-def read_study(
-    given: Sequence[str], options: ReadOptions, name: str, command: str = "compare", progress: Progress | None = None
-) -> Reading:
-    """All of these sources as one study. Advice names `command`. Raises `ConfigError` if they form no study."""
-    found = read_sources(given, options, progress)
-    choice = choose(found, options)
-    _check_options(found, choice, options)
-    other = _runs_in_one_file(choice) if options.variant is None and options.seed is None else None
-    if other is not None and len(choice.used[0].variants) == 1:
-        again = read_study(given, replace(options, variant=other), name, command, progress)
-        if len({cell.variant for cell in again.study.cells}) > 1:
-            return replace(
-                again,
-                lines=[*again.lines, f"  the file has several runs, one for each of its {other.removesuffix('s')}s"],
+def read(given: Sequence[str], options: ReadOptions, name: str, command: str, progress: Progress | None) -> Reading:
+    """These sources as one study. Advice names `command`. Raises `ConfigError` if they form none."""
+    files = {each: None if "://" in each else study_file_of(local_path(each, "SOURCE")) for each in given}
+    if described := [file for file in files.values() if file is not None]:
+        if other := next((each for each, file in files.items() if file is None), None):
+            raise ConfigError(
+                f"{public(other)} is not part of {described[0]}: add it there under sources, or leave it out"
             )
-    study, warnings, notes = assemble(name, join(choice.used, options.newest), options.until, options.axes)
-    if other == ATTEMPT:
-        question = "" if options.newest else "the step counter starts again in one file. Is each attempt its own run?"
-        notes.append(Note("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT), question=question))
-    notes = all_notes(choice, notes)
-    if choices := as_choices(notes, choice):
-        study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})
-    lines = account(study, found, choice, notes, [command, *given], options)
-    return Reading(study, lines, warnings, doubts_of(study, choice, notes, options), choice.used, found.root)
+        return read_described(load_description(described, options), name, progress)
+    found = read_study(given, options, name, command, progress)
+    if not found.doubts or options.accept_draft:
+        return found
+    content = propose(found, found.root)
+    arguments = shlex.join([*map(public, given), *options.arguments()])
+    doubts = [{"question": escape_all(it.question), "variants": [*it.variants]} for it in found.doubts]
+    draft = {
+        "doubts": doubts,
+        "description": as_yaml(content),
+        "command": f"minrl describe {arguments}" * bool(content),
+    }
+    return replace(found, study=replace(found.study, plan={IMPORTED: {**found.study.plan[IMPORTED], "draft": draft}}))
 
 
-def _runs_in_one_file(choice: Choice) -> str | None:
-    """The value of `--variant` that may find several runs where the main family has one."""
-    main = choice.used[0]
-    if any(RESTARTED in part.notes for part in main.parts):
-        return ATTEMPT
-    is_one = len(main.parts) == 1 == len(main.placed) and main.parts[0].kind in GENERAL
-    is_one = is_one and main.parts[0].counter is not None and main.placed[0].piece.run.has_curves
-    return COLUMNS if is_one and len(main.metrics) > 1 and not any(map(names_measure, main.metrics)) else None
+def describe(
+    given: Sequence[str], options: ReadOptions, out: Path | None = None, force: bool = False
+) -> tuple[Path, list[str]]:
+    """Saves how minrl reads these files as a study file, by default in their folder. Returns it, and lines to show.
 
-
-def _check_options(found: Found, choice: Choice, options: ReadOptions) -> None:
-    """Raises `ConfigError` for an option that has had no effect."""
-    used = {option for family in choice.used for option in family.used}
-    if options.pattern and "--pattern" not in used:
-        raise mismatch(choice.used[0].placed[0].label, options.pattern)
-    asked = [("--variant", options.variant), ("--seed", options.seed), *(("--axis", axis) for axis in options.axes)]
-    runs = [piece.run for part in found.parts for piece in part.pieces]
-    used |= {f"--step {part.counter}".lower() for part in found.parts} | {f"--step {ROW}"}
-    for option, name in (*asked, ("--step", options.step)):
-        if name is not None and not {f"{option} {name}", f"{option} {name}".lower()} & used:
-            known = [*dict.fromkeys(key for run in runs for key in (*run.settings, *run.tags, *run.metrics))]
-            there = f"; there are {few(known, 12)}" if known else ""
-            raise ConfigError(f"{option} {name}: no such column or parameter{nearest(name, known, 3)}{there}")
-
-
-def read_logs(path: Path, kind: str | None = None) -> list[LoggedRun]:
-    """The runs in the logs of a trainer that may still be writing: only values with steps, of the first kind of files.
-
-    Raises `ConfigError` if there are none.
+    Raises `ConfigError` if the files form no study, and if the study file exists and `force` is not set.
     """
-    options = ReadOptions(kind=kind)
-    found = read_sources([str(path)], options)
-    parts = [replace(part, pieces=[piece for piece in part.pieces if piece.has_steps]) for part in found.parts]
-    parts = [part for part in parts if part.metrics and not part.is_counted and part.kind != "markdown"]
-    if not parts:
-        raise ConfigError(f'{path} has no values with steps: add a whole number as "step" to each line or row')
-    first = min((part.kind for part in parts), key=KINDS.index)
-    found.parts = [part for part in parts if part.kind == first]
-    return [each.run for each in join(choose(found, options).used, newest=True).runs.values()]
+    found = read_study(given, options, "study", "describe")
+    target = Path(shown(found.root / NAME)) if out is None else out / NAME if out.is_dir() else out
+    if target.suffix not in (".yaml", ".yml") or (target.exists() and not force):
+        cause = "exists: edit it, or give --force to replace it" if target.exists() else "must end in .yaml"
+        raise ConfigError(f"{target} {cause}")
+    if not (content := propose(found, Path(os.path.abspath(target.parent)))):
+        raise ConfigError("a study file names only files: use `minrl import` for a server")
+    text = "".join(f"# {escape_all(each.question)}\n" for each in found.doubts) + as_yaml(content)
+    write_atomically(target, text)
+    return target, [*text.splitlines(), "", f"Saved as {target}. {_checked(target, found)}"]
+
+
+def _checked(file: Path, detected: Reading) -> str:
+    then = f"`minrl compare {shlex.quote(str(file))}`"
+    try:
+        described = read_described(load_description([file], ReadOptions()), "study")
+    except ConfigError as error:
+        return f"It needs an edit before {then}: {str(error).removeprefix(f'{file}: ')}."
+    first, second = _results(detected.study), _results(described.study)
+    if first.keys() == second.keys() and all(_are_close(first[name], second[name]) for name in first):
+        return f"It gives the same results as minrl's own reading. Check it, then run {then}."
+    return f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
+
+
+def _results(study: Imported) -> dict[str, list[float]]:
+    """For each variant, the last value of the main metrics in each run, sorted."""
+    main, by_variant = headline_keys(study), defaultdict(list)
+    for cell in study.cells:
+        for key in (key for key in main if key in cell.run.metrics):
+            by_variant[cell.variant].append(float(cell.run.metrics[key][1][-1]))
+    return {variant: sorted(values) for variant, values in by_variant.items()}
+
+
+def _are_close(first: Sequence[float], second: Sequence[float]) -> bool:
+    return len(first) == len(second) and np.allclose(first, second)

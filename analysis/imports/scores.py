@@ -14,7 +14,7 @@ import pyarrow as pa
 
 from minrl.analysis.imports import Series
 from minrl.analysis.runs.problems import SCHEMA, matched_by, position_ids, reproduces
-from minrl.analysis.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.points import Floats, Ints
 
 Ids = npt.NDArray[np.object_]
 
@@ -119,3 +119,8 @@ def table_of(scores: Iterable[tuple[str, str, int, Scores]]) -> pa.Table | None:
         "run_id": pa.array(run_ids).take(places),
     }
     return pa.table(columns, schema=SCHEMA)
+
+
+def agree(first: npt.ArrayLike, second: npt.ArrayLike) -> bool:
+    """Whether the values are equal, apart from rounding."""
+    return bool(np.allclose(first, second, rtol=1e-3, atol=5e-5, equal_nan=True))

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from minrl.analysis.imports.groups import lists_by_key
 from minrl.analysis.imports.study import Cell, Imported
+from minrl.analysis.runs.replicates import seed_range
 from minrl.core.text_table import TextTable
-from minrl.core.values import few
+from minrl.core.values import few, plural
 
 MOST_SEEDS = 12  # columns; further seeds are only counted
 MOST_NAMES = 12
@@ -35,3 +36,28 @@ def metric_lines(study: Imported) -> Iterator[str]:
     others = sorted({key for cell in study.cells for key in cell.run.metrics} - study.names.keys())
     if others:
         yield f"other metrics keep their names: {few(others, MOST_NAMES)}"
+
+
+def summary(study: Imported) -> str:
+    cells = [cell for cell in study.cells if not cell.is_reference]
+    count = len(cells) + len({cell.point for cell in study.cells if cell.is_reference})
+    variants = plural(len({cell.variant for cell in study.cells}), "variant")
+    axes = [f"{plural(len({cell.axes.get(axis) for cell in cells}), 'value')} of {axis}" for axis in study.axes]
+    return f"Read {plural(count, 'run')}: {', '.join([variants, *axes, *_seeds(cells), _last_steps(cells)])}."
+
+
+def _seeds(cells: Sequence[Cell]) -> list[str]:
+    if cells and cells[0].is_alone:
+        return ["one run each"]
+    seeds = sorted({cell.seed for cell in cells if cell.has_seed})
+    parts = [f"seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}"] if seeds else []
+    if numbered := sum(not cell.has_seed for cell in cells):
+        parts.append(f"{plural(numbered, 'run')} without a seed" if seeds else "no seeds")
+    return parts
+
+
+def _last_steps(cells: Sequence[Cell]) -> str:
+    ends = sorted({cell.run.last_step for cell in cells if cell.run.metrics})
+    if ends in ([], [1]):
+        return "final results"
+    return f"last step {ends[0]}" if len(ends) == 1 else f"last steps {ends[0]} to {ends[-1]}"

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -13,13 +14,14 @@ import pandas as pd
 import pyarrow as pa
 
 from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.pieces import Doubt, Family
 from minrl.analysis.imports.scores import Scores, table_of
 from minrl.analysis.runs import WITHOUT_SEED, Runs
 from minrl.analysis.runs.frames import metric_table, run_table
 from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.stores import StoredRun
+from minrl.analysis.runs.stores.points import Points, join
 from minrl.analysis.runs.untrained import MARK
-from minrl.analysis.stores import StoredRun
-from minrl.analysis.stores.points import Points, join
 from minrl.core import keys
 
 STATES = ("done", "diverged", "failed", "interrupted")
@@ -141,3 +143,20 @@ def _points(run_id: str, run: LoggedRun, names: Mapping[str, str]) -> Points:
         np.concatenate([np.empty(0), *(values for _, (_, values) in named)]),
         np.full(total, run.started_ms, np.int64),
     )
+
+
+@dataclass(frozen=True)
+class Reading:
+    """A study, and how it was read.
+
+    lines: a few lines for the user: runs, variants, seeds, steps, the headline, skipped files and other readings.
+    warnings: those that the study does not keep. The others are in its plan.
+    doubts, families, root: of a detected reading, its open questions, the files that it uses, and their folder.
+    """
+
+    study: Imported
+    lines: Sequence[str]
+    warnings: Sequence[str]
+    doubts: Sequence[Doubt] = ()
+    families: Sequence[Family] = ()
+    root: Path = Path()

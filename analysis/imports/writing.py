@@ -13,7 +13,7 @@ from minrl.analysis.runs.archiving import write_study
 from minrl.analysis.runs.frames import metric_table
 from minrl.analysis.runs.manifest import is_folder_name
 from minrl.analysis.runs.source import study_file
-from minrl.analysis.stores.points import Points
+from minrl.analysis.runs.stores.points import Points
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import followed
 

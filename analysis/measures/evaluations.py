@@ -20,7 +20,7 @@ RECORDED = {"score": SOLVED, "final_score": FINAL, "averaged_score": AVERAGED}
 
 
 @dataclass(frozen=True)
-class Drawn:
+class RecordedEvaluations:
     """The recorded evaluations behind one run's accuracy.
 
     counts: float [evaluations, problems], correct responses out of `k`.
@@ -41,7 +41,7 @@ class Drawn:
 
 
 @dataclass(frozen=True)
-class ByProblem:
+class ProblemDifferences:
     """A weighted difference of several runs.
 
     values: for each problem [problems]. noise: the variance that sampled responses add to their mean.
@@ -58,7 +58,7 @@ class Evaluations:
         """endpoint: one of `RECORDED`."""
         self._endpoint = endpoint
         self._sources = [source for source in sources if source.source and not is_imported(source)]
-        self._found: dict[str, Drawn] = {}
+        self._found: dict[str, RecordedEvaluations] = {}
         self._asked: set[str] = set()
 
     def read(self, run_ids: Collection[str]) -> None:
@@ -68,7 +68,7 @@ class Evaluations:
         for source in self._sources if wanted else ():
             self._found |= _read(source, wanted, RECORDED[self._endpoint], ENDPOINTS[self._endpoint].key)
 
-    def drawn(self, run_ids: Collection[str]) -> dict[str, Drawn]:
+    def drawn(self, run_ids: Collection[str]) -> dict[str, RecordedEvaluations]:
         """The evaluations by run. Empty unless all runs recorded the same problems and equally many evaluations.
 
         The evaluations must also have the same number of responses.
@@ -79,7 +79,7 @@ class Evaluations:
         return found if len(found) == len(run_ids) and len(alike) == 1 else {}
 
 
-def by_problem(drawn: Sequence[Drawn], weights: Sequence[float]) -> ByProblem:
+def by_problem(drawn: Sequence[RecordedEvaluations], weights: Sequence[float]) -> ProblemDifferences:
     """The weighted sum of the runs' accuracies. For a difference the weights are 1 and -1.
 
     Variants with the same seed sample responses with the same random numbers, so part of their noise is equal and
@@ -95,10 +95,10 @@ def by_problem(drawn: Sequence[Drawn], weights: Sequence[float]) -> ByProblem:
     else:
         each = np.tensordot(weight**2, counts * (k - counts) / (k * (k - 1)), axes=1) / k
     values = np.tensordot(weight, counts, axes=1).mean(axis=0) / k
-    return ByProblem(values, float(each.mean()) / evaluations / problems)
+    return ProblemDifferences(values, float(each.mean()) / evaluations / problems)
 
 
-def _read(source: Runs, run_ids: Collection[str], folder: str, metric: str) -> dict[str, Drawn]:
+def _read(source: Runs, run_ids: Collection[str], folder: str, metric: str) -> dict[str, RecordedEvaluations]:
     logged = _late(source, run_ids, metric)
     table = recorded_since(folder, source, {run: min(steps) for run, steps in logged.items()})
     if table.empty:
@@ -127,7 +127,7 @@ def _late(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, s
     return found
 
 
-def _drawn(rows: pd.DataFrame, logged: int) -> Drawn | None:
+def _drawn(rows: pd.DataFrame, logged: int) -> RecordedEvaluations | None:
     """None if the evaluations differ, or have only one response per problem, which does not show the noise."""
     steps = rows["step"].to_numpy()
     evaluations = [np.flatnonzero(steps == step) for step in np.unique(steps)]
@@ -140,4 +140,4 @@ def _drawn(rows: pd.DataFrame, logged: int) -> Drawn | None:
     if "outcomes" in rows and rows["outcomes"].notna().all():
         text = "".join(rows["outcomes"].to_numpy(dtype=object)[places.ravel()])
         outcomes = (np.frombuffer(text.encode(), np.uint8) == ord("1")).astype(np.float64).reshape(*counts.shape, k)
-    return Drawn(problems.pop(), counts, outcomes, k, logged)
+    return RecordedEvaluations(problems.pop(), counts, outcomes, k, logged)

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.publication.markup import for_github, for_latex, with_definitions
-from minrl.analysis.publication.table import DASH, Cell, Row, Table
+from minrl.analysis.publication.paper_table import DASH, PaperTable, TableCell, TableRow
 from minrl.core.text_table import BREAK, Styled, TextTable
 from minrl.core.text_table import Cell as TextCell
 
@@ -19,7 +19,7 @@ _TALL = 20  # rows that fit a page; more get smaller type
 _HEADING, _NAME = 14, 18  # characters in a line
 
 
-def as_markdown(table: Table) -> str:
+def as_markdown(table: PaperTable) -> str:
     """The table, and its caption below it."""
     head = [_text(each) for each in ("Variant", table.counted, *table.headings)]
     rows: list[list[TextCell]] = [
@@ -38,14 +38,14 @@ def _raised(marks: str) -> str:
     return r"\*" if marks == "*" else f"<sup>{marks}</sup>" if marks else ""
 
 
-def _markdown_cell(cell: Cell) -> tuple[str | Styled, ...]:
+def _markdown_cell(cell: TableCell) -> tuple[str | Styled, ...]:
     level = cell.level + (f" ({cell.spread})" if cell.spread else "")
     difference = cell.difference + (f"&nbsp;{PLUS_MINUS}&nbsp;{cell.half}" if cell.half else "") + _raised(cell.marks)
     lines = [Styled(line, "markdown") for line in (level, difference) if line]
     return tuple(part for line in lines for part in (BREAK, line))[1:] or (DASH,)
 
 
-def as_latex(table: Table, label: str) -> str:
+def as_latex(table: PaperTable, label: str) -> str:
     """A float with the label ``tab:LABEL``. It shrinks only if it is wider than the text."""
     kind = "table" if len(table.headings) <= _NARROW else "table*"
     parts = [*_parts(table)]
@@ -64,7 +64,7 @@ def as_latex(table: Table, label: str) -> str:
     return with_definitions("\n".join(lines) + "\n")
 
 
-def _parts(table: Table) -> Iterator[Table]:
+def _parts(table: PaperTable) -> Iterator[PaperTable]:
     """As few tables as possible, with about equally many columns."""
     columns = len(table.headings)
     size = -(-columns // -(-columns // MOST_COLUMNS))
@@ -73,7 +73,7 @@ def _parts(table: Table) -> Iterator[Table]:
         yield replace(table, headings=table.headings[at : at + size], rows=rows)
 
 
-def _tabular(table: Table) -> Iterator[str]:
+def _tabular(table: PaperTable) -> Iterator[str]:
     """Differences are below their levels, or next to them if there is only one endpoint."""
     has_levels = any(cell.level for row in table.rows for cell in row.cells)
     is_stacked = has_levels and len(table.headings) > 1
@@ -95,7 +95,7 @@ def _tabular(table: Table) -> Iterator[str]:
     yield r"\end{tabular}}"
 
 
-def _stacked(row: Row) -> Iterator[str]:
+def _stacked(row: TableRow) -> Iterator[str]:
     """A long name continues in the line of the differences."""
     first, *rest = _wrapped(row.name, max(_NAME, len(row.name) // 2 + 3))
     names = [for_latex(first), rf"\quad {for_latex(' '.join(rest))}" if rest else ""]
@@ -127,10 +127,10 @@ def _number(text: str) -> str:
     return re.sub(r"^[-+]", r"$\g<0>$", text)
 
 
-def _level(cell: Cell) -> str:
+def _level(cell: TableCell) -> str:
     return (_number(cell.level) or "--") + (rf"\,({cell.spread})" if cell.spread else "")
 
 
-def _difference(cell: Cell) -> str:
+def _difference(cell: TableCell) -> str:
     marks = rf"\rlap{{{_superscript(cell.marks)}}}" if cell.marks else ""
     return _number(cell.difference) + (rf"\,$\pm$\,{cell.half}" if cell.half else "") + marks

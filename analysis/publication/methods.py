@@ -14,14 +14,14 @@ from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.beside import Column
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, size
 from minrl.analysis.compare.estimator import Method
+from minrl.analysis.imports.opening import lasting_warnings
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.histories import full_key
 from minrl.analysis.measures.spent import by_step
 from minrl.analysis.measures.statuses import FAILED
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.opening import lasting_warnings
+from minrl.analysis.publication.paper_table import correction
 from minrl.analysis.publication.results import Results, sentence
-from minrl.analysis.publication.table import correction
 from minrl.analysis.runs import IMPORTED, Runs, without_seed
 from minrl.analysis.runs.comparability import has_mixed_code
 from minrl.analysis.runs.frames import as_written

@@ -12,9 +12,9 @@ from minrl.analysis.publication.files import ENDINGS, check_files, write_file
 from minrl.analysis.publication.formats import as_latex, as_markdown
 from minrl.analysis.publication.markup import UNICODE, for_github, for_latex, with_definitions
 from minrl.analysis.publication.methods import methods_of
+from minrl.analysis.publication.paper_table import table_of
 from minrl.analysis.publication.results import Results
 from minrl.analysis.publication.summary import gate_summary, summary_of
-from minrl.analysis.publication.table import table_of
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.terminal import escape_controls

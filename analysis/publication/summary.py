@@ -15,8 +15,8 @@ from minrl.analysis.compare.methods import collapse_lines, method_lines
 from minrl.analysis.compare.record import Record
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.markup import for_github
+from minrl.analysis.publication.paper_table import correction
 from minrl.analysis.publication.results import Results
-from minrl.analysis.publication.table import correction
 from minrl.analysis.runs.tuning import tuned
 from minrl.core.text_table import Styled, TextTable
 

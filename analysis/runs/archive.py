@@ -27,7 +27,7 @@ from minrl.analysis.runs.frames import TEXT, metric_table, point_names, read_axe
 from minrl.analysis.runs.load import unknown_sweep
 from minrl.analysis.runs.manifest import UNREADABLE, read_manifest, read_member
 from minrl.analysis.runs.names import with_names
-from minrl.analysis.stores.points import Points
+from minrl.analysis.runs.stores.points import Points
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.limits import LimitError, check_unpacked, check_values
 from minrl.core.tables.sizes import POINT, parquet_size

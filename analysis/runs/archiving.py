@@ -28,8 +28,8 @@ from minrl.analysis.runs.manifest import FORMAT, MANIFEST
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.recorded import recorded_table
 from minrl.analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
-from minrl.analysis.stores.cache import parquet_options, write_parquet
-from minrl.analysis.stores.points import Points, join, matches
+from minrl.analysis.runs.stores.cache import parquet_options, write_parquet
+from minrl.analysis.runs.stores.points import Points, join, matches
 from minrl.core import keys
 from minrl.core.addresses import public
 from minrl.core.errors import ConfigError

@@ -18,7 +18,7 @@ import pandas as pd
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
 from minrl.analysis.runs.names import model_and_task
-from minrl.analysis.stores.points import matches
+from minrl.analysis.runs.stores.points import matches
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.names import model_name

@@ -11,8 +11,8 @@ import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.runs.names import NAMES, with_names
-from minrl.analysis.stores import StoredRun
-from minrl.analysis.stores.points import Points
+from minrl.analysis.runs.stores import StoredRun
+from minrl.analysis.runs.stores.points import Points
 from minrl.core import keys
 from minrl.core.values import kept_apart, kept_as_text, scalar, settings, written
 from minrl.trainer.config import defaults

@@ -11,13 +11,13 @@ import pandas as pd
 
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.frames import metric_table, run_table
-from minrl.analysis.stores import Store, StoredRun
-from minrl.analysis.stores.artifacts import json_artifact
-from minrl.analysis.stores.cache import Cache, Memory
-from minrl.analysis.stores.combined import CombinedStore, open_sweep
-from minrl.analysis.stores.folders import FolderStore, read_trials
-from minrl.analysis.stores.open import open_store, readable
-from minrl.analysis.stores.points import Points, join, with_former
+from minrl.analysis.runs.stores import Store, StoredRun
+from minrl.analysis.runs.stores.artifacts import json_artifact
+from minrl.analysis.runs.stores.cache import Cache, Memory
+from minrl.analysis.runs.stores.combined import CombinedStore, open_sweep
+from minrl.analysis.runs.stores.folders import FolderStore, read_trials
+from minrl.analysis.runs.stores.open import open_store, readable
+from minrl.analysis.runs.stores.points import Points, join, with_former
 from minrl.core import keys
 from minrl.core.addresses import public, sqlite_file
 from minrl.core.commands import command

@@ -11,8 +11,8 @@ import numpy as np
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import metric_table, run_table
-from minrl.analysis.stores import StoredRun
-from minrl.analysis.stores.points import Points
+from minrl.analysis.runs.stores import StoredRun
+from minrl.analysis.runs.stores.points import Points
 from minrl.core import keys
 from minrl.core.values import written
 from minrl.trainer.config import TrialConfig

@@ -21,7 +21,7 @@ from pandas.api.types import union_categoricals
 from minrl.analysis.runs import IMPORTED, WITHOUT_SEED, Runs, is_custom, is_imported, without_seed
 from minrl.analysis.runs.frames import as_written, metric_table, point_names
 from minrl.analysis.runs.replicates import BASE_SEED, numbered_apart
-from minrl.analysis.stores.points import Points
+from minrl.analysis.runs.stores.points import Points
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import defaults

@@ -20,9 +20,9 @@ from minrl.analysis.runs import MARK, Runs, is_imported
 from minrl.analysis.runs.archive import ENDING, read_beside
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.stores import Store, StoredRun
-from minrl.analysis.stores.folders import FolderStore
-from minrl.analysis.stores.open import open_store, readable
+from minrl.analysis.runs.stores import Store, StoredRun
+from minrl.analysis.runs.stores.folders import FolderStore
+from minrl.analysis.runs.stores.open import open_store, readable
 from minrl.core.errors import ConfigError, damaged
 from minrl.core.terminal import followed
 

@@ -12,8 +12,8 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import IGNORED, Difference, known_differences, settings_as_written
 from minrl.analysis.runs.frames import NOT_CONFIGURATION
+from minrl.analysis.runs.stores.points import matches
 from minrl.analysis.runs.tuning import in_question
-from minrl.analysis.stores.points import matches
 from minrl.core.values import few
 from minrl.trainer.config import defaults
 

@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pandas as pd
 
+from minrl.analysis.claims.judge import verdicts_on
 from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.judging.judge import verdicts_on
-from minrl.analysis.opening import Sources
-from minrl.analysis.report.files import verdict_frame
+from minrl.analysis.compare.user_names import as_chosen
+from minrl.analysis.imports.opening import Sources
+from minrl.analysis.publication.verdicts.files import verdict_frame
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.archive import ENDING, read_archive
 from minrl.analysis.runs.load import load
@@ -25,8 +26,7 @@ from minrl.analysis.runs.recorded import recorded_steps
 from minrl.analysis.runs.samples import SAMPLES, SOLVED
 from minrl.analysis.runs.settings import studied_settings
 from minrl.analysis.runs.source import split_archive, sweep_name
-from minrl.analysis.selection import as_chosen
-from minrl.analysis.stores.cache import Memory
+from minrl.analysis.runs.stores.cache import Memory
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
 from minrl.sweeps.ledger import named_sweep, sweep_names

@@ -15,12 +15,12 @@ from minrl.analysis.figures.findings import variant_names
 from minrl.analysis.figures.result_data import result_of
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
+from minrl.analysis.publication.tables.benchmarks import as_text, benchmark_differences
+from minrl.analysis.publication.tables.levels import final_table
 from minrl.analysis.runs import drafts, is_imported
 from minrl.analysis.runs.comparability import differences, has_mixed_code, studied
 from minrl.analysis.runs.completeness import incomplete
 from minrl.analysis.runs.tuning import is_tuning
-from minrl.analysis.tables.benchmarks import as_text, benchmark_differences
-from minrl.analysis.tables.levels import final_table
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few

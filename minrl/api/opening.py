@@ -15,7 +15,7 @@ from typing import Any
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.opening import (
+from minrl.analysis.imports.opening import (
     PYTHON,
     ReadOptions,
     as_argument,

@@ -13,22 +13,33 @@ from typing import TYPE_CHECKING, Any
 import pandas as pd
 import plotly.graph_objects as go
 
-from minrl.analysis.baselines import save_baseline
+from minrl.analysis.compare.baselines import save_baseline
 from minrl.analysis.compare.beside import beside, beside_frame, compared, everyone
 from minrl.analysis.compare.brief import Brief, brief
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
 from minrl.analysis.compare.gate import Gate, only_other
 from minrl.analysis.compare.require import judge, parse
+from minrl.analysis.compare.user_names import (
+    find_side,
+    find_variant,
+    find_variants,
+    logged_metric,
+    narrowed,
+    of_variants,
+    only_seeds,
+)
 from minrl.analysis.figures import WITH_BASELINE, all_figures
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.metrics import metric_panels
 from minrl.analysis.figures.needs import Figure
 from minrl.analysis.figures.printing import check_width
 from minrl.analysis.figures.style import is_built_in
+from minrl.analysis.imports.opening import Sources
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.x_axis import budget_named
-from minrl.analysis.opening import Sources
-from minrl.analysis.report.figures import FORMATS, draw, folders_of, write
+from minrl.analysis.publication.figure_folder import FORMATS, draw, folders_of, write
+from minrl.analysis.publication.tables.benchmarks import benchmark_frame
+from minrl.analysis.publication.tables.views import View, view
 from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.archive import ENDING
 from minrl.analysis.runs.archiving import write_archive
@@ -40,17 +51,6 @@ from minrl.analysis.runs.recorded import Step
 from minrl.analysis.runs.replicates import seed_range
 from minrl.analysis.runs.samples import read_samples
 from minrl.analysis.runs.tuning import tuned
-from minrl.analysis.selection import (
-    find_side,
-    find_variant,
-    find_variants,
-    logged_metric,
-    narrowed,
-    of_variants,
-    only_seeds,
-)
-from minrl.analysis.tables.benchmarks import benchmark_frame
-from minrl.analysis.tables.views import View, view
 from minrl.api.arguments import PathLike, as_text, optional_path, runs_folder, several, x_axis_named
 from minrl.api.shown import Html, NoFigure
 from minrl.core import former
@@ -398,7 +398,7 @@ class Study:
 
         Raises `ConfigError` for an unknown claim, and for runs that differ in more settings than a claim names.
         """
-        from minrl.analysis.report.files import verdict_frame  # as in `_judged`
+        from minrl.analysis.publication.verdicts.files import verdict_frame  # as in `_judged`
 
         return verdict_frame(self._judged(ids, claims, accept_differences, budget, about, confirm, unpaired))
 
@@ -410,7 +410,7 @@ class Study:
         `claims` and `budget` are as in `verdicts`. Raises `ConfigError` like `verdicts`. But so that a notebook also
         runs with other runs, it only warns about `ids` that the claims file lacks, if it has one of them.
         """
-        from minrl.analysis.report.page import fragment  # as in `_judged`
+        from minrl.analysis.publication.verdicts.page import fragment  # as in `_judged`
 
         known = {verdict.claim.id for verdict in self._judged(None, claims, budget=budget)}
         if ids is not None and known & {*ids} and (lacking := {*ids} - known):
@@ -573,8 +573,8 @@ class Study:
     ) -> list[ClaimVerdict]:
         """The verdicts on these claims, corrected for all claims of their question, even if only some are requested."""
         # Imported here, because `minrl compare` and `minrl figures` start faster without them.
+        from minrl.analysis.claims.judge import scope_named, verdicts_on
         from minrl.analysis.claims.reading import find_claims, load_claims
-        from minrl.analysis.judging.judge import scope_named, verdicts_on
 
         sweeps = [source.sweep for source in self._sources]
         catalogue = load_claims(find_claims(claims, sweeps)).at_budget(budget_named(budget))

@@ -18,7 +18,7 @@ from minrl.core.commands import with_commands
 from minrl.core.files import output_path
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 
 @with_reading_options
@@ -109,14 +109,14 @@ def claims_command(
     if not sweeps:
         raise ConfigError("name the sweeps to test, as in `minrl claims demo`")
     from minrl.analysis.claims.declared import claim_ids
+    from minrl.analysis.claims.judge import scope_named, verdicts_on
     from minrl.analysis.claims.reading import find_claims, load_claims
-    from minrl.analysis.judging.judge import scope_named, verdicts_on
-    from minrl.analysis.judging.sensitivity import values_tables
+    from minrl.analysis.claims.sensitivity import values_tables
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.measures.spent import SPENT
-    from minrl.analysis.report.files import as_json as verdicts_as_json
-    from minrl.analysis.report.files import write
-    from minrl.analysis.report.terminal import closing, legend, overview, terminal_table
+    from minrl.analysis.publication.verdicts.files import as_json as verdicts_as_json
+    from minrl.analysis.publication.verdicts.files import write
+    from minrl.analysis.publication.verdicts.terminal import closing, legend, overview, terminal_table
 
     if out is not None and out.exists() and not out.is_dir():
         raise ConfigError(f"{out} is a file: give a folder to write to")

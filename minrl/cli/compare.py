@@ -35,7 +35,7 @@ from minrl.core.files import local_path, output_path
 if TYPE_CHECKING:
     from minrl.analysis.compare.comparisons import Comparisons, Side
     from minrl.analysis.compare.gate import Gate
-    from minrl.analysis.opening import ReadOptions, Sources
+    from minrl.analysis.imports.opening import ReadOptions, Sources
     from minrl.analysis.publication.results import Results
     from minrl.analysis.runs import Runs
     from minrl.api.study import Study
@@ -172,7 +172,7 @@ def compare_command(
     from minrl.analysis.compare.beside import beside, compared
     from minrl.analysis.compare.contrast import is_described
     from minrl.analysis.compare.record import of_table
-    from minrl.analysis.opening import is_baseline_file, stated_baseline
+    from minrl.analysis.imports.opening import is_baseline_file, stated_baseline
     from minrl.analysis.publication.results import Results
     from minrl.analysis.runs.drafts import settled
     from minrl.analysis.runs.slices import read_values
@@ -247,7 +247,7 @@ def compare_command(
 def _read(sources: Sources, all_metrics: bool, seeds: str | None, notes: Notes) -> tuple[Study, list[Runs]]:
     """The study and its runs. Adds the warnings about them to `notes`."""
     from minrl.analysis.figures import METRIC_KEYS
-    from minrl.analysis.opening import lasting_warnings
+    from minrl.analysis.imports.opening import lasting_warnings
     from minrl.analysis.runs import ALL_KEYS
     from minrl.api.study import Study
 
@@ -262,7 +262,7 @@ def _sides(
     found: Sequence[Runs], of: Sequence[str] | None, against: Sequence[str], needs_single: bool
 ) -> tuple[Side | None, Side | None]:
     """The runs' names of both sides. Raises `ConfigError` for a contrast where only single variants make sense."""
-    from minrl.analysis.selection import find_side
+    from minrl.analysis.compare.user_names import find_side
 
     side, baseline = (find_side(found, names) if names else None for names in (of, against))
     if (

@@ -115,7 +115,12 @@ def print_all(comparisons: Comparisons, found: Sequence[Column], markdown: bool,
 def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[Column]) -> None:
     """Every variant on every benchmark. It names the runs that the table of `columns` does not name."""
     from minrl.analysis.compare.beside import run_notes
-    from minrl.analysis.tables.benchmarks import as_text, benchmark_differences, benchmark_notes, benchmark_table
+    from minrl.analysis.publication.tables.benchmarks import (
+        as_text,
+        benchmark_differences,
+        benchmark_notes,
+        benchmark_table,
+    )
     from minrl.core.terminal import open_console
 
     runs, found = comparisons.runs, benchmark_differences(comparisons, against)

@@ -11,7 +11,7 @@ from minrl.cli.options import RunsDir, TrackingUri
 from minrl.cli.sources import found_sources, warn_of_imports, with_reading_options
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 DEFAULT_PORT = 8800
 

@@ -14,7 +14,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import output_path
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 
 class Kind(StrEnum):
@@ -54,11 +54,11 @@ def describe_command(
     if (schema is None) == (not sources):
         raise ConfigError("name files or a folder, as in `minrl describe results/`, or give only --schema")
     if schema is not None:
-        from minrl.analysis.study_file.description import schema as of_studies
+        from minrl.analysis.imports.study_file.description import schema as of_studies
         from minrl.sweeps.spec_schema import schema as of_sweeps
 
         typer.echo(json.dumps(of_studies() if schema is Kind.study else of_sweeps(), indent=1))
         return
-    from minrl.analysis.study_file.opening import describe
+    from minrl.analysis.imports.reading import describe
 
     typer.echo("\n".join(describe(sources, reading, out, force)[1]))

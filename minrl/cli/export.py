@@ -14,7 +14,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 
 @with_reading_options

@@ -20,7 +20,7 @@ from minrl.core.files import output_path
 from minrl.core.values import plural
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 
 class Sharp(StrEnum):

@@ -14,7 +14,7 @@ from minrl.core.commands import command
 from minrl.core.terminal import progress_bar
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 
 @with_reading_options
@@ -48,9 +48,9 @@ def import_command(
     All commands on results read the same sources without an import. An imported
     study opens faster, and no longer needs its files or the reading options.
     """
+    from minrl.analysis.imports.opening import read_files, study_name
     from minrl.analysis.imports.shown import cells_table, metric_lines
     from minrl.analysis.imports.writing import check_name, write
-    from minrl.analysis.opening import read_files, study_name
     from minrl.core.terminal import open_console
 
     title = name or study_name(sources, reading)

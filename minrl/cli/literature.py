@@ -12,7 +12,7 @@ from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_opt
 from minrl.core.files import output_path
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 
 @with_reading_options
@@ -37,10 +37,10 @@ def literature_command(
     used only if you give no built-in one; they test all claims about their
     variants.
     """
-    from minrl.analysis.judging.literature import judge_literature
+    from minrl.analysis.claims.literature import judge_literature
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.measures.spent import SPENT
-    from minrl.analysis.report.literature import literature_html, literature_markdown
+    from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
     from minrl.analysis.runs.drafts import settled
     from minrl.core.errors import ConfigError
     from minrl.core.files import write_atomically

@@ -15,7 +15,7 @@ from minrl.core.files import output_path
 from minrl.core.installation import require_full
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions
+    from minrl.analysis.imports.opening import ReadOptions
 
 
 @with_reading_options

@@ -60,7 +60,7 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print the results as JSON;
 
 def with_seeds(sources: Sequence[Runs], seeds: str | None) -> list[Runs]:
     """Keeps only the runs with these seeds (`--only-seeds`). Raises `ConfigError` if there are none."""
-    from minrl.analysis.selection import only_seeds
+    from minrl.analysis.compare.user_names import only_seeds
 
     if seeds is None:
         return list(sources)

@@ -13,7 +13,7 @@ import typer
 from minrl.core.terminal import progress_bar
 
 if TYPE_CHECKING:
-    from minrl.analysis.opening import ReadOptions, Sources
+    from minrl.analysis.imports.opening import ReadOptions, Sources
     from minrl.analysis.runs import Runs
 
 Echo = Callable[..., None]  # like `typer.echo`
@@ -62,7 +62,7 @@ def with_reading_options(command: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(command)
     def call(*arguments: Any, **given: Any) -> None:
-        from minrl.analysis.opening import ReadOptions
+        from minrl.analysis.imports.opening import ReadOptions
 
         values = {option.name: given.pop(option.name, option.default) for option in _OPTIONS}
         command(*arguments, reading=ReadOptions(**values | {"axes": tuple(values["axes"] or ())}), **given)
@@ -88,7 +88,7 @@ def found_sources(
 
     announces: a draft begins with its question. Otherwise the command shows it, or rejects a draft.
     """
-    from minrl.analysis.opening import find_sources
+    from minrl.analysis.imports.opening import find_sources
 
     with progress_bar("reading runs") as progress:
         sources = find_sources(given, runs_dir, tracking_uri, reading, command, progress)
@@ -116,7 +116,7 @@ def announce_draft(sources: Sequence[Runs], to_stderr: bool = False, echo: Echo 
 
 
 def warn_of_imports(sources: Sequence[Runs], echo: Echo = typer.echo) -> None:
-    from minrl.analysis.opening import lasting_warnings
+    from minrl.analysis.imports.opening import lasting_warnings
 
     print_reading((), lasting_warnings(sources), echo=echo)
 

@@ -12,9 +12,9 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim
+from minrl.analysis.claims.judge import selection_of
 from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.compare.selection import place as at_values
-from minrl.analysis.judging.judge import selection_of
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import studied
 from minrl.analysis.runs.planned import Planned, planned_runs

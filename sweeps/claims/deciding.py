@@ -19,12 +19,12 @@ from rich.console import Console
 from minrl.analysis.claims.advice import Advice
 from minrl.analysis.claims.catalogue import Catalogue
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.claims.study_size import responses_before_test
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.evaluation_time import problems_to_ask
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_sources

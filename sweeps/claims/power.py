@@ -6,11 +6,11 @@ from collections.abc import Iterable, Sequence
 
 from minrl.analysis.claims.catalogue import Catalogue
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.claims.study_size import OFFERED, SeedPlan, detectable, plan_with, with_widths
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.width import Widths
-from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.cost import cost_of
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.measures.ends import ENDS

@@ -9,11 +9,11 @@ from functools import reduce
 from pathlib import Path
 
 from minrl.analysis.imports import VITAL, LoggedRun
+from minrl.analysis.imports.detection.reading import read_logs
+from minrl.analysis.imports.detection.tables import part_of
 from minrl.analysis.imports.formats import console
 from minrl.analysis.imports.metric_names import our_names, with_token_entropy
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.reading import read_logs
-from minrl.analysis.imports.tables import part_of
 from minrl.core.errors import ConfigError
 
 KINDS = {"trl": "trainer_state", "verl": "jsonl"}  # other kinds have the same names in `minrl import`

@@ -13,8 +13,8 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
+from minrl.analysis.imports.detection.reading import read_study
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.reading import read_study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few

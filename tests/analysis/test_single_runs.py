@@ -16,9 +16,9 @@ from minrl.analysis.figures import draw_all
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.headlines import headlines
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.tables.final import final_markdown
+from minrl.analysis.publication.tables.late import late_report
 from minrl.analysis.runs import Runs
-from minrl.analysis.tables.final import final_markdown
-from minrl.analysis.tables.late import late_report
 from minrl.cli.comparisons import draw_two, print_all, print_two
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import answer

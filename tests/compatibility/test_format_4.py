@@ -14,7 +14,7 @@ import pytest
 from minrl.sweeps.ledger import TrialState
 from minrl.sweeps.preparation import Submission
 from minrl.sweeps.spec import load_spec
-from tests.analysis.stores.readers import assert_equal_readers
+from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.compatibility.conftest import Stored
 
 pytestmark = pytest.mark.parametrize("stored", ["5708152a"], indirect=True)

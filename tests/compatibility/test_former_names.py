@@ -8,7 +8,7 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.claims.reading import load_claims
-from minrl.analysis.report.files import write
+from minrl.analysis.publication.verdicts.files import write
 from minrl.analysis.runs.archive import read_archive
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.session import Session

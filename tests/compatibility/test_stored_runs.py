@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from minrl import open_study
-from tests.analysis.stores.readers import assert_equal_readers
+from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.compatibility.conftest import Stored
 
 # What each release wrote to late_means.csv of the sweep `fin`: the mean over its two seeds.

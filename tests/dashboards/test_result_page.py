@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.opening import ReadOptions
+from minrl.analysis.imports.opening import ReadOptions
 from minrl.api.opening import SHIPPED
 from minrl.cli.sources import found_sources
 from minrl.dashboards.documents.session import Session

@@ -20,7 +20,7 @@ from minrl.sweeps.running.job import Job
 from minrl.sweeps.spec import load_spec
 from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune
 from minrl.trainer.record.directory import TrialRecord
-from tests.analysis.stores.readers import assert_equal_readers
+from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
 
 SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from minrl.analysis.paper import table_1
+from minrl.analysis.figures.paper import table_1
 from minrl.sweeps.plan import expand
 from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
 from minrl.trainer.config.preset_files import presets

@@ -12,12 +12,12 @@ pytestmark = pytest.mark.upstream
 
 
 def test_revision(initialised_database: Path) -> None:
-    """Without a known revision, the small installation cannot read a store. Users: analysis/stores/sqlite.py and
+    """Without a known revision, the small installation cannot read a store. Users: analysis/runs/stores/sqlite.py and
     trainer/tracking/database.py.
     """
     from mlflow.store.db.utils import _get_latest_schema_revision
 
-    from minrl.analysis.stores.sqlite import REVISIONS
+    from minrl.analysis.runs.stores.sqlite import REVISIONS
 
     with closing(sqlite3.connect(initialised_database)) as database:
         [(revision,)] = database.execute("SELECT version_num FROM alembic_version")

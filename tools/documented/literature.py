@@ -9,8 +9,8 @@ from pathlib import Path
 from minrl.analysis.claims import sentences
 from minrl.analysis.claims.budgets import at_other_budgets
 from minrl.analysis.claims.decision import ClaimStatus, label
-from minrl.analysis.judging.literature import Statement, judge_literature
-from minrl.analysis.report.literature import literature_markdown
+from minrl.analysis.claims.literature import Statement, judge_literature
+from minrl.analysis.publication.verdicts.literature import literature_markdown
 from minrl.analysis.runs.source import open_sources
 
 

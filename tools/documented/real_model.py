@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from benchmarks import seeds_needed
 from benchmarks.bench import MEASURED
+from minrl.analysis.publication.tables.spread import spread_markdown
 from minrl.analysis.runs.archive import BUILT_IN, read_archive
-from minrl.analysis.tables.spread import spread_markdown
 from minrl.api.opening import open_study
 from tools.documented.texts import table
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from minrl.analysis.study_file import description
+from minrl.analysis.imports.study_file import description
 from minrl.sweeps.spec import KEYS, REQUIRED, find_spec, load_spec, shipped_specs, what_for
 from tools.documented.texts import linked, table
 

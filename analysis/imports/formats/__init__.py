@@ -16,7 +16,7 @@ from minrl.analysis.imports.formats import (
     tinker,
     verl_dumps,
 )
-from minrl.analysis.imports.sheet import Format
+from minrl.analysis.imports.formats.sheet import Format
 
 FORMATS: Sequence[Format] = (  # the first one that recognises a file reads it
     lm_eval.FORMAT,

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from minrl.analysis.imports.formats.printed_dicts import PrintedDicts, pairs_in
 from minrl.analysis.imports.formats.reading import Unused, by_step, numbers
-from minrl.analysis.imports.sheet import Format, Sheet, Skip
+from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
 from minrl.core.limits import lines_of
 
 SUFFIXES = (".log", ".txt", ".out", ".err", ".stdout", "")

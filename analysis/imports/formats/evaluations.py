@@ -12,8 +12,8 @@ from pathlib import Path
 from statistics import fmean
 
 from minrl.analysis.imports.formats.reading import Row, Unused
+from minrl.analysis.imports.formats.sheet import Sheet, Skip
 from minrl.analysis.imports.groups import lists_by_key
-from minrl.analysis.imports.sheet import Sheet, Skip
 from minrl.core.values import few
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d[-:]\d\d[-:]\d\d(?:\.\d+)?"  # in names of files

@@ -18,7 +18,7 @@ import pyarrow as pa
 
 from minrl.analysis.imports.formats.evaluations import Evaluation, place_of, sheets_of, time_of
 from minrl.analysis.imports.formats.reading import Row, Unused, json_of, mapping, numbers, object_in
-from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.analysis.imports.formats.sheet import Format, Sheet
 from minrl.core import limits
 from minrl.core.errors import ConfigError
 

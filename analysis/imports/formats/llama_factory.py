@@ -8,7 +8,7 @@ from pathlib import Path
 
 from minrl.analysis.imports.formats.printed_dicts import BOOKKEEPING
 from minrl.analysis.imports.formats.reading import Unused, logs_of, numbers
-from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.analysis.imports.formats.sheet import Format, Sheet
 
 LOG = "trainer_log.jsonl"
 # The log shortens these names of the trainer. Its `accuracy` is the share of preference pairs in the right order.

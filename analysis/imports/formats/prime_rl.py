@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from minrl.analysis.imports.formats.reading import Row, Unused, logs_of, numbers
-from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.analysis.imports.formats.sheet import Format, Sheet
 
 _START = re.compile(rb'\W*"step": ?[\d.]+, ?"time": ?[\d.]+, ')
 _MARKS = (b'"train/agg/', b'"mismatch_kl/', b'/policy_version"', b'"time/forward_backward"')

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.imports.sheet import Sheet, Skip
+from minrl.analysis.imports.formats.sheet import Sheet, Skip
 from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError, lines_of, parsed_json
 

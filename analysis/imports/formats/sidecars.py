@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from minrl.analysis.imports.formats.reading import Unused
-from minrl.analysis.imports.sheet import Format, Sheet, Skip
+from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
 
 _NAMES = re.compile(
     r"(?:(?:adapter|generation|preprocessor|processor|video_preprocessor|tokenizer)_)?config\.json"

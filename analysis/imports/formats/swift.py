@@ -13,8 +13,8 @@ from pathlib import Path
 
 from minrl.analysis.imports.formats.printed_dicts import BOOKKEEPING
 from minrl.analysis.imports.formats.reading import Row, Unused, by_step, numbers, object_in, objects_in, whole
-from minrl.analysis.imports.settings import flat
-from minrl.analysis.imports.sheet import Format, Sheet, Skip
+from minrl.analysis.imports.formats.settings import flat
+from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
 
 LOG, ARGUMENTS = "logging.jsonl", "args.json"
 _STEPS = ("global_step/max_steps", "iteration")  # the second with Megatron

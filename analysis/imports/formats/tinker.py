@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from minrl.analysis.imports.formats.reading import Unused, logs_of, numbers, object_in
-from minrl.analysis.imports.settings import flat
-from minrl.analysis.imports.sheet import Format, Sheet
+from minrl.analysis.imports.formats.settings import flat
+from minrl.analysis.imports.formats.sheet import Format, Sheet
 
 _MARKS = (b'"progress/batch"', b'"progress/done_frac"', b'"env/all/', b'"train_mean_nll"')
 _BOOKKEEPING = ("step", "epoch", "progress", "progress/batch", "progress/done_frac")

@@ -11,12 +11,12 @@ from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Catalogue
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.judging.judge import judge
-from minrl.analysis.report.page import page
-from minrl.analysis.report.terminal import overview, terminal_table
+from minrl.analysis.publication.verdicts.page import page
+from minrl.analysis.publication.verdicts.terminal import overview, terminal_table
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

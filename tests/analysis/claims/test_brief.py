@@ -15,7 +15,7 @@ import pytest
 
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.reading import load_claims
-from minrl.analysis.report.files import as_json, frame
+from minrl.analysis.publication.verdicts.files import as_json, frame
 from minrl.core import keys
 from tests.analysis.claims.test_shown import BETTER, CLOSE, TRAINS, WIDE, judged, study
 from tests.analysis.conftest import SCORE

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.claims.budgets import at_other_budgets, changes
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus, label
+from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures import METRIC_KEYS
-from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load
@@ -74,11 +74,11 @@ def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: S
     assert "At equal generated tokens instead of steps, the result changes for dear." in found.lines
 
 
-def claims(*tests: Comparison) -> Catalogue:
+def claims(*tests: Request) -> Catalogue:
     return Catalogue({"dear": "dear", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "It is better.", tests),))
 
 
-BETTER = Comparison("end_score", ("dear",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
+BETTER = Request("end_score", ("dear",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
 
 
 def test_a_verdict_names_its_budget_and_those_that_change_it(runs: Runs) -> None:

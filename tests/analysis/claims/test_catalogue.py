@@ -12,8 +12,8 @@ import yaml
 from minrl.analysis.claims.catalogue import Kind
 from minrl.analysis.claims.reading import CLAIMS_FILE, OTHERS, find_claims, load_claims, of_sweeps
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
+from minrl.analysis.runs.stores.points import matches
 from minrl.analysis.runs.untrained import UNTRAINED
-from minrl.analysis.stores.points import matches
 from minrl.core.errors import ConfigError
 from minrl.sweeps.spec import SPECS_DIR, load_spec
 from minrl.trainer.config.preset_files import presets

@@ -6,20 +6,20 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from minrl.analysis.claims.catalogue import Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus, decide, evidence
 from minrl.analysis.statistics.means import Array, estimate
 
 SD = 0.004
 D = np.array([0.004, 0.0, 0.005, 0.008, 0.003])  # two-sided p 0.038
 SPREAD = SD * np.array([-1.0, -0.5, 0, 0.5, 1.0])
-UP = Comparison("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=0.02)
-DOWN = Comparison("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.less, relevant=0.02)
-EQUAL = Comparison("score", ("GRPO",), ("RAFT",), Kind.equivalence, relevant=0.02)
-NO_GAIN = Comparison("score", ("GRPO",), ("RAFT",), Kind.non_superiority, relevant=0.02)
+UP = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=0.02)
+DOWN = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.less, relevant=0.02)
+EQUAL = Request("score", ("GRPO",), ("RAFT",), Kind.equivalence, relevant=0.02)
+NO_GAIN = Request("score", ("GRPO",), ("RAFT",), Kind.non_superiority, relevant=0.02)
 
 
-def status(*claim: tuple[Comparison, Array], family: int = 1) -> ClaimStatus:
+def status(*claim: tuple[Request, Array], family: int = 1) -> ClaimStatus:
     return decide([[(test, estimate(differences)) for test, differences in claim]], family).status(0)
 
 
@@ -44,7 +44,7 @@ def status(*claim: tuple[Comparison, Array], family: int = 1) -> ClaimStatus:
         (NO_GAIN, 0.02, ClaimStatus.undecided),
     ],
 )
-def test_each_test_says_one_thing_of_a_difference(test: Comparison, mean: float, expected: ClaimStatus) -> None:
+def test_each_test_says_one_thing_of_a_difference(test: Request, mean: float, expected: ClaimStatus) -> None:
     assert status((test, mean + SPREAD)) is expected
 
 
@@ -88,14 +88,14 @@ def test_a_conjunction_needs_every_part_and_fails_with_one() -> None:
 
 
 def test_one_part_that_fails_is_bonferronis() -> None:
-    wide = Comparison("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
+    wide = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
     assert float(scipy.stats.ttest_1samp(D, 0).pvalue) == pytest.approx(0.038, abs=0.001)
     assert status((wide, -D)) is ClaimStatus.contradicted
     assert status((wide, -D), (wide, 0.05 + SPREAD)) is ClaimStatus.undecided
 
 
 def test_claims_that_were_not_tested_count_in_the_correction() -> None:
-    fine = Comparison("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
+    fine = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
     assert status((fine, D), family=1) is ClaimStatus.supported
     assert status((fine, D), family=2) is ClaimStatus.undecided
     decision = decide([[(fine, estimate(D))]], 2)
@@ -147,7 +147,7 @@ def test_a_claim_that_is_wide_open_is_tested_like_those_without_runs() -> None:
 
 
 def test_a_description_says_nothing() -> None:
-    test = Comparison("crossover_step", ("GRPO",), ("RAFT",), Kind.description)
+    test = Request("crossover_step", ("GRPO",), ("RAFT",), Kind.description)
     said = evidence(test, estimate(SPREAD))
     assert (float(said.holds), float(said.fails), float(said.negligible)) == (1, 1, 1)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.measures.cost import Cost
@@ -25,7 +25,7 @@ RELEVANT = 0.01
 
 def claims(*endpoints: str) -> Catalogue:
     """One claim for each endpoint, all of the same question."""
-    tests = [Comparison(each, ("mine",), ("grpo",), Kind.equivalence, relevant=RELEVANT) for each in endpoints]
+    tests = [Request(each, ("mine",), ("grpo",), Kind.equivalence, relevant=RELEVANT) for each in endpoints]
     found = tuple(Claim(number, "They are equal.", (test,)) for number, test in enumerate(tests, start=1))
     return Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, found)
 

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
+from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.study_size import fastest, responses_before_test, units_for_noise
 from minrl.analysis.compare.width import Sampled, Widths
-from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.cost import Cost
 from minrl.analysis.runs import Runs
 from tests.analysis.conftest import SCORE
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 RELEVANT = 0.01
 COST = Cost(training=100, response=1, problems=96)
-TESTS = (Comparison("end_score", ("mine",), ("grpo",), Kind.equivalence, relevant=RELEVANT),)
+TESTS = (Request("end_score", ("mine",), ("grpo",), Kind.equivalence, relevant=RELEVANT),)
 CATALOGUE = Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "They are equal.", TESTS),))
 
 

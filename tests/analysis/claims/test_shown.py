@@ -12,15 +12,15 @@ import pandas as pd
 import pytest
 import scipy.stats
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge, with_next_steps
 from minrl.analysis.claims.outlook import commands
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.claims.shown import progress, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.judging.judge import judge, with_next_steps
-from minrl.analysis.report.files import as_json, markdown, verdict_frame
-from minrl.analysis.report.page import page
+from minrl.analysis.publication.verdicts.files import as_json, markdown, verdict_frame
+from minrl.analysis.publication.verdicts.page import page
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool
 from minrl.analysis.runs.slices import of_seeds
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 NOISE = scipy.stats.zscore(scipy.stats.norm.ppf(np.arange(0.05, 1, 0.1)), ddof=1)  # ten values, mean 0, sd 1
 SD = 0.03
 SE = SD / 10**0.5
-BETTER = Comparison("end_score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
+BETTER = Request("end_score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
 WIDE = replace(BETTER, relevant=0.03)  # one standard deviation, which ten seeds can resolve
 CLOSE = replace(BETTER, test=Kind.equivalence, direction=None)
 TRAINS = replace(BETTER, endpoint="accuracy_late")
@@ -51,14 +51,14 @@ def study(planted: Planted, score: float, accuracy: float = 0.0, base: int = 0, 
     return replace(runs, metrics=metrics, plan={"file": "ours.yaml", "variants": {}, **plan})
 
 
-def catalogue(*claims: tuple[Comparison, ...]) -> Catalogue:
+def catalogue(*claims: tuple[Request, ...]) -> Catalogue:
     """These claims, and more without runs, so that the question has nine."""
     padded = [*claims, *[(replace(BETTER, of=("absent",)),)] * (9 - len(claims))]
     found = tuple(Claim(number, f"Claim {number}.", tests) for number, tests in enumerate(padded, start=1))
     return Catalogue({name: name for name in ("mine", "grpo", "absent")}, {}, {"": ""}, found)
 
 
-def judged(runs: Runs, *claims: tuple[Comparison, ...]) -> list[ClaimVerdict]:
+def judged(runs: Runs, *claims: tuple[Request, ...]) -> list[ClaimVerdict]:
     return with_next_steps(judge([runs], catalogue(*claims)), [runs], catalogue(*claims))[: len(claims)]
 
 

@@ -10,17 +10,17 @@ import pandas as pd
 import pytest
 from rich.console import Console
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
+from minrl.analysis.claims.judge import judge, with_next_steps
 from minrl.analysis.claims.outlook import next_step
 from minrl.analysis.claims.sentences import corrected_p, sentence
 from minrl.analysis.claims.study_size import _noise, _plans, detectable
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
-from minrl.analysis.judging.judge import judge, with_next_steps
 from minrl.analysis.measures.cost import cost_of
 from minrl.analysis.measures.evaluation_time import SAMPLING
-from minrl.analysis.report.terminal import closing, overview
+from minrl.analysis.publication.verdicts.terminal import closing, overview
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.slices import of_seeds
 from minrl.analysis.statistics.components import Components
@@ -45,7 +45,7 @@ def runs(planted: Planted) -> Runs:
 
 
 def decided(runs: Runs, endpoint: str = "end_score") -> ClaimVerdict:
-    tests = (Comparison(endpoint, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01),)
+    tests = (Request(endpoint, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01),)
     catalogue = Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "They are equal.", tests),))
     [verdict] = with_next_steps(judge([runs], catalogue), [runs], catalogue)
     return verdict

@@ -9,8 +9,9 @@ import pandas as pd
 import pytest
 from scipy import stats
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge
 from minrl.analysis.compare import require
 from minrl.analysis.compare.beside import beside, beside_rows, everyone, run_notes
 from minrl.analysis.compare.comparisons import Comparisons, NoPairError, compare
@@ -18,9 +19,8 @@ from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.ranking import ranking, told
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import difference_from
-from minrl.analysis.judging.judge import judge
+from minrl.analysis.publication.tables.final import final_markdown
 from minrl.analysis.runs import IMPORTED, Runs
-from minrl.analysis.tables.final import final_markdown
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import ACCURACY, ENTROPY, KL, SCORE, Planted
@@ -111,7 +111,7 @@ def test_a_lower_kl_of_the_surviving_runs_gets_no_star(planted: Planted) -> None
 
 
 def test_a_claim_is_not_supported_by_diverged_runs(planted: Planted) -> None:
-    test = Comparison("end_score", ("new",), ("old",), Kind.superiority, Direction.greater, 0.01)
+    test = Request("end_score", ("new",), ("old",), Kind.superiority, Direction.greater, 0.01)
     catalogue = Catalogue(NAMES, {}, {"": ""}, (Claim(1, "It is better.", (test,)),))
     world = {"old": {}, "new": {SCORE: 0.05}}
     [clean], [failed] = (judge([planted(world, stopped=each)], catalogue) for each in ({}, {("new", 0): 12}))

@@ -6,12 +6,12 @@ import numpy as np
 import pytest
 
 from benchmarks.interpolation import equal_curves
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Direction, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge
 from minrl.analysis.compare import require
 from minrl.analysis.compare.comparisons import Comparisons, compare
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.x_axis import XAxis
 
 TOKENS = XAxis.generated_tokens
@@ -43,7 +43,7 @@ def test_equal_costs_keep_the_plain_test() -> None:
 
 @pytest.mark.parametrize(("endpoint", "budget"), [("score", TOKENS), ("score_at_common_tokens", XAxis.step)])
 def test_a_claim_is_not_tested_there(endpoint: str, budget: XAxis) -> None:
-    test = Comparison(endpoint, ("dear",), ("cheap",), Kind.superiority, Direction.less, 0.01, budget=budget)
+    test = Request(endpoint, ("dear",), ("cheap",), Kind.superiority, Direction.less, 0.01, budget=budget)
     catalogue = Catalogue({"dear": "dear", "cheap": "cheap"}, {}, {"": ""}, (Claim(1, "It is worse.", (test,)),))
     [verdict] = judge(study(8), catalogue)
     assert verdict.status is ClaimStatus.not_tested

@@ -11,9 +11,9 @@ import pytest
 from minrl.analysis.figures import SUMMARIES
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.findings import variant_names
+from minrl.analysis.publication.tables.final import final_table
 from minrl.analysis.runs.archive import BUILT_IN
 from minrl.analysis.runs.manifest import read_manifest
-from minrl.analysis.tables.final import final_table
 from minrl.api.opening import open_study
 from minrl.dashboards.documents import answer
 from minrl.dashboards.documents.session import Session

@@ -11,7 +11,7 @@ import pytest
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
-from minrl.analysis.measures.evaluations import Drawn, by_problem
+from minrl.analysis.measures.evaluations import RecordedEvaluations, by_problem
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.load import load
@@ -81,14 +81,14 @@ def test_runs_without_a_record_say_nothing(empty_store: Store) -> None:
 
 def test_what_two_runs_draw_alike_is_no_noise_of_their_difference() -> None:
     outcomes = np.array([[[1, 1, 0, 0], [1, 0, 0, 0]]], dtype=float)  # one evaluation of two problems
-    first = Drawn(("a", "b"), outcomes.sum(axis=-1), outcomes, 4, 1)
+    first = RecordedEvaluations(("a", "b"), outcomes.sum(axis=-1), outcomes, 4, 1)
     other = np.array([[[1, 1, 0, 0], [0, 0, 0, 0]]], dtype=float)
-    second = Drawn(("a", "b"), other.sum(axis=-1), other, 4, 1)
+    second = RecordedEvaluations(("a", "b"), other.sum(axis=-1), other, 4, 1)
     found = by_problem([first, second], [1.0, -1.0])
     assert found.values.tolist() == [0.0, 0.25]
     # Problem b: one response of four differs, so a variance of 1/4 over four responses; then a mean of two problems.
     assert found.noise == pytest.approx(0.25 / 4 / 2 / 2)
-    counts = [Drawn(each.problems, each.counts, None, 4, 1) for each in (first, second)]
+    counts = [RecordedEvaluations(each.problems, each.counts, None, 4, 1) for each in (first, second)]
     # As if independent: 1/3 a response of a, twice, and 1/4 of b.
     assert by_problem(counts, [1.0, -1.0]).noise == pytest.approx((2 / 3 + 1 / 4) / 4 / 2 / 2)
 

@@ -9,9 +9,9 @@ import pytest
 
 from minrl.analysis.figures import draw_all
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.tables.final import final_markdown, final_table
+from minrl.analysis.publication.tables.late import late_report
 from minrl.analysis.runs.load import load
-from minrl.analysis.tables.final import final_markdown, final_table
-from minrl.analysis.tables.late import late_report
 from minrl.core import keys
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
+from minrl.analysis.figures.paper import LLAMA, QWEN
 from minrl.analysis.figures.paper_figure_3 import paper_figure_3
 from minrl.analysis.figures.paper_rows import PAPER, RUNS
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.paper import LLAMA, QWEN
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load
 from minrl.core import keys

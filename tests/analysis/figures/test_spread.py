@@ -7,8 +7,8 @@ import pytest
 
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.tables.spread import spread_markdown
 from minrl.analysis.runs.load import load
-from minrl.analysis.tables.spread import spread_markdown
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.assemble import assemble
-from minrl.analysis.imports.families import choose
-from minrl.analysis.imports.joining import join
+from minrl.analysis.imports.detection.assemble import assemble
+from minrl.analysis.imports.detection.families import choose
+from minrl.analysis.imports.detection.joining import join
+from minrl.analysis.imports.detection.reading import read_study
+from minrl.analysis.imports.detection.sources import Found, read_sources
+from minrl.analysis.imports.formats.trackers import part_of
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.reading import read_study
-from minrl.analysis.imports.sources import Found, read_sources
 from minrl.analysis.imports.study import Imported
-from minrl.analysis.imports.trackers import part_of
 
 
 def read(*sources: Path | str, **options) -> tuple[Imported, list[str]]:

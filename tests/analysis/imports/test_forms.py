@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.imports import Log, LoggedRun
+from minrl.analysis.imports.formats.tensorboard import run_name
+from minrl.analysis.imports.formats.wandb_files import joined
 from minrl.analysis.imports.metric_names import our_names
 from minrl.analysis.imports.study import Imported
-from minrl.analysis.imports.tensorboard import run_name
-from minrl.analysis.imports.wandb_files import joined
 from tests.analysis.imports.reading import of_runs, read
 
 

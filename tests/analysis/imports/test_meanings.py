@@ -10,9 +10,9 @@ import pytest
 
 from minrl.analysis.compare import ranking
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.imports import sources
+from minrl.analysis.imports.detection import sources
+from minrl.analysis.imports.detection.reading import read_study
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.reading import read_study
 from minrl.analysis.measures.headlines import columns, headlines
 from minrl.core.errors import ConfigError
 

@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 from minrl import open_study
-from minrl.analysis.imports import sources
+from minrl.analysis.imports.detection import sources
 from minrl.core.limits import LimitError
 from tests.analysis.imports.reading import read
 from tests.analysis.imports.test_layouts import FIRST, LAYOUTS, RUNS, STEPS, csv, curve, lines, problems, state, write

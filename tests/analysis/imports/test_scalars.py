@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.imports import tensorboard
-from minrl.analysis.imports.messages import event
+from minrl.analysis.imports.formats import tensorboard
+from minrl.analysis.imports.formats.messages import event
 
 TAGS = ("loss", "val/accuracy", "é" * 70, "reward\x15", "x")
 STEPS = (0, 1, 127, 128, 20_000, 3_000_000, 2**40, -1)

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from minrl.analysis.imports.wandb_server import project_of, read_project
+from minrl.analysis.imports.formats.wandb_server import project_of, read_project
 from minrl.core.errors import ConfigError
 
 

@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from minrl.analysis.baselines import save_baseline
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Comparison, Kind
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
+from minrl.analysis.claims.judge import judge
+from minrl.analysis.compare.baselines import save_baseline
 from minrl.analysis.compare.beside import beside, marks
 from minrl.analysis.compare.comparisons import Comparisons, compare
 from minrl.analysis.compare.contrast import contrast, sentence
 from minrl.analysis.figures.findings import difference_from
-from minrl.analysis.judging.judge import judge
 from minrl.analysis.measures.outcomes import end_key
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.report.files import frame
+from minrl.analysis.publication.verdicts.files import frame
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -85,7 +85,7 @@ def test_two_variants_in_detail_are_summed_up_by_it(runs: Runs) -> None:
 
 
 def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> None:
-    tests = [Comparison("end_score", (of,), ("grpo",), Kind.equivalence, relevant=0.01) for of in ("mine", "far")]
+    tests = [Request("end_score", (of,), ("grpo",), Kind.equivalence, relevant=0.01) for of in ("mine", "far")]
     roles = {name: name for name in ("grpo", "mine", "far")}
     catalogue = Catalogue(roles, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
     [verdict] = judge([evaluated(runs, ["mine", "grpo"])], catalogue)
@@ -180,7 +180,7 @@ def test_sweeps_with_and_without_averaged_weights_are_pooled(planted: Planted) -
 
 def test_a_claim_reads_averaged_weights_only_if_it_asks_for_them(runs: Runs) -> None:
     names = ("steady_score", "end_score")
-    tests = [Comparison(name, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01) for name in names]
+    tests = [Request(name, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01) for name in names]
     catalogue = Catalogue({name: name for name in ALL}, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
     final = evaluated(runs, ALL)
     read = [list(frame(judge([each], catalogue))["endpoint"]) for each in (averaged(final), final, runs)]

@@ -12,12 +12,12 @@ import pytest
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.histories import Histories
+from minrl.analysis.publication.tables.late import late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import point_name
 from minrl.analysis.runs.pool import pool
 from minrl.analysis.runs.replicates import bases
 from minrl.analysis.runs.settings import differing, studied_settings
-from minrl.analysis.tables.late import late_means
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 

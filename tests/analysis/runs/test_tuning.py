@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.judging.judge import judge
-from minrl.analysis.report.files import markdown
+from minrl.analysis.claims.judge import judge
+from minrl.analysis.publication.verdicts.files import markdown
 from minrl.analysis.runs.settings import switches
 from minrl.analysis.runs.tuning import tuned
 from minrl.core.errors import ConfigError

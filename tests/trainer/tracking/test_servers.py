@@ -18,7 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from minrl.analysis.stores.server import ServerStore
+from minrl.analysis.runs.stores.server import ServerStore
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.tracking.store import answering, connect, probe

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.imports.tensorboard import read_events
+from minrl.analysis.imports.formats.tensorboard import read_events
 from minrl.trainer.record.directory import State
 from minrl.trainer.tracking.background import FOLDER, TensorboardLog
 

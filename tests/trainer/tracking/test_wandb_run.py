@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.wandb_files import joined, read_wandb
+from minrl.analysis.imports.formats.wandb_files import joined, read_wandb
 from minrl.trainer.config.compose import compose
 from minrl.trainer.record.directory import State, TrialRecord
 from minrl.trainer.record.samples import SampleRow, write_samples

@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.imports.formats import FORMATS
-from minrl.analysis.imports.sheet import Sheet
+from minrl.analysis.imports.formats.sheet import Sheet
 
 
 class Folder:

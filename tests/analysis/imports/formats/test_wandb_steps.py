@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from minrl.analysis.imports import wandb_server
-from minrl.analysis.imports.messages import wandb_record
-from minrl.analysis.imports.wandb_files import log_of, read_wandb
+from minrl.analysis.imports.formats import wandb_server
+from minrl.analysis.imports.formats.messages import wandb_record
+from minrl.analysis.imports.formats.wandb_files import log_of, read_wandb
 from minrl.core.errors import ConfigError
 
 

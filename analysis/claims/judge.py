@@ -1,0 +1,261 @@
+"""Tests the claims of a file on runs.
+
+`judge` pools the sweeps, pairs their runs, tests each claim, and corrects for the number of claims in each question.
+Each verdict also lists what was left out, what is missing, and whether it depends on failed runs.
+`analysis.claims.decision` explains the decision.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+import numpy as np
+
+from minrl.analysis.claims.advice import Advice
+from minrl.analysis.claims.budgets import COMPARED, with_budget
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Request
+from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
+from minrl.analysis.claims.declared import confirmed
+from minrl.analysis.claims.measured import Measured, looks_of, measure
+from minrl.analysis.claims.outlook import with_outlooks
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.sensitivity import at_value, with_values
+from minrl.analysis.claims.study_size import units_to_decide, with_needed, with_widths
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.compare.estimator import Doubt, Method
+from minrl.analysis.compare.request import Options
+from minrl.analysis.compare.selection import Selection, check_settings, select
+from minrl.analysis.compare.values import Values, settled, values_of
+from minrl.analysis.compare.width import Widths
+from minrl.analysis.measures.budget import has_logged
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs, drafts
+from minrl.analysis.runs.comparability import check_comparable, studied
+from minrl.analysis.runs.names import kinds_of
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.tuning import refuse_tuning, tuned_settings
+from minrl.analysis.runs.untrained import with_untrained
+from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+
+Measuring = Callable[[Request, Values], Measured]
+
+
+def verdicts_on(
+    sources: Sequence[Runs],
+    catalogue: Catalogue,
+    accept: bool = False,
+    about: About | None = None,
+    confirm: Collection[int] | None = None,
+    unpaired: bool = False,
+    is_thorough: bool = False,
+) -> list[ClaimVerdict]:
+    """`judge`, with the next step for each undecided claim. is_thorough: also at other budgets and values of axes."""
+    sources, budgets = drafts.settled(sources, "a verdict"), COMPARED if is_thorough else ()
+    judged = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
+    options = (f" --about {about}" if about else "") + (" --accept-differences" if accept else "")
+    return with_next_steps(judged, sources, catalogue, options)
+
+
+def with_next_steps(
+    verdicts: Sequence[ClaimVerdict], sources: Sequence[Runs], catalogue: Catalogue, options: str = ""
+) -> list[ClaimVerdict]:
+    """Adds the sources of each interval's width, and what more seeds would add to undecided claims.
+
+    This reads the recorded evaluations, which takes a moment, so call it only for verdicts that are shown.
+
+    options: as in `Advice`.
+    """
+    widths, advice = Widths(sources), Advice(sources, catalogue, options)
+    findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
+    for endpoint in dict.fromkeys(finding.comparison.endpoint for finding in findings):
+        widths.read(endpoint, [each.pairs for each in findings if each.comparison.endpoint == endpoint])
+    return with_outlooks([with_needed(with_widths(verdict, widths), advice) for verdict in verdicts], advice)
+
+
+def scope_named(about: str | None) -> About | None:
+    """The value of `--about`. Raises `ConfigError` for an unknown one."""
+    if about is not None and about not in list(About):
+        raise ConfigError(f"--about {about!r} is neither bases nor recipe")
+    return None if about is None else About(about)
+
+
+def judge(
+    sources: Sequence[Runs],
+    catalogue: Catalogue | None = None,
+    accept: bool = False,
+    about: About | None = None,
+    budgets: Sequence[XAxis] = (),
+    by_value: bool = False,
+    only: Collection[int] | None = None,
+    confirm: Collection[int] | None = None,
+    unpaired: bool = False,
+) -> list[ClaimVerdict]:
+    """A verdict on every claim, in the order of the claims file.
+
+    catalogue: by default the claims of arXiv 2504.11343.
+    about: what the verdicts apply to; by default what the design of the runs allows (`subject`).
+    budgets: also finds the verdicts that change at these budgets, if the runs have logged them.
+    by_value: also finds the verdicts at each value of the axes.
+    only: the ids of the claims to test. They are still corrected for all claims of their question.
+    confirm: the ids of the claims that were chosen before these runs were trained; by default those in their plan. Only
+    these are tested, and they are corrected only for each other.
+    unpaired: uses Welch's test with all runs, also if they form pairs.
+
+    Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
+    a warning.
+    """
+    pooled = pool(sources, accept)
+    tuned = tuned_settings(sources)
+    catalogue = (catalogue or load_claims()).allowing(studied(sources), tuned)
+    if confirms := confirmed(sources, catalogue, confirm):
+        catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
+    families = {question: len(claims) for question, claims in catalogue.by_question.items()}
+    if only is not None:
+        catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
+    refuse_tuning(pooled)
+    # All settings may differ here. This only warns about runs of different code.
+    check_comparable(pooled, allowed=["*"])
+    measured = partial(measure, looks=looks_of(sources), about=about)
+    runs, options = with_untrained(pooled, catalogue.roles.values()), Options(unpaired, accept)
+    verdicts_of = partial(_judge, runs, advice=Advice(sources, catalogue), measured=measured, families=families)
+    verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(options, catalogue)]
+    for budget in budgets:
+        if catalogue.budget is XAxis.step and has_logged(runs, budget):
+            others = verdicts_of(options, catalogue.at_budget(budget), plans=False)
+            verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
+    for axis, values in averaged_axes(pooled).items() if by_value else ():
+        found = [(value, verdicts_of(options, at_value(catalogue, axis, value), plans=False)) for value in values]
+        verdicts = [
+            with_values(each, axis, [(value, others[row]) for value, others in found])
+            for row, each in enumerate(verdicts)
+        ]
+    if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
+        return verdicts
+    harsh = verdicts_of(replace(options, after_stop="zero"), catalogue)
+    return [
+        replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
+        for verdict, other in zip(verdicts, harsh, strict=True)
+    ]
+
+
+def _judge(
+    runs: Runs,
+    options: Options,
+    catalogue: Catalogue,
+    advice: Advice,
+    measured: Measuring,
+    families: Mapping[str, int],
+    plans: bool = True,
+) -> list[ClaimVerdict]:
+    """families: the number of claims in each question. plans: whether to calculate the units that claims need."""
+    found: dict[int, ClaimVerdict] = {}
+    finding = partial(_finding, runs, options, catalogue, measured)
+    for question, claims in catalogue.by_question.items():
+        findings = {claim.id: [finding(claim, test) for test in claim.tests] for claim in claims}
+        tested = [claim for claim in claims if all(each.measured for each in findings[claim.id])]
+        estimates = [
+            [(each.comparison, each.measured.found) for each in findings[claim.id] if each.measured] for claim in tested
+        ]
+        decision = decide(estimates, family=families[question]) if tested else None
+        for claim in claims:
+            judged = (decision, tested.index(claim)) if decision and claim in tested else None
+            beside = tuple(finding(claim, test) for test in claim.beside)
+            verdict = _verdict(claim, findings[claim.id], beside, runs, catalogue, judged, advice, families[question])
+            if plans and verdict.status is ClaimStatus.undecided and verdict.doubt is None:
+                verdict = replace(verdict, needed=units_to_decide(verdict.findings, verdict.level))
+            found[claim.id] = verdict
+    return [found[claim.id] for claim in catalogue.claims]
+
+
+def _verdict(
+    claim: Claim,
+    findings: Sequence[Finding],
+    beside: tuple[Finding, ...],
+    runs: Runs,
+    catalogue: Catalogue,
+    judged: tuple[Decision, int] | None,
+    advice: Advice,
+    family: int,
+) -> ClaimVerdict:
+    """judged: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
+    pairs = [finding.pairs for finding in findings]
+    status, p, p_opposite, level, doubt = ClaimStatus.not_tested, math.nan, math.nan, math.nan, None
+    if judged is not None:
+        decision, row = judged
+        status, p = decision.status(row), as_float(decision.p[row])
+        level = as_float(decision.level[row])
+        doubt = _doubt(findings, status, family)
+        p_opposite = _opposite(findings, level)
+    ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), ["variant", "state", "sweep"]]
+    states = {role: ended["state"][ended["variant"] == catalogue.roles[role]].tolist() for role in claim.roles}
+    known = {*runs.variants, *(trial["variant"] for trial in runs.missing)}
+    verdict = ClaimVerdict(
+        claim=claim,
+        status=status,
+        findings=tuple(findings),
+        beside=beside,
+        p=p,
+        needed=None,
+        diverged={role: (own.count("diverged"), len(own)) for role, own in states.items()},
+        stopped={role: (own.count("stopped"), len(own)) for role, own in states.items()},
+        sweeps=tuple(dict.fromkeys(ended["sweep"].astype(str))),
+        kinds=tuple(kinds_of(runs, {catalogue.roles[role] for role in claim.roles} & known)),
+        to_run=advice.runs_for(claim, pairs),
+        more_seeds=None,
+        p_opposite=p_opposite,
+        family=family,
+        level=level,
+        doubt=doubt,
+    )
+    if not verdict.is_open:
+        return verdict
+    return replace(verdict, more_seeds=advice.more_seeds(verdict), unfinished=advice.is_unfinished(verdict))
+
+
+def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Doubt | None:
+    """What takes away the verdict that the intervals alone would give; None if they give the same."""
+    doubts = [Doubt(check.doubt) for each in findings if each.measured for check in each.measured.found.checks]
+    if not doubts:
+        return None
+    tests = [(each.comparison, each.measured.found.unchecked) for each in findings if each.measured]
+    if decide([tests], family).status(0) is status:
+        return None
+    return Doubt.failed_runs if Doubt.failed_runs in doubts else doubts[0]
+
+
+def selection_of(runs: Runs, catalogue: Catalogue, claim: Claim, test: Request, accept: bool = False) -> Selection:
+    """The runs of a claim's test. Without `accept`, raises `ConfigError` if they differ in more than it allows."""
+    of, against = ([catalogue.roles[role] for role in side] for side in (test.of, test.against))
+    selection = select(runs, of, against, test.at, catalogue.reference)
+    check_settings(runs, selection, claim.may_differ or (), accept)
+    return selection
+
+
+def _finding(
+    runs: Runs, options: Options, catalogue: Catalogue, measured: Measuring, claim: Claim, test: Request
+) -> Finding:
+    selection = selection_of(runs, catalogue, claim, test, options.accept)
+    test = settled(runs, selection, test, options)
+    pairs = values_of(runs, selection, test, options)
+    lacks_bases = pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST
+    if missing := str(pairs.failure or "the runs form no pairs, and have too few base models" * lacks_bases):
+        pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
+    if not pairs.n:
+        return Finding(test, pairs, ClaimStatus.not_tested)
+    found = measured(test, pairs)
+    return Finding(test, pairs, decide([[(test, found.found)]]).status(0), found)
+
+
+def _opposite(findings: Sequence[Finding], level: float) -> float:
+    """The p-value of the claim's opposite, scaled so that 5% corresponds to the corrected `level`.
+
+    One failed test is enough, so it is Bonferroni-corrected for the number of tests.
+    """
+    fails = [as_float(each.measured.evidence.fails) for each in findings if each.measured]
+    return min(1.0, len(fails) * min(fails) * ALPHA / level)

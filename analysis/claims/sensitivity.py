@@ -1,0 +1,61 @@
+"""Shows whether verdicts hold at each value of a setting that a sweep varies, such as the learning rate."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Request
+from minrl.analysis.claims.decision import ClaimStatus, label
+from minrl.analysis.claims.sentences import holds_at
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.analysis.compare.dependence import by_value
+from minrl.analysis.runs.frames import as_written
+from minrl.core.text_table import TextTable
+
+__all__ = ["at_value", "by_value", "depends_on", "values_tables", "with_values"]
+
+
+def at_value(catalogue: Catalogue, axis: str, value: Any) -> Catalogue:
+    """The same claims at one value of an axis, except for tests that name a value themselves."""
+
+    def moved(tests: Sequence[Request]) -> tuple[Request, ...]:
+        return tuple(each if axis in each.at else replace(each, at={**each.at, axis: value}) for each in tests)
+
+    claims = [replace(each, tests=moved(each.tests), beside=()) for each in catalogue.claims]
+    return replace(catalogue, claims=tuple(claims))
+
+
+def depends_on(claim: Claim, axis: str) -> bool:
+    """Whether the claim says nothing about the axis, so that it may hold at some values and not at others."""
+    return not any(axis in test.at for test in claim.tests)
+
+
+def with_values(verdict: ClaimVerdict, axis: str, found: Sequence[tuple[Any, ClaimVerdict]]) -> ClaimVerdict:
+    """Adds the verdicts on the same claim at each value of `axis`, if it was tested at two or more."""
+    tested = {as_written(value): each.status for value, each in found if each.status is not ClaimStatus.not_tested}
+    if len(tested) < 2 or verdict.status is ClaimStatus.not_tested or not depends_on(verdict.claim, axis):
+        return verdict
+    return replace(verdict, by_value={**verdict.by_value, axis: tested})
+
+
+def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> list[TextTable]:
+    """One table for each axis on which verdicts depend: those at each value, and at how many of them a claim holds."""
+    tables = []
+    for axis in dict.fromkeys(axis for verdict in verdicts for axis in verdict.by_value):
+        shown = [
+            (each.claim, each.by_value[axis]) for each in verdicts if len({*each.by_value.get(axis, {}).values()}) > 1
+        ]
+        if not shown:
+            continue
+        values = list(dict.fromkeys(value for _, found in shown for value in found))
+        usual = as_written(catalogue.reference[axis]) if axis in catalogue.reference else None
+        used = usual if usual in values else "means"
+        head = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
+        rows = []
+        for claim, found in shown:
+            cells = [label(found[value], claim) if value in found else "-" for value in values]
+            rows.append([str(claim.id), *cells, holds_at(found)])
+        tables.append(TextTable(head, rows, title=f"Verdicts that change with {axis} (above: {used}):"))
+    return tables

@@ -1,0 +1,130 @@
+"""Stores the runs of a baseline in a small text file that can be committed, and reads it as an imported study.
+
+The variant has the name of the file, so that it differs from the new runs of the same sweep. The file also has what
+the conditions of a comparison need: the settings of the evaluation, and a hash of the ids of its problems.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from math import isfinite
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.provenance import problem_sets, provenance
+from minrl.analysis.compare.require import Fit, fit_for
+from minrl.analysis.imports.baseline_file import DESCRIBED, FORMAT, VERSION, is_baseline
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.evaluation_words import counts_problems, counts_training, sets_evaluation
+from minrl.analysis.measures.headlines import columns, is_shown_by, leading
+from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.statuses import FAILED, Status, run_statuses
+from minrl.analysis.runs import Runs, imported_plan, without_seed
+from minrl.analysis.runs.replicates import BASE_SEED, bases
+from minrl.analysis.statistics.means import LEAST
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.core.values import few, plural
+
+_STATED = ("study_files", "main", "stated")  # from a study file
+
+
+def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: Sequence[str] = ()) -> list[str]:
+    """Writes the curves of a variant's main result and of `metrics`. Returns lines on the margins that suit it.
+
+    Raises `ConfigError` if `path` is another kind of file, if the variant has runs at several values of an axis, or
+    fewer than two, and if a run is not complete.
+    """
+    if path.suffix.lower() != ".json" or (path.exists() and not is_baseline(path)):
+        raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
+    runs = comparisons.runs.select([variant])
+    _check(runs, run_statuses(comparisons.histories), variant)
+    main = [*map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))])]
+    for name in main:
+        comparisons.measured(name)  # raises for an unknown metric
+    shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
+    sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which end is compared
+    kept = [key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)]
+    kept = [key for key in runs.logged if (key in kept or sets_evaluation(key) or counts_training(key)) and key != MEAN]
+    content = {
+        **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
+        **{name: next(iter(runs.runs[name].dropna()), None) for name in DESCRIBED if name in runs.runs},
+        "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in kept},
+        "benchmarks": imported_plan(runs).get("benchmarks", {}),
+        **{key: value for key in _STATED if (value := imported_plan(runs).get(key))},
+        "settings": _shared_settings(runs),
+        "runs": [_stored(row, runs, kept) for row in runs.runs.to_dict("records")],
+    }
+    text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
+    write_atomically(path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda it: json.dumps(json.loads(it[0])), text) + "\n")
+    saved = f"Saved {plural(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}: {few(kept, 6)}."
+    return [saved, *_margins(comparisons, variant, main[0], len(runs.runs))]
+
+
+def _check(runs: Runs, statuses: Mapping[str, Status], variant: str) -> None:
+    if runs.runs["point"].nunique() > 1:
+        raise ConfigError(f"{variant} has runs at several values of {', '.join(runs.axes)}: choose one with --at")
+    own = pd.Series([statuses[run] for run in runs.runs["run_id"]], runs.runs["seed"])
+    if len(broken := own[own.isin([*FAILED, Status.unfinished])]):
+        told = few([f"seed {seed} ({condition})" for seed, condition in broken.items()], 5)
+        raise ConfigError(f"a baseline needs complete runs, and {variant} has {told}: repeat them, or use --only-seeds")
+    known = [provenance(runs)[run] for run in runs.runs["run_id"]]
+    if reported := next((each.reported for each in known if each.reported not in ("", "unfinished")), None):
+        raise ConfigError(
+            f"a baseline needs complete runs, and one of {variant} is marked as {reported}: use --only-seeds"
+        )
+    if len(own) < 2:
+        raise ConfigError(f"{variant} has one run, which shows no spread: repeat it with other seeds, at least twice")
+
+
+def _shared_settings(runs: Runs) -> dict[str, str]:
+    first, *others = (provenance(runs)[run].settings for run in runs.runs["run_id"])
+    return {name: value for name, value in first.items() if all(each.get(name) == value for each in others)}
+
+
+def _stored(row: Mapping[Any, Any], runs: Runs, kept: Sequence[str]) -> dict[str, Any]:
+    own = runs.metrics[(runs.metrics["run_id"] == row["run_id"]) & runs.metrics["key"].isin(kept)]
+    curves: dict[str, dict[str, Any]] = {
+        str(key): {"steps": part["step"].tolist(), "values": [it if isfinite(it) else None for it in part["value"]]}
+        for key, part in own.groupby("key", observed=True)
+    }
+    for key, curve in curves.items():
+        by_name: dict[str, list[int]] = {}
+        for step, name in problem_sets(runs, key).get(row["run_id"], {}).items():
+            by_name.setdefault(name, []).append(step)
+        curve |= {"problems": by_name} if by_name else {}
+    base: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
+    base |= {"status": reported} if (reported := provenance(runs)[row["run_id"]].reported) else {}
+    return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
+
+
+def _margins(comparisons: Comparisons, variant: str, endpoint: str, runs: int) -> list[str]:
+    sd, scale = comparisons.spread(variant, endpoint), comparisons.scale(endpoint)
+    mean, spread = (number(each, scale, 3) for each in (comparisons.level(variant, endpoint), sd))
+    lines = [f"{comparisons.measured(endpoint).words}: mean {mean}, standard deviation {spread}."]
+    own = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
+    if fallen := [
+        str(seed) for run, seed in zip(own["run_id"], own["seed"], strict=True) if run in comparisons.collapses.found
+    ]:
+        lines.append(f"warning: seed {', '.join(fallen)} collapsed. This widens the spread, so losses go unnoticed.")
+    if not sd > 0:
+        return [*lines, "warning: the runs do not differ, so they can raise no alarm. Check that the seed is used."]
+
+    def told(new: Sequence[int], fit: Mapping[int, Fit]) -> str:
+        return ", ".join(f"{number(fit[n].margin, scale, 3)} with {plural(n, 'new run')}" for n in new)
+
+    fits = {
+        n: fit_for(0.0, sd, sd * np.sqrt(1 / n + 1 / runs), runs - 1 if n < LEAST else min(n, runs) - 1)
+        for n in (1, 2, 3, 5)
+    }
+    lines.append(f"A loss beyond the margin raises the alarm in 80% of jobs if it exceeds it by {told((1, 2), fits)}.")
+    if runs >= LEAST:
+        lines.append(f"An unchanged trainer passes 80% of jobs if the margin is {told((3, 5), fits)}.")
+    return lines

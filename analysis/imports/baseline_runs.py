@@ -1,0 +1,75 @@
+"""Reads the file of `minrl compare --save-baseline` as an imported study."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.baseline_file import DESCRIBED, VERSION
+from minrl.analysis.imports.study import Cell, as_study
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError
+
+
+def read_baseline(path: Path) -> Runs:
+    """The stored runs. Raises `ConfigError` if the file is corrupted, or of a newer release."""
+    try:
+        content = json.loads(decoded(path.read_bytes()))
+        if content["version"] > VERSION:
+            raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use it")
+        has_bases = len({run.get("base_seed") for run in content["runs"]}) > 1
+        cells = [_cell(path, number, run, has_bases) for number, run in enumerate(content["runs"])]
+        if not cells or len({cell.run_id for cell in cells}) < len(cells):
+            raise ValueError("it has no run, or a seed twice")
+        names, described = dict(content["names"]), {name: content.get(name) for name in DESCRIBED}
+        plan: dict[str, Any] = {"benchmarks": dict(content["benchmarks"]), "names": names}
+        plan |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
+        plan["stated"] = {
+            key: {"unit": str(each["unit"]), "better": int(each["better"])}
+            for key, each in content.get("stated", {}).items()
+        }
+        plan["settings"] = {str(name): str(value) for name, value in content.get("settings", {}).items()}
+        plan["reported"] = {
+            cell.run_id: str(run.get("status", "")) for cell, run in zip(cells, content["runs"], strict=True)
+        }
+        plan["problem_sets"] = {
+            cell.run_id: _problem_sets(run) for cell, run in zip(cells, content["runs"], strict=True)
+        }
+    except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
+        cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+        raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
+    runs = as_study(f"{path.stem}@baseline", cells, (), {}, plan).runs()
+    table = runs.runs.assign(
+        **{name: pd.array([text] * len(cells), dtype="string") for name, text in described.items()}
+    )
+    return replace(runs, runs=table)
+
+
+def _problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:
+    """The steps of each set of problems, by metric. Files of earlier releases have none."""
+    curves = {key: curve["problems"] for key, curve in stored["metrics"].items() if "problems" in curve}
+    return {key: {str(name): [*map(int, steps)] for name, steps in sets.items()} for key, sets in curves.items()}
+
+
+def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> Cell:
+    metrics = {}
+    for key, curve in stored["metrics"].items():
+        steps, values = np.array(curve["steps"], dtype=np.int64), np.array(curve["values"], dtype=np.float64)
+        if steps.ndim != 1 or steps.shape != values.shape or not len(steps) or (np.diff(steps) <= 0).any():
+            raise ValueError(f"{key} needs one value for each step, in their order")
+        metrics[key] = steps, values
+    settings = {BASE_SEED: str(int(stored["base_seed"]))} if "base_seed" in stored else {}
+    seed = stored["seed"]
+    run = LoggedRun(path.stem, str(path), settings, metrics)
+    return Cell(
+        run, path.stem, number if seed is None else int(seed), settings if has_bases else {}, has_seed=seed is not None
+    )

@@ -1,0 +1,157 @@
+"""Finds the columns of a table by name, ignoring case, and reads them as numbers or text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from minrl.analysis.imports.numbers import is_missing, is_number, numbers
+from minrl.analysis.imports.words import VARIANTS, is_result, names_measure
+from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.core.errors import ConfigError
+from minrl.core.tables import name_key
+from minrl.core.values import few
+
+MOST_LISTED = 12
+_WHOLE = re.compile(r"\d+\.0+")  # ``3.0``: spreadsheets write seeds like this
+_VERDICTS = dict.fromkeys(("yes", "y", "correct", "right", "pass", "passed", "✓", "✅"), 1.0)
+_VERDICTS |= dict.fromkeys(("no", "n", "incorrect", "wrong", "fail", "failed", "✗", "❌"), 0.0)
+_FRACTION = re.compile(r"(\d{1,9}) ?/ ?([1-9]\d{0,8})")
+
+
+class Frame:
+    """A table and its source. Rows are numbered as in the file. left_out: columns that it has lost on the way."""
+
+    def __init__(self, frame: pd.DataFrame, source: str, left_out: Sequence[str] = ()) -> None:
+        self.table, self.source, self.left_out = _plain(frame), source, left_out
+        self.names = [str(name) for name in self.table.columns]
+        self._by_key: dict[str, list[str]] = {}
+        for name in self.names:
+            self._by_key.setdefault(name_key(name), []).append(name)
+        self._numbers: dict[str, Floats | None] = {}
+        self._codes: dict[str, tuple[Ints, list[str]]] = {}
+
+    def __len__(self) -> int:
+        return len(self.table)
+
+    def first(self, known: Iterable[str]) -> str | None:
+        """The first column with one of these names. Raises `ConfigError` if several columns fit a name equally."""
+        for name in known:
+            if name in self.names:
+                return name
+            found = self._by_key.get(name_key(name), [])
+            if len(found) > 1:
+                raise ConfigError(f"{self.source}: {name!r} may be the column {found[0]!r} or {found[1]!r}: rename one")
+            if found:
+                return found[0]
+        return None
+
+    def listed(self) -> str:
+        return few(self.names, MOST_LISTED)
+
+    def row(self, place: int) -> str:
+        """``row 12`` of the file, for messages."""
+        return f"{self.source}: row {self.table.index[place]}"
+
+    def numbers(self, name: str) -> Floats | None:
+        """The column as numbers, with NaN for missing values; None if a cell is not a number."""
+        if name not in self._numbers:
+            self._numbers[name] = numbers(self.table[name])
+            if self._numbers[name] is None and is_result(name):
+                self._numbers[name] = verdicts(self.table[name])
+        return self._numbers[name]
+
+    def holds_numbers(self, name: str) -> bool:
+        """Whether the column has numbers, perhaps with a few other cells such as ``#DIV/0!``."""
+        if self.numbers(name) is not None:
+            return True
+        cells = [str(cell) for cell in dict.fromkeys(self.table[name].to_numpy()[:5000]) if not is_missing(cell)][:100]
+        found = [*map(is_number, cells)]
+        return sum(found) > (0 if names_measure(name) else 2) and 2 * sum(found) >= len(found)
+
+    def floats(self, name: str) -> Floats:
+        """The column as numbers, with NaN for cells that are missing or are no number."""
+        if (found := self.numbers(name)) is not None:
+            return found
+        codes, cells = self.codes(name)
+        values = numbers(pd.Series([cell if is_number(cell) else None for cell in cells] + [None], dtype=object))
+        if values is None:
+            raise ConfigError(f"{self.first_text(name)}: correct or empty it")
+        return values[codes]
+
+    def first_text(self, name: str) -> str:
+        """Names the first cell that is not a number, in a column that has one."""
+        cells = self.table[name].reset_index(drop=True).drop_duplicates()
+        place = next((at for at in cells.index if numbers(cells.loc[[at]]) is None), cells.index[0])
+        return f"{self.row(place)} has {name} {cells[place]!r}, which is not a number"
+
+    def has_values(self, name: str) -> bool:
+        column = self.table[name]
+        return bool(column.notna().any() if pd.api.types.is_numeric_dtype(column) else self.distinct(name))
+
+    def codes(self, name: str) -> tuple[Ints, list[str]]:
+        """The different texts of a column, and the position of each cell among them; -1 for a missing one."""
+        if name not in self._codes:
+            codes, values = pd.factorize(self.table[name])
+            exact = name_key(name) in VARIANTS
+            merged, texts = pd.factorize(np.array([_text(value, exact) for value in values], object))
+            self._codes[name] = np.append(merged, -1)[codes], list(map(str, texts))
+        return self._codes[name]
+
+    def distinct(self, name: str) -> list[str]:
+        """The different cells as text. Whole numbers lose their decimals, except as variants."""
+        return self.codes(name)[1]
+
+    def groups(self, names: Iterable[str | None], start: Ints | None = None) -> Ints:
+        """A number from 0 for each row. It is equal for rows that agree in these columns, and in `start`."""
+        found = np.zeros(len(self), np.int64) if start is None else start
+        for name in filter(None, names):
+            codes, texts = self.codes(name)
+            found = pd.factorize(found * (len(texts) + 1) + codes + 1)[0]
+        return found
+
+
+def _plain(frame: pd.DataFrame) -> pd.DataFrame:
+    """The table without the row numbers that pandas writes, and with text in place of lists and mappings."""
+    unnamed = [name for name in frame.columns if str(name).startswith("Unnamed: ")]
+    if unnamed and unnamed[0] == frame.columns[0] and numbers(frame[unnamed[0]]) is None and "name" not in frame:
+        frame = frame.rename(columns={unnamed.pop(0): "name"})
+    frame = frame.drop(columns=unnamed) if unnamed else frame
+    mixed = [name for name, kind in frame.dtypes.items() if kind == np.dtype(object)]
+    return frame.assign(**{str(name): _flat(frame[name]) for name in mixed}) if mixed else frame
+
+
+def _flat(column: pd.Series[Any]) -> pd.Series[Any]:
+    if pd.api.types.infer_dtype(column) == "string":
+        return column
+    cells = [str(cell) if isinstance(cell, list | dict | np.ndarray) else cell for cell in column]
+    return pd.Series(cells, index=column.index, dtype=object)
+
+
+def _text(value: Any, exact: bool) -> str | None:
+    if is_missing(value):
+        return None
+    if exact and isinstance(value, str):
+        return value.strip()
+    if isinstance(value, float | np.floating) and float(value).is_integer():
+        return str(int(value))
+    text = " ".join(str(value).split())
+    return text.partition(".")[0] if _WHOLE.fullmatch(text) else text
+
+
+def verdicts(column: pd.Series[Any]) -> Floats | None:
+    """A column of results such as ``yes``, ``wrong`` or ``40/100`` as shares; None if it has other cells."""
+    found = np.full(len(column), np.nan)
+    for place, cell in enumerate(column):
+        text = str(cell).strip().lower()
+        if text in _VERDICTS:
+            found[place] = _VERDICTS[text]
+        elif (match := _FRACTION.fullmatch(text)) and int(match[1]) <= int(match[2]):
+            found[place] = int(match[1]) / int(match[2])
+        elif not is_missing(cell):
+            return None
+    return found

@@ -1,0 +1,157 @@
+"""Finds the columns that tell rows of one run and step apart."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import numpy as np
+import pandas as pd
+
+from minrl.analysis.imports.detection.columns import Frame
+from minrl.analysis.imports.words import SETTING, are_benchmarks, are_splits, is_result, names_measure
+from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.core.tables import name_key
+
+_POSITION = re.compile(r"rank|idx|index|sample|micro|batch|epoch|worker|gpu|(^|_)(id|i)$|time|date|step")
+OF_ANSWER = re.compile(
+    r"^(ground_?truth|truth|gt|gold|target|label|reference|expected|solution|pred\w*|\w*answer|extracted|\w*_(id|idx))$"
+)
+MOST_VALUES = 30  # of a column of numbers that tells runs apart
+
+
+@dataclass
+class Roles:
+    """The column for each role; None if there is none.
+
+    steps: for each row, NaN if it has none; None if no row has one. counted: they are the positions of the rows.
+    is_numbered: the column `seed` only numbers repeated runs.
+    key, value: of a table with a row for each value.
+    """
+
+    variant: str | None = None
+    seed: str | None = None
+    run: str | None = None
+    step: str | None = None
+    split: str | None = None
+    benchmark: str | None = None
+    problem: str | None = None
+    key: str | None = None
+    value: str | None = None
+    dimensions: list[str] = field(default_factory=list)
+    metrics: list[str] = field(default_factory=list)
+    steps: Floats | None = None
+    has_problems: bool = False
+    is_numbered: bool = False
+    notes: list[str] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
+
+    @property
+    def identity(self) -> list[str]:
+        """The columns in which all rows of a piece agree."""
+        named = (self.variant, self.seed, self.run, self.split, self.benchmark, *self.dimensions)
+        return [*dict.fromkeys(filter(None, named))]
+
+    @property
+    def used(self) -> set[str]:
+        return {*self.identity, *filter(None, (self.step, self.problem, self.key, self.value))}
+
+
+def count(groups: Ints) -> int:
+    """The number of groups in the result of `Frame.groups`."""
+    return int(groups.max(initial=-1)) + 1
+
+
+def _places(frame: Frame, roles: Roles, more: Sequence[str] = ()) -> Ints:
+    steps = None if roles.steps is None else pd.factorize(roles.steps, use_na_sentinel=False)[0]
+    return frame.groups((*roles.identity, roles.key, roles.problem, *more), steps)
+
+
+def conflicts(frame: Frame, roles: Roles, more: Sequence[str] = ()) -> int:
+    """The number of rows with a value for a run, step and metric that an earlier row has, too."""
+    places = _places(frame, roles, more)
+    if count(places) == len(frame):
+        return 0
+    filled = (places[~np.isnan(frame.floats(name))] for name in roles.metrics if name not in more)
+    return max((len(each) - len(np.unique(each)) for each in filled), default=0)
+
+
+def is_benchmark(frame: Frame, roles: Roles, name: str) -> bool:
+    """Whether a column such as `task` names held-out sets, and neither problems nor what a step has trained on."""
+    if roles.has_problems and len(frame.distinct(name)) > max(1, len(frame) / 3):
+        return False
+    return roles.steps is None or roles.has_problems or _separates(frame, roles, name)
+
+
+def _separates(frame: Frame, roles: Roles, name: str) -> bool:
+    """Whether rows of one run and step differ in this column, or each run has one of its values."""
+    runs = frame.groups(roles.identity)
+    is_fixed = count(frame.groups((name,), runs)) == count(runs)
+    return is_fixed or count(_places(frame, roles, (name,))) > count(_places(frame, roles))
+
+
+def find_dimensions(frame: Frame, roles: Roles) -> None:
+    """Adds the fewest columns that tell conflicting rows apart."""
+    if (roles.has_problems and roles.problem is None) or not (before := conflicts(frame, roles)):
+        return
+    chosen, left = _fewest_columns(frame, roles, before)
+    is_certain = roles.has_problems or any(frame.numbers(name) is not None for name in chosen)
+    if left > (0 if is_certain else before / 2):
+        return
+    for name in chosen:
+        values = frame.distinct(name)
+        if roles.benchmark is None and are_benchmarks(values):
+            roles.benchmark = name
+        elif roles.split is None and len(values) < 8 and are_splits(values):
+            roles.split = name
+        else:
+            roles.dimensions.append(name)
+
+
+def _fewest_columns(frame: Frame, roles: Roles, left: int) -> tuple[list[str], int]:
+    """Chooses columns greedily while they reduce the number of conflicts, `left`. Also returns the final number."""
+    candidates = [name for name in frame.names if name not in roles.used and _may_be_dimension(frame, roles, name)]
+    candidates.sort(key=lambda name: (names_measure(name), frame.numbers(name) is not None, len(frame.distinct(name))))
+    chosen: list[str] = []
+    while left and candidates:
+        after = {name: conflicts(frame, roles, (*chosen, name)) for name in candidates}
+        best = min(candidates, key=after.__getitem__)
+        if after[best] == left:
+            break
+        chosen.append(best)
+        candidates.remove(best)
+        left = after[best]
+    return chosen, left
+
+
+def _may_be_dimension(frame: Frame, roles: Roles, name: str) -> bool:
+    values, is_number = frame.distinct(name), frame.holds_numbers(name)
+    is_position = _POSITION.search(name_key(name)) and not SETTING.search(name)
+    if not values or max(map(len, values[:100])) > 120 or is_position:
+        return False
+    if roles.has_problems:
+        is_label = not is_number and len(values) <= 8 and not OF_ANSWER.match(name_key(name))
+        return is_label and _is_crossed(frame, roles, name)
+    is_repeated = len(values) <= len(frame) / 2
+    if is_number:
+        return _may_be_setting(frame, roles, name, is_repeated)
+    most = MOST_VALUES if roles.variant or roles.run else 10 * MOST_VALUES
+    return is_repeated or (roles.steps is None and len(frame) <= most and not is_result(name))
+
+
+def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) -> bool:
+    """Whether a column of numbers may be a setting, and neither a metric nor the numbers of the rows."""
+    values, has_setting_name = frame.distinct(name), bool(SETTING.search(name))
+    if len(values) > MOST_VALUES or (names_measure(name) and not has_setting_name):
+        return False
+    if roles.steps is not None:  # a setting has about as many steps with each value; a metric has not
+        times = np.bincount(frame.codes(name)[0] + 1)[1:]
+        return is_repeated and (has_setting_name or 5 * int(times.min()) >= int(times.max()) > 2)
+    counts_rows = values[:3] in (["0", "1", "2"], ["1", "2", "3"]) and len(values) == len(frame)
+    return is_repeated or (not counts_rows and (name == frame.names[0] or has_setting_name))
+
+
+def _is_crossed(frame: Frame, roles: Roles, name: str) -> bool:
+    """Whether nearly every problem has all values of this column. Then it is no property of a response."""
+    return count(_places(frame, roles, (name,))) > 0.95 * count(_places(frame, roles)) * len(frame.distinct(name))

@@ -1,0 +1,258 @@
+"""Turns JSON and JSON lines of any nesting into sheets."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from minrl.analysis.imports.formats.sheet import Sheet
+from minrl.analysis.imports.formats.table_files import json_in
+from minrl.analysis.imports.words import (
+    BASELINES,
+    FINAL,
+    SETTING,
+    SPLITS,
+    STEPS,
+    USUAL_SEEDS,
+    are_benchmarks,
+    has_word,
+    is_result,
+    names_measure,
+    names_method,
+)
+from minrl.core.tables.json_rows import rows_of
+
+Row = dict[str, Any]
+_SCALARS = {str, int, float, bool, type(None)}
+_WRAPPER = re.compile(r"(\w+_)?(data|metrics|results?|summary|stats|values|aggregated?)", re.IGNORECASE)
+_OF_RUNS = re.compile(r"(\w+_)?(runs|models|methods|variants|experiments|conditions|algorithms|arms)", re.IGNORECASE)
+_OF_SETS = re.compile(r"(\w+_)?(benchmarks?|datasets?|tasks)", re.IGNORECASE)
+_BREAKDOWN = re.compile(r"(^|_)(per|by)_|distribution|breakdown|confusion", re.IGNORECASE)
+_STEP = re.compile(r"(?:(?:global_)?step|checkpoint|ckpt|iter(?:ation)?|epoch)?[-_ =]?\d+", re.IGNORECASE)
+_SEED = re.compile(r"seed[-_ =]?\d+", re.IGNORECASE)
+_OF_PROBLEM = re.compile(r"question|problem|prompt|input|answer|truth|^(idx|index|id|uid)$|_id$", re.IGNORECASE)
+_IDS = ("idx", "index", "id", "problem_id", "question_id")
+_INHERITED = {*STEPS, *_IDS, "seed", "checkpoint", "epoch", "k", "n_samples"}
+_PLURALS = {"seeds": "seed", "steps": "step", "iterations": "iteration", "epochs": "epoch", "checkpoints": "step"}
+
+
+def read_json(file: Path) -> list[Sheet]:
+    """The tables in a file of JSON or of JSON lines. Raises `ConfigError` if it is neither."""
+    is_lines = file.suffix.lower() != ".json"
+    content = json_in(file)
+    tables = _Tables()
+    if isinstance(content, dict) and _is_frame(content):
+        content = list(rows_of(content))
+    tables.add(content, "", {})
+    parts = {name if len(tables.rows) > 1 else "": rows for name, rows in tables.rows.items()}
+    return [Sheet(rows, file, is_log=is_lines, part=name, notes=tables.notes) for name, rows in parts.items()]
+
+
+def _is_frame(content: Mapping[str, Any]) -> bool:
+    """Whether pandas wrote it, by columns or in its form "split"."""
+    columns = [value for value in content.values() if isinstance(value, dict) and value]
+    are_numbered = ([*column] == [*map(str, range(len(column)))] and _is_flat(column) for column in columns)
+    by_column = len(columns) == len(content) and all(are_numbered)
+    return (bool(content) and by_column) or all(isinstance(content.get(key), list) for key in ("columns", "data"))
+
+
+@dataclass
+class _Fields:
+    """The content of one object, with that of the objects in it. above: the values that it inherits.
+
+    row: single values. keyed: name, column and entries of the objects whose keys are values of a column.
+    """
+
+    above: Row
+    row: Row = field(default_factory=dict)
+    lists: dict[str, list[Any]] = field(default_factory=dict)
+    keyed: list[tuple[str, str, Row]] = field(default_factory=list)
+
+    def add(self, content: Row, prefix: str = "", name: str = "") -> None:
+        if (column := _of_numbers(content, prefix)) is not None:
+            metric = prefix.rstrip("/") or "value"
+            self.keyed.append((name, column, {key: {metric: value} for key, value in content.items()}))
+            return
+        if not prefix and _is_flat(content) and self.row.keys().isdisjoint(content):
+            self.row.update(content)
+            return
+        alike = {} if SETTING.search(prefix) or _BREAKDOWN.search(prefix) else _alike(content)
+        if alike and (column := _column_of(name, [*alike])) and column not in self.above:
+            self.keyed.append((name, column, alike))
+        else:
+            alike = {}
+        for key, value in content.items():
+            if key in alike:
+                continue
+            path = f"{prefix}{key}"
+            if isinstance(value, dict):
+                self.add(value, self._prefix_below(content, prefix, key), key)
+            elif not isinstance(value, list):
+                self.row[path if path not in self.row else f"{name}/{key}"] = value
+            elif value and not SETTING.search(prefix):
+                self.lists[path] = value
+
+    def _prefix_below(self, content: Row, prefix: str, key: str) -> str:
+        """The prefix for the object at this key. Words such as ``metrics`` are left out if no names then collide."""
+        path, wrapper = f"{prefix}{key}", _WRAPPER.fullmatch(key)
+        if wrapper and has_word(key, SPLITS):
+            path = prefix + wrapper[1].rstrip("_")
+        elif wrapper and all(f"{prefix}{inner}" not in self.row and inner not in content for inner in content[key]):
+            path = prefix.rstrip("/")
+        return f"{path}/" if path else ""
+
+    def take_arrays(self) -> list[dict[str, list[Any]]]:
+        """The lists of numbers, as one table for each length. Those of one step or problem give `row` their mean."""
+        is_single = any(key in STEPS or _OF_PROBLEM.search(key) for key in self.row) or "step" in self.above
+        has_counter = not self.lists.keys().isdisjoint(_PLURALS)
+        by_length: dict[int, dict[str, list[Any]]] = defaultdict(dict)
+        for name, values in self.lists.items():
+            if {*map(type, values)} <= _SCALARS - {str}:
+                if not is_single or (len(values) > 1 and has_counter):
+                    by_length[len(values)][_PLURALS.get(name, name)] = values
+                elif is_result(name) and (numbers := [value for value in values if value is not None]):
+                    self.row.setdefault(name, sum(numbers) / len(numbers))
+        return [  # the others are ids, tokens or the edges of a histogram
+            columns
+            for columns in by_length.values()
+            if any(names_measure(name) or names_method(name) or name == "step" for name in columns)
+        ]
+
+
+class _Tables:
+    """Collects rows by the path to their list. A row inherits what names the rows around it."""
+
+    def __init__(self) -> None:
+        self.rows: dict[str, list[Row]] = defaultdict(list)
+        self.notes: list[str] = []
+
+    def add(self, content: Any, table: str, above: Row) -> None:
+        if isinstance(content, dict):
+            self._add_object(content, table, above)
+        elif isinstance(content, list):
+            for record in (record for record in content if isinstance(record, dict)):
+                if (row := record if _is_flat(record) else _unwrapped(record)) is not None:
+                    self.rows[table].append(above | row if above else row)
+                else:
+                    self._add_object(record, table, above)
+
+    def _add_object(self, content: Row, table: str, above: Row) -> None:
+        fields = _Fields(above)
+        fields.add(content)
+        if not fields.lists and not fields.keyed:
+            self.rows[table].append(above | fields.row)
+            return
+        arrays = fields.take_arrays()
+        if not all(isinstance(value, str) for value in fields.row.values()):
+            self.rows[table].append(above | fields.row)
+        naming = {key: value for key, value in fields.row.items() if isinstance(value, str) or key in _INHERITED}
+        naming.pop("steps", None)
+        naming = above | naming
+        for columns in arrays:
+            rows = (dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True))
+            self.rows[_within(table, next(iter(columns)))] += [naming | row for row in rows]
+        for name, values in fields.lists.items():
+            self._add_list(name, values, table, naming)
+        for name, column, children in fields.keyed:
+            self._add_keyed(column, children, _within(table, name or column), naming)
+
+    def _add_list(self, name: str, values: list[Any], table: str, above: Row) -> None:
+        """Adds a list of objects, or of pairs of a step and a value."""
+        if isinstance(values[0], dict):
+            self.add(_with_clear_keys(name, values), _within(table, name), above)
+        elif all(isinstance(pair, list) and len(pair) == 2 and type(pair[0]) is int for pair in values):
+            self.rows[_within(table, "curves")] += [above | {"step": step, name: value} for step, value in values]
+
+    def _add_keyed(self, column: str, children: Row, table: str, above: Row) -> None:
+        for key, child in children.items():
+            self.add(child, table, above | {column: key})
+        if column == "step" and len(children) > 1 and all(len(key) == 1 for key in children):
+            self.notes = ["keys such as 1 and 2 count as steps: if they are seeds, add `--seed step`"]
+
+
+def _is_flat(content: Row) -> bool:
+    return {*map(type, content.values())} <= _SCALARS
+
+
+def _unwrapped(content: Row) -> Row | None:
+    """A quick way for lines such as verl's ``{"step": 1, "data": {...}}``; None for other forms."""
+    name = "data" if "data" in content else "metrics"
+    if type(inner := content.get(name)) is not dict:
+        return None
+    row: Row = {key: value for key, value in content.items() if key != name} | inner
+    return row if len(row) == len(content) - 1 + len(inner) and _is_flat(row) else None
+
+
+def _with_clear_keys(name: str, records: list[Any]) -> list[Any]:
+    """Names ``value`` after its list, such as ``reward``. In a list of data sets or categories, ``name`` is no run."""
+    last = name.rpartition("/")[2]
+    if "value" in records[0] and names_measure(name):
+        records = _renamed(records, "value", name)
+    if _OF_SETS.fullmatch(last) or last == "categories":
+        records = _renamed(records, "name", "category" if last == "categories" else "benchmark")
+    return records
+
+
+def _renamed(records: list[Any], old: str, new: str) -> list[Row]:
+    return [{new if key == old else key: value for key, value in row.items()} for row in records if type(row) is dict]
+
+
+def _of_numbers(content: Row, prefix: str) -> str | None:
+    """The column for the keys of ``{"100": 0.3, "200": 0.4}``, if they are steps or seeds."""
+    is_curve = len(content) > 1 and all(_STEP.fullmatch(key) and type(it) is float for key, it in content.items())
+    is_of_metric = not prefix or (names_measure(prefix) and not re.search(r"pass|maj|@|(^|_)k\b|level", prefix))
+    return _column_of("", [*content]) if is_curve and is_of_metric and not _BREAKDOWN.search(prefix) else None
+
+
+def _within(table: str, name: str) -> str:
+    return f"{table}/{name}" if table else name
+
+
+def _alike(content: Mapping[str, Any]) -> Row:
+    """The largest group of entries with the same form, if it has several."""
+    forms = {key: form for key, value in content.items() if (form := _form(value)) and not SETTING.search(f"{key}/")}
+    groups = [
+        [key for key, form in forms.items() if 2 * len(form & first) >= min(len(form), len(first))]
+        for first in [*forms.values()][:5]
+    ]
+    largest = max(groups, key=len, default=[])
+    is_one_step = len(content) == 1 == len(largest) and _STEP.fullmatch(largest[0])
+    return {key: content[key] for key in largest} if len(largest) > 1 or is_one_step else {}
+
+
+def _form(value: Any) -> frozenset[str]:
+    if isinstance(value, list) and value and isinstance(value[0], dict):
+        return frozenset(f"[{key}" for key in value[0])
+    return frozenset(value) if isinstance(value, dict) else frozenset()
+
+
+def _column_of(container: str, keys: Sequence[str]) -> str | None:
+    """The column whose values these keys are; None if they are parts of the names of metrics."""
+    if _are_seeds(container, keys):
+        return "seed"
+    numbered = [*filter(_STEP.fullmatch, keys)]
+    if numbered and all(key in numbered or has_word(key, FINAL | BASELINES) for key in keys):
+        return "step" if len(numbered) > 1 or not (numbered[0].isdigit() and container) else None
+    if _OF_SETS.fullmatch(container) or are_benchmarks(keys):
+        return "benchmark"
+    if _OF_RUNS.fullmatch(container) or any(names_method(key) and not names_measure(key) for key in keys):
+        return "name"
+    if any(map(_is_part_of_metric, keys)):
+        return None
+    return "group" if not container or _WRAPPER.fullmatch(container) else None
+
+
+def _are_seeds(container: str, keys: Sequence[str]) -> bool:
+    if not all(map(str.isdigit, keys)):
+        return all(map(_SEED.fullmatch, keys))
+    if container.endswith(("seed", "seeds")):
+        return True
+    return len(keys) <= 10 and not USUAL_SEEDS.isdisjoint(map(int, keys)) and any(int(key) % 5 for key in keys)
+
+
+def _is_part_of_metric(key: str) -> bool:
+    return has_word(key, SPLITS) or names_measure(key) or bool(_BREAKDOWN.search(key))

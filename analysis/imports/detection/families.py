@@ -1,0 +1,347 @@
+"""Groups the parts of all files by their form, chooses the main family, and matches the runs of the others to it."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from math import log2
+from pathlib import Path
+
+from minrl.analysis.imports.cells import core_words, label_of, own_words, shared_words
+from minrl.analysis.imports.detection.clashes import only_real_benchmarks
+from minrl.analysis.imports.detection.layouts import VALUE
+from minrl.analysis.imports.detection.placing import GENERAL, place
+from minrl.analysis.imports.detection.sources import Found
+from minrl.analysis.imports.detection.tables import NoNumbersError
+from minrl.analysis.imports.groups import lists_by_key, sets_by_key
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.pieces import Family, Note, Part, Placed
+from minrl.analysis.imports.words import (
+    BENCHMARK,
+    HELD_OUT,
+    SEED_MARK,
+    SETTING,
+    SPLITS,
+    TRAINING,
+    has_word,
+    is_accuracy,
+    is_result,
+    join_names,
+    names_measure,
+    names_method,
+    rank,
+)
+from minrl.analysis.measures.headlines import Meaning
+from minrl.core.errors import ConfigError
+from minrl.core.values import few
+
+_SAMPLE = 20  # fewer problems are examples to look at, and no evaluation
+
+
+class Mismatch(StrEnum):
+    """Why a family is not part of the study. Each is also the text for the user."""
+
+    OTHER_NAMES = "other names of runs"
+    NO_RESULTS = "no results in it"
+    DIFFERENCES = "differences between runs"
+    EXAMPLES = "only a few examples"
+    MARKDOWN = "notes in Markdown"
+    NO_STEPS = "rows without steps"
+    MORE_SEEDS = "several seeds for runs that have none"
+    FEWER_SEEDS = "no value for each seed"
+    OTHER_AXES = "other settings"
+
+
+OTHER_NAMES = Mismatch.OTHER_NAMES
+
+
+@dataclass
+class Choice:
+    """used: the families of the study, the main one first. left: the others, each with the reason."""
+
+    used: list[Family] = field(default_factory=list)
+    left: list[tuple[Family, str]] = field(default_factory=list)
+
+
+def choose(found: Found, options: ReadOptions) -> Choice:
+    """Raises `ConfigError` if a file of the main family cannot be read, or if no family fits the options."""
+    families, errors = [], []
+    for parts in _grouped(found.parts):
+        try:
+            families.append(place(parts, found.root, options))
+        except ConfigError as error:
+            errors.append((parts, error))
+    families.sort(key=lambda family: _merit(family, options), reverse=True)
+    for parts, failure in errors:
+        if not families or len(parts) >= len(families[0].parts):
+            raise failure
+        found.errors |= {part.file: failure for part in parts if part.file is not None}
+    _check_members(families[0], found.errors)
+    choice = Choice(families[:1])
+    for family in families[1:]:
+        is_only = family.parts[0].source not in {part.source for used in choice.used for part in used.parts}
+        if (why := _match(family, choice.used, is_only)) is None:
+            choice.used.append(family)
+        else:
+            choice.left.append((family, why))
+    only_real_benchmarks(choice.used)
+    return choice
+
+
+def _grouped(parts: Sequence[Part]) -> list[list[Part]]:
+    """Parts of one kind with similar metrics. An empty log belongs to the first group of its kind."""
+    groups: dict[tuple[object, ...], list[tuple[frozenset[str], list[Part]]]] = defaultdict(list)
+    for part in (part for part in parts if part.metrics or part.named_by is None or part.pieces[0].run.unused):
+        metrics, same = part.metrics, groups[_form(part)]
+        group = next((group for known, group in same if _are_alike(part, metrics, group[0], known)), None)
+        if group is None:
+            same.append((metrics, [part]))
+        else:
+            group.append(part)
+    found = [group for same in groups.values() for _, group in same]
+    grouped = {id(part) for group in found for part in group}
+    for part in (part for part in parts if id(part) not in grouped):
+        fitting = [group for group in found if group[0].kind == part.kind and _is_member(part.file, group)]
+        if fitting:
+            max(fitting, key=len).append(part)
+        else:
+            found.append([part])
+    return found
+
+
+def _form(part: Part) -> tuple[object, ...]:
+    stem = part.named_by.stem if part.named_by and part.named_by == part.file else ""
+    role = "" if core_words(stem) or has_word(stem, SPLITS) else stem  # such as "summary"
+    has_steps, has_problems = (any(getattr(piece, name) for piece in part.pieces) for name in ("has_steps", "problems"))
+    is_named = any(piece.variant or piece.run.name for piece in part.pieces)
+    title = part.title if part.kind in GENERAL and part.named_by == part.file else ""
+    return part.kind, title, role, has_steps, has_problems, is_named, part.is_counted
+
+
+def _are_alike(part: Part, metrics: frozenset[str], first: Part, known: frozenset[str]) -> bool:
+    if part.kind not in GENERAL or part.file is None or first.file is None or not metrics or not known:
+        return True
+    shared = metrics & known
+    if (part.file.name == first.file.name and part.file != first.file) or 2 * len(shared) >= len(metrics | known):
+        return True
+    best = min(map(rank, metrics | known))
+    has_same_result = best < Meaning.unknown and any(rank(key) == best for key in shared)
+    is_close = part.file.parent == first.file.parent or 2 * len(shared) >= min(len(metrics), len(known))
+    return has_same_result and is_close
+
+
+def _is_member(file: Path | None, parts: Sequence[Part]) -> bool:
+    """Whether a file has the name of others in this family, or a seed in its name as they have."""
+    others = [part.file for part in parts if part.file is not None and part.file != file]
+    if file is None or not others or others[0].suffix != file.suffix:
+        return False
+    seeded = re.compile(r"(?<![a-z])" + SEED_MARK, re.IGNORECASE)
+    has_seeds = all(seeded.search(each.name) for each in (file, others[0])) and file.parent == others[0].parent
+    return has_seeds or any(each.name == file.name for each in others)
+
+
+def _check_members(main: Family, errors: Mapping[Path, ConfigError]) -> None:
+    """A run must not get lost because its file is corrupted."""
+    for file, error in errors.items():
+        if not isinstance(error, NoNumbersError) and main.parts[0].kind in GENERAL and _is_member(file, main.parts):
+            raise error
+
+
+def is_evaluation(family: Family) -> bool:
+    """Whether its files hold evaluations alone, and no log of training."""
+    return all(
+        each.split.lower() not in TRAINING
+        and (not each.piece.has_steps or each.piece.problems or each.split in HELD_OUT)
+        for each in family.placed
+    )
+
+
+def _merit(family: Family, options: ReadOptions) -> tuple[object, ...]:
+    """Orders families by how well they answer which variant is better. No single sign decides, so the signs add up."""
+    metrics, first, placed = family.metrics, family.parts[0], family.placed
+    are_methods = 2 * sum(map(names_method, family.variants)) >= len(family.variants)
+    values = [name for name in family.variants if names_measure(name) or SETTING.search(name)]
+    is_plain = len(metrics) == 1 and min(metrics).lower() == VALUE  # the columns or keys were the variants
+    results = [key for key in metrics if is_result(key) or (is_plain and are_methods and len(family.variants) <= 12)]
+    signs = (
+        (3, bool(results)),
+        (2, _are_held_out(family, results)),
+        (2, len({(entry.variant, entry.seed) for entry in placed}) >= 1.5 * len(family.variants)),
+        (1, log2(min(len(family.variants), 8))),
+        (0.7, log2(min(len({part.file for part in family.parts}), 32))),
+        (1, any(entry.run.has_curves for entry in placed)),
+        (-0.5, any(entry.piece.problems for entry in placed)),
+        (-3, _is_sample(family)),
+        (-2, first.is_counted),
+        (-2, _lacks_benchmarks(family)),
+        (2.5, first.kind not in GENERAL),
+        (-4, first.kind == "markdown"),
+        (1, first.kind == "markdown" and first.title in ("", "1") and bool(results)),
+        (-3, is_plain and (3 * len(values) > len(family.variants) or not results)),
+    )
+    asked = sum(name in metrics for name in options.metrics)
+    score = sum(weight * sign for weight, sign in signs)
+    return bool(metrics), len(family.used), len(family.variants) > 1, asked, score
+
+
+def _are_held_out(family: Family, results: Sequence[str]) -> bool:
+    """Whether these results are of held-out problems: by their names, by their split, or as final accuracies."""
+    if any(has_word(key, HELD_OUT) for key in results) or any(entry.split in HELD_OUT for entry in family.placed):
+        return True
+    return is_evaluation(family) and family.parts[0].kind != "console" and any(map(is_accuracy, results))
+
+
+def _lacks_benchmarks(family: Family) -> bool:
+    """Whether many variants have only some of the benchmarks."""
+    measured = {(entry.variant, entry.benchmark) for entry in family.placed}
+    return len(measured) < 0.8 * len(family.variants) * len({benchmark for _, benchmark in measured})
+
+
+def _is_sample(family: Family) -> bool:
+    """Whether it has a few problems for each run, or a file for each response, whose verdicts are all 0 or 1."""
+    series = [(key, values) for each in family.placed for key, (_, values) in each.run.metrics.items()]
+    verdicts = [values for key, values in series if is_accuracy(key)]
+    are_single = len(family.parts) >= 10 and not any(each.run.has_curves for each in family.placed)
+    are_responses = are_single and bool(verdicts) and all(float(values[0]).is_integer() for values in verdicts)
+    are_responses = are_responses and any(values[0] <= 1 for values in verdicts) and not family.placed[0].piece.problems
+    return are_responses or all(0 < len(each.piece.problems) < _SAMPLE for each in family.placed)
+
+
+def is_side_note(family: Family) -> bool:
+    """Whether its values should not sum up a study: they are of a few examples, or found among printed text."""
+    return _is_sample(family) or (family.parts[0].kind == "console" and not any(it.has_steps for it in family.placed))
+
+
+def _match(family: Family, used: Sequence[Family], is_only: bool) -> Mismatch | None:
+    """Gives the runs of a family the names that the study has for them. Returns why it does not belong to the study.
+
+    is_only: its source has given nothing else.
+    """
+    if not family.metrics:
+        return Mismatch.NO_RESULTS
+    known, main = [*dict.fromkeys(variant for other in used for variant in other.variants)], used[0]
+    names, placed = _renamed(family, known)
+    if not is_only and (why := _mismatch_of_files(family, used, names, known)):
+        return why
+    is_better = min(map(rank, family.metrics)) < min(map(rank, main.metrics))
+    if not (is_only or is_better or family.metrics & _results(main)):  # other runs would have nothing to compare
+        others = [name for name in family.variants if name not in names]
+        placed = [entry for entry in placed if entry.variant not in others]
+        if not placed:
+            return Mismatch.OTHER_NAMES
+        if others:
+            question = f"only further files have {few(others, 3)}. Are these runs part of the study?"
+            text = f"left out, because only further files have them: {few(others, 6)}"
+            family.notes.append(Note(text, question=question * (len(others) >= len(known))))
+    in_order = {names.get(name, name) for other in (family, *used) for name in map(label_of, other.in_order)}
+    if why := _mismatch_of_runs(placed, used, in_order):
+        return why
+    family.placed = _with_known_seeds(placed, used, is_only)
+    return None
+
+
+def _renamed(family: Family, known: Sequence[str]) -> tuple[dict[str, str], list[Placed]]:
+    """The known variant for each variant that has one, and the pieces with these names."""
+    names = _same_variants(family.variants, known) if len(family.variants) > 1 else _one_of(family, known)
+    prefixes = {}
+    for name in family.variants:
+        folder, _, last = name.rpartition("/")
+        if folder in known and name not in names and not names_method(last):  # a further file or table of that run
+            names[name], prefixes[name] = folder, last
+    placed = []
+    for entry in family.placed:
+        prefix = join_names(prefixes.get(entry.variant), entry.prefix)
+        placed.append(replace(entry, variant=names.get(entry.variant, entry.variant), prefix=prefix))
+    return names, placed
+
+
+def _mismatch_of_files(
+    family: Family, used: Sequence[Family], names: Mapping[str, str], known: Sequence[str]
+) -> Mismatch | None:
+    """Why these files are about something else than the study. names: from `_renamed`."""
+    first = family.parts[0]
+    if 2 * len(names) < min(len(family.variants), len(known)) and not _has_more_runs(family, used[0]):
+        return Mismatch.OTHER_NAMES
+    if any(re.search(r"(?i)[_ ](vs\.?|minus)[_ ]", name) for name in family.variants if name not in names):
+        return Mismatch.DIFFERENCES
+    if _is_sample(family) and (first.title or len(names) < len(family.variants)):
+        return Mismatch.EXAMPLES
+    if first.kind == "markdown" and used[0].parts[0].kind != "markdown":
+        return Mismatch.MARKDOWN
+    if first.is_counted and any(entry.has_steps for other in used for entry in other.placed):
+        return Mismatch.NO_STEPS
+    return None
+
+
+def _has_more_runs(family: Family, main: Family) -> bool:
+    """Whether both have a file of the same kind for each run, with the same main result."""
+    if family.parts[0].kind != main.parts[0].kind or any(part.names_runs for part in (*family.parts, *main.parts)):
+        return False
+    best = min(map(rank, main.metrics))
+    return best < Meaning.unknown and best in map(rank, family.metrics & main.metrics)
+
+
+def _mismatch_of_runs(placed: Sequence[Placed], used: Sequence[Family], in_order: set[str]) -> Mismatch | None:
+    """Why these pieces do not fit the study's seeds or axes. in_order: as in `Family`; such seeds allow no gaps."""
+    seeds, known = _seeds(placed), _seeds(*(family.placed for family in used))
+    if any(known[variant] == {None} and len(seeds[variant]) > 1 for variant in seeds):
+        return Mismatch.MORE_SEEDS
+    has_gaps = any(known[variant] and seeds[variant] != known[variant] for variant in in_order & {*seeds})
+    if has_gaps or any(seeds[variant] == {None} and len(known[variant]) > 1 for variant in seeds):
+        return Mismatch.FEWER_SEEDS
+    axes, known_axes = ({axis for entry in entries for axis in entry.axes} for entries in (placed, used[0].placed))
+    return Mismatch.OTHER_AXES if axes != known_axes else None
+
+
+def _with_known_seeds(placed: Sequence[Placed], used: Sequence[Family], is_only: bool) -> list[Placed]:
+    """A variant with one run on both sides gets the study's seed, unless another source records a different one."""
+    seeds, known = _seeds(placed), _seeds(*(family.placed for family in used))
+    single = [variant for variant in seeds if len(seeds[variant]) == 1 == len(known[variant])]
+    same = {name: next(iter(known[name])) for name in single if not is_only or None in seeds[name] | known[name]}
+    return [replace(entry, seed=same[entry.variant]) if entry.variant in same else entry for entry in placed]
+
+
+def _seeds(*placed: Sequence[Placed]) -> dict[str, set[int | None]]:
+    return sets_by_key((entry.variant, entry.seed) for entries in placed for entry in entries)
+
+
+def _results(family: Family) -> frozenset[str]:
+    """Its accuracies and rewards, or all of its metrics if it has none."""
+    return frozenset(filter(is_result, family.metrics)) or family.metrics
+
+
+def _same_variants(variants: Sequence[str], known: Sequence[str]) -> dict[str, str]:
+    """The known variant for each name that differs only in separators, or in words that all names of one side have."""
+    found = {name: name for name in variants if name in known}
+    own, theirs = shared_words(variants), shared_words(known)
+    is_nested = _plain(own) <= _plain(theirs) or _plain(theirs) <= _plain(own)
+    for shared in (frozenset(), own | theirs) if is_nested else (frozenset[str](),):
+        new = _by_words((name for name in variants if name not in found), shared)
+        old = _by_words((name for name in known if name not in found.values()), shared)
+        found |= {same[0]: old[words][0] for words, same in new.items() if len(same) == 1 == len(old.get(words, ()))}
+    return found
+
+
+def _by_words(names: Iterable[str], shared: frozenset[str]) -> dict[str, list[str]]:
+    """Groups names by their words without spaces. Only numbers stay apart."""
+    return lists_by_key((re.sub(r"(?<!\d) | (?!\d)", "", own_words(name, shared)), name) for name in names)
+
+
+def _plain(words: frozenset[str]) -> set[str]:
+    return {word for word in words if not BENCHMARK.fullmatch(word)}
+
+
+def _one_of(family: Family, known: Sequence[str]) -> dict[str, str]:
+    """The known variant that the only run of a family belongs to, by its name or one of its folders."""
+    (name,), shared = family.variants, shared_words(known)
+    parts = name.split("/")
+    ranges = [parts[start:end] for start in range(len(parts)) for end in range(len(parts), start, -1)]
+    for text in map("/".join, ranges):
+        for words in (frozenset[str](), shared):
+            same = [each for each in known if own_words(each, words) == own_words(text, words) != ""]
+            if len(same) == 1:
+                return {name: same[0]}
+    return {}

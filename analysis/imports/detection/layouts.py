@@ -1,0 +1,172 @@
+"""Reshapes tables that have a column for each run, seed or variant, so that a row belongs to one run."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+
+import pandas as pd
+
+from minrl.analysis.imports.detection.columns import Frame
+from minrl.analysis.imports.words import (
+    END,
+    GENERIC,
+    START,
+    STEPS,
+    VARIANTS,
+    are_benchmarks,
+    is_measure,
+    is_result,
+    names_measure,
+    names_method,
+)
+from minrl.core.errors import ConfigError
+from minrl.core.tables import name_key
+
+VALUE = "value"  # the metric of columns that contain only the name of a run
+_EXTREMES = re.compile(r"__(MIN|MAX)$")
+_GROUP = re.compile(r"^[^:]+: ")  # "algorithm: grpo - reward", for runs that are grouped by a setting
+_SEED_COLUMN = re.compile(r"(?:seed|run|s)?[\s_=-]*(\d+)", re.IGNORECASE)
+_HAS_SEED = re.compile(START + r"(?:seed|s)[-_=: ]?\d+" + END + r"|(?<![\d.]e)[-_]\d$", re.IGNORECASE)
+_SUMMARY = re.compile(r"mean|avg|average|std|sd|median|delta|diff\w*|Δ.*|improvement|gain|change", re.IGNORECASE)
+
+Cells = Mapping[str, tuple[str, str]]  # by column: the value of the new column, and the metric
+
+
+def long_form(frame: Frame, by_columns: bool = False) -> Frame:
+    """The same table with a column `name` or `seed` in place of columns for each; `frame` if it has none such.
+
+    by_columns: every column of numbers is a run. Raises `ConfigError` for a chart of grouped runs, which has no seeds.
+    """
+    if by_columns:
+        numeric = [name for name in filter(frame.holds_numbers, frame.names) if name_key(name) not in (*STEPS, "epoch")]
+        return _melted(frame, "name", {name: (name, VALUE) for name in numeric}) if numeric else frame
+    if frame.first(("seed",)) is None and (seeds := _of_seeds(frame)):
+        return _melted(frame, "seed", seeds)
+    if frame.first((*VARIANTS, "name", "run", "run_name")) is not None:
+        return frame
+    found = _of_chart(frame) or _of_variants(frame)
+    return _melted(frame, "name", found) if found else frame
+
+
+def _of_seeds(frame: Frame) -> Cells:
+    """Columns such as ``seed 0`` in a table with a row for each variant."""
+    others = [name for name in frame.names[1:] if not _SUMMARY.fullmatch(name) and name_key(name) not in VARIANTS]
+    found = {name: (match[1], VALUE) for name in others if (match := _SEED_COLUMN.fullmatch(name.strip()))}
+    is_said = all(name.lower().startswith("seed") for name in found)
+    is_small = len(found) == len(others) and any(int(seed) % 5 for seed, _ in found.values())
+    return found if len(found) > 1 and (is_said or is_small) else {}
+
+
+def _of_chart(frame: Frame) -> Cells:
+    """A chart exported from W&B, with columns ``<run> - <metric>`` and the minimum and maximum of each point."""
+    step = frame.first(STEPS)
+    is_export = " - " not in frame.names[0] and any(" - " in name and _EXTREMES.search(name) for name in frame.names)
+    axis = step or (frame.names[0] if is_export else None)
+    columns = [name for name in frame.names if name != axis and not _EXTREMES.search(name)]
+    if axis is None or not any(map(_names_run, columns)):
+        return {}
+    numeric = [name for name in columns if frame.numbers(name) is not None]
+    if not all(map(_names_run, numeric)):
+        return {}
+    _reject_grouped_runs(frame, columns)
+    cells = {name: name.rpartition(" - ")[::2] if " - " in name else (name, VALUE) for name in numeric}
+    if step is None and not any(metric in STEPS for _, metric in cells.values()):
+        raise ConfigError(
+            f"{frame.source} is a chart over {axis!r}, without steps. Set its x axis to Step in W&B and export it again"
+        )
+    return cells
+
+
+def _names_run(column: str) -> bool:
+    return " - " in column or bool(_HAS_SEED.search(column))
+
+
+def _reject_grouped_runs(frame: Frame, columns: Sequence[str]) -> None:
+    for name in columns:
+        if _spreads(frame, name) and (_GROUP.match(name) or not _HAS_SEED.search(name.rpartition(" - ")[0])):
+            raise ConfigError(
+                f"{frame.source} is a chart of grouped runs ({name!r}): it holds means and no single seeds. Remove the "
+                "grouping in W&B and export the chart again"
+            )
+
+
+def _spreads(frame: Frame, name: str) -> bool:
+    low, high = (frame.numbers(f"{name}__{end}") if f"{name}__{end}" in frame.names else None for end in ("MIN", "MAX"))
+    return low is not None and high is not None and bool((low < high).any())
+
+
+def _of_variants(frame: Frame) -> Cells:
+    """Columns such as ``grpo`` or ``base_accuracy``."""
+    numeric = [name for name in frame.names if frame.holds_numbers(name) and name_key(name) not in (*STEPS, "seed")]
+    numeric = [name for name in numeric if not _SUMMARY.fullmatch(name)]
+    if _is_transposed(frame, numeric):
+        return {name: (name, VALUE) for name in numeric}
+    cells = {name: _split(name) for name in numeric}
+    metrics = {metric for variant, metric in cells.values() if names_method(variant)}
+    cells = {name: cell for name, cell in cells.items() if cell[0] and cell[1] in metrics}
+    cells = {name: cell for name, cell in cells.items() if cell[1] != VALUE or names_method(cell[0])}
+    return cells if _compare_methods(cells, numeric) else {}
+
+
+def _is_transposed(frame: Frame, numeric: Sequence[str]) -> bool:
+    """Whether each row is a metric or a benchmark, and each of these columns is a variant."""
+    first = frame.names[0]
+    labels = [] if first in numeric or frame.numbers(first) is not None else frame.distinct(first)
+    if 2 * sum(map(names_measure, labels)) <= len(labels) and not are_benchmarks(labels):
+        return False
+    if len(numeric) < 2 or (name_key(first) != "metric" and any(map(names_measure, numeric))):
+        return False
+    are_variants = any(map(names_method, numeric)) or not are_benchmarks(labels)
+    return frame.first((VALUE,)) is None and max(map(len, labels)) < 100 and are_variants
+
+
+def _compare_methods(cells: Cells, numeric: Sequence[str]) -> bool:
+    """Whether these columns give one metric for several variants, and the other numeric columns matter little."""
+    metrics, others = [metric for _, metric in cells.values()], {*numeric} - {*cells}
+    methods = {variant for variant, metric in cells.values() if metrics.count(metric) > 1 and names_method(variant)}
+    is_most = 2 * len(cells) >= len(numeric) or (len(methods) > 1 and not any(map(names_measure, others)))
+    is_of_loss = all("loss" in metric.lower() for metric in metrics)  # parts of one loss, such as sft_loss and ppo_loss
+    loses_result = any(map(is_result, others))  # it would belong to no variant
+    return bool(methods) and is_most and not is_of_loss and not loses_result
+
+
+def _split(column: str) -> tuple[str, str]:
+    """The variant and the metric in the name of a column."""
+    parts = re.split(r"([-_/ .]+)", column)
+    of_metric = [at for at in range(0, len(parts), 2) if is_measure(parts[at]) or parts[at].lower() in GENERIC]
+    if not any(is_measure(parts[at]) for at in of_metric):
+        return column, VALUE
+    if of_metric[0]:
+        return "".join(parts[: of_metric[0] - 1]), "".join(parts[of_metric[0] :])
+    end = next((at for at in range(0, len(parts), 2) if at not in of_metric), len(parts) + 1)
+    return "".join(parts[end:]), "".join(parts[: end - 1])
+
+
+def _melted(frame: Frame, column: str, cells: Cells) -> Frame:
+    kept = [name for name in frame.names if name not in cells and not _EXTREMES.search(name)]
+    shared = [name for name in kept if frame.numbers(name) is None or not _is_of_all(name)]
+    by_value: dict[str, dict[str, str]] = {}
+    has_steps = frame.first(STEPS) is not None  # otherwise each run may have its own column of steps
+    for name, (value, metric) in cells.items():
+        if not has_steps or name_key(metric) not in map(name_key, STEPS):
+            by_value.setdefault(value, {})[name] = metric
+    tables = [_of_one(frame, shared, names).assign(**{column: value}) for value, names in by_value.items()]
+    table = pd.concat(tables)
+    first = frame.names[0]
+    if column == "name" and first in shared and frame.numbers(first) is None and VALUE in table:
+        labels = frame.distinct(first)
+        if not are_benchmarks(labels) and any(map(names_measure, labels)):
+            table = table.rename(columns={first: "metric"})
+    return Frame(table, frame.source, left_out=[name for name in kept if name not in shared])
+
+
+def _is_of_all(name: str) -> bool:
+    """Whether a column of numbers is a result that belongs to no single run, such as a difference."""
+    return bool(_SUMMARY.fullmatch(name)) or names_measure(name)
+
+
+def _of_one(frame: Frame, shared: Sequence[str], names: Mapping[str, str]) -> pd.DataFrame:
+    """The rows in which a run has a value. An empty cell is no run."""
+    own = frame.table[[*names]].rename(columns=dict(names))
+    return pd.concat([frame.table[[*shared]], own], axis=1)[own.notna().any(axis=1).to_numpy()]

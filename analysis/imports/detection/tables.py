@@ -1,0 +1,467 @@
+"""Splits the rows of a sheet into pieces of runs. No value overwrites another one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+import pandas as pd
+
+from minrl.analysis.imports import VITAL, LoggedRun, Series, has_several_per_step, ordered
+from minrl.analysis.imports.detection.columns import Frame
+from minrl.analysis.imports.detection.dimensions import Roles, conflicts, count
+from minrl.analysis.imports.detection.layouts import long_form
+from minrl.analysis.imports.detection.roles import ATTEMPT, COLUMNS, NOT_LOGGED, NUMBERED, ROW, is_of_training, roles_of
+from minrl.analysis.imports.formats.settings import LONGEST
+from minrl.analysis.imports.formats.sheet import Sheet, Skip, shown
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.pieces import NO_STEP, Doubt, Part, Piece, Repair
+from minrl.analysis.imports.scores import ByStep, Ids, Scores
+from minrl.analysis.imports.words import HELD_OUT, has_word, is_accuracy, is_result, is_status, names_measure
+from minrl.analysis.runs.problems import position_ids, text_id
+from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.core.errors import ConfigError
+from minrl.core.tables import name_key
+from minrl.core.values import few
+
+COUNTED, AVERAGED, RESUMED, RESTARTED = Repair.COUNTED, Repair.AVERAGED, Repair.RESUMED, Repair.RESTARTED
+_REPEATED = (
+    f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW}`"
+)
+_MEANS = ("mean", "average", "avg", "avg.", "macro_average", "macro_avg")
+_TOTALS = (*_MEANS, "overall", "total", "grand_total", "sum", "median", "std")
+_MANY = 10  # rows of one variant: fewer may be repeats as well as steps
+
+
+class NoNumbersError(ConfigError):
+    """A file can be read, but has nothing to compare."""
+
+
+def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
+    """The pieces in a sheet, with notes on how it was read.
+
+    Raises `ConfigError` if it has no metric, or if it is unclear to which run a row belongs.
+    """
+    rows = sheet.rows
+    table = rows if isinstance(rows, pd.DataFrame) else _frame(rows)
+    if table.empty:
+        raise NoNumbersError(f"{shown(sheet.file)} has no rows with values")
+    frame = Frame(_without_headers(table), shown(sheet.file))
+    if not (options.variant and frame.first((options.variant,))):
+        frame = long_form(frame, by_columns=options.variant == COLUMNS)
+    if ATTEMPT in (options.variant, options.seed) and frame.first((ATTEMPT,)) is None:
+        frame = _with_attempts(frame, roles_of(frame, options, sheet.is_log))
+    roles = roles_of(frame, replace(options, variant="name") if options.variant == COLUMNS else options, sheet.is_log)
+    if not roles.metrics:
+        raise NoNumbersError(
+            f"{shown(sheet.file)} has no column of numbers that could be a metric; it has {frame.listed()}"
+        )
+    frame = _without_summaries(frame, roles)
+    frame = _with_counted_rows(frame, roles, options, is_plain=kind != "markdown" and not sheet.is_counted)
+    _count_through_epochs(frame, roles)
+    if frame.left_out:
+        roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
+    pieces = list(_Splitter(sheet, frame, roles).pieces())
+    notes = [*dict.fromkeys([*(sheet.notes if roles.step else ()), *roles.notes, *[COUNTED] * sheet.is_counted])]
+    part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
+    columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
+    return replace(part, columns=columns, doubts=[*map(Doubt, roles.doubts)])
+
+
+def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
+    """The rows as a data frame. Rows with the same keys and only numbers take a faster way."""
+    index, names = range(1, len(rows) + 1), [*rows[0]] if rows else []
+    if names and {*map(type, rows[0].values())} <= {int, float} and all([*row] == names for row in rows):
+        try:
+            numbers = np.array([[*row.values()] for row in rows])
+        except ValueError:
+            numbers = np.array([], object)
+        if numbers.dtype.kind in "if" and numbers.ndim == 2:
+            return pd.DataFrame(numbers.astype(np.float64), index, names)
+    return pd.DataFrame(list(rows), index=index)
+
+
+def _with_attempts(frame: Frame, roles: Roles) -> Frame:
+    """Adds a column that numbers the runs which were written to one file, one after the other."""
+    if roles.steps is None:
+        return frame
+    steps, runs = pd.Series(roles.steps), frame.groups(roles.identity)
+    starts = steps.groupby(runs).ffill().groupby(runs).diff().lt(0) & steps.le(steps.groupby(runs).transform("max") / 4)
+    numbers = starts.groupby(runs).cumsum().to_numpy() + 1
+    return Frame(frame.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}), frame.source, frame.left_out)
+
+
+def _without_headers(table: pd.DataFrame) -> pd.DataFrame:
+    """Leaves out copies of the header, which a script writes again when it resumes."""
+    if len(table.columns) < 2 or pd.api.types.is_numeric_dtype(table.iloc[:, 0]):
+        return table
+    is_header = (table.iloc[:, 0] == table.columns[0]) & (table.iloc[:, 1] == table.columns[1])
+    return table[~is_header.to_numpy(dtype=bool, na_value=False)] if is_header.any() else table
+
+
+def _without_summaries(frame: Frame, roles: Roles) -> Frame:
+    """Leaves out rows such as "Average". Raises `ConfigError` for a row with numbers and without a variant."""
+    is_used, naming = np.ones(len(frame), np.bool_), roles.variant or roles.run
+    for name in filter(None, (naming, roles.seed, roles.benchmark)):
+        if totals := _totals(frame, roles, name):
+            is_used &= ~np.isin(frame.codes(name)[0], totals)
+            roles.notes.append(f"left out rows that sum up others: {name} {frame.distinct(name)[totals[0]]!r}")
+    if naming and (unnamed := is_used & (frame.codes(naming)[0] < 0)).any():
+        filled = unnamed & np.any([~np.isnan(frame.floats(name)) for name in roles.metrics], axis=0)
+        if filled.any() and roles.variant is not None and roles.run is None:
+            raise ConfigError(f"{frame.row(int(filled.argmax()))} has no {naming}: fill it in")
+        is_used &= ~unnamed | filled
+    if roles.problem and 0 < (others := frame.codes(roles.problem)[0] < 0).mean() < 0.5:
+        is_used &= ~others
+        roles.notes.append(f"left out rows without {roles.problem}")
+    if is_used.all():
+        return frame
+    roles.steps = None if roles.steps is None else roles.steps[is_used]
+    return Frame(frame.table[is_used], frame.source, frame.left_out)
+
+
+def _totals(frame: Frame, roles: Roles, name: str) -> list[int]:
+    """The codes of those values of a column that sum up its other values."""
+    codes, texts = frame.codes(name)
+    totals = [at for at, text in enumerate(texts) if name_key(text).partition("_±")[0] in _TOTALS]
+    totals = [at for at in totals if name == roles.benchmark or name_key(texts[at]) != "overall"]
+    if name in (roles.variant, roles.run):
+        totals = [at for at in totals if _sums_up(frame, roles, codes == at, ~np.isin(codes, totals))]
+    return totals if len(totals) < len(texts) else []
+
+
+def _sums_up(frame: Frame, roles: Roles, own: npt.NDArray[np.bool_], others: npt.NDArray[np.bool_]) -> bool:
+    """Whether rows with a name such as "mean" are no variant: they have no seed, or are a statistic of the rest."""
+    if roles.seed is not None and (frame.codes(roles.seed)[0][own] < 0).all():
+        return True
+    for name in roles.metrics:
+        values = frame.floats(name)
+        rest, total = (each[~np.isnan(each)] for each in (values[others], values[own]))
+        if len(rest) > 1 and len(total):
+            scale = len(rest) / len(total)
+            known = (rest.mean(), np.median(rest), rest.mean() * scale, rest.std(), rest.std(ddof=1))
+            is_one_row = len(total) == 1 and roles.seed is None
+            if any(np.isclose(total.mean(), it, rtol=0.02 if is_one_row else 1e-4) for it in known):
+                return True
+    return False
+
+
+def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plain: bool) -> Frame:
+    """Numbers the rows of each run if nothing else tells them apart: as steps, or as repeats.
+
+    is_plain: a script wrote the table. In a document, a name may come again for another experiment.
+    """
+    as_seeds = options.seed == ROW and roles.seed is None
+    if not as_seeds and (roles.steps is not None or roles.has_problems or not conflicts(frame, roles)):
+        return frame
+    runs = frame.groups((*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1)
+    position = np.asarray(pd.Series(runs).groupby(runs).cumcount(), np.int64)
+    may_repeat = is_plain and not options.newest and options.step != ROW
+    if not as_seeds and may_repeat and _are_repeats(frame, roles, position):
+        as_seeds = True
+        roles.notes.append(_REPEATED)
+    if as_seeds:
+        roles.seed, roles.is_numbered = ROW, True
+        return Frame(frame.table.assign(**{ROW: position}), frame.source, frame.left_out)
+    if options.newest:
+        roles.notes.append("of several rows for one run, the last one counts")
+        return Frame(frame.table[~pd.Series(runs).duplicated(keep="last").to_numpy()], frame.source, frame.left_out)
+    if options.step != ROW and (naming := roles.run or roles.variant):
+        if not roles.seed and (position > 0).mean() < 0.2:
+            return _with_numbered_names(frame, roles, naming, position)
+        if position.max() + 1 < _MANY:
+            raise _ambiguous_rows(frame, roles, position)
+    roles.steps = np.asarray(position + 1, np.float64)
+    roles.notes.append(COUNTED)
+    return frame
+
+
+def _with_numbered_names(frame: Frame, roles: Roles, naming: str, position: Ints) -> Frame:
+    roles.notes.append(f"a {naming} that comes again counts as another variant, with a number")
+    twice = frame.table[naming].iloc[int(position.argmax())]
+    roles.doubts.append(f"{frame.source} has several rows for the {naming} {twice}. Which one counts?")
+    names = [f"{name} ({at + 1})" if at else name for name, at in zip(frame.table[naming], position, strict=True)]
+    return Frame(frame.table.assign(**{naming: names}), frame.source, frame.left_out)
+
+
+def _ambiguous_rows(frame: Frame, roles: Roles, position: Ints) -> ConfigError:
+    cell = ", ".join(f"{name} {frame.table[name].iloc[int(position.argmax())]}" for name in roles.identity)
+    fix = "If the last one counts, add `--newest`" if roles.seed else f"If they are repeated runs, add `--seed {ROW}`"
+    return ConfigError(
+        f"{frame.source} has {position.max() + 1} rows for {cell}, and no column tells them apart. {fix}; if "
+        f"they follow each other in training, add `--step {ROW}`"
+    )
+
+
+def _are_repeats(frame: Frame, roles: Roles, position: Ints) -> bool:
+    """Whether a few rows of a variant are its runs. A single second row among many variants may be a correction."""
+    naming = roles.variant or roles.run
+    if naming is None or roles.seed or len(frame.distinct(naming)) < 2 or is_of_training(frame):
+        return False
+    return bool(position.max() + 1 < _MANY and (position.max() > 1 or (position > 0).mean() >= 0.2))
+
+
+def _count_through_epochs(frame: Frame, roles: Roles) -> None:
+    """Adds the steps of earlier epochs to a counter that starts again in each."""
+    epoch = frame.first(("epoch",))
+    if roles.steps is None or epoch is None or epoch == roles.step or np.isnan(roles.steps).any() or roles.has_problems:
+        return
+    if len(frame.distinct(epoch)) > len(frame) / 2 or not conflicts(frame, roles) or conflicts(frame, roles, [epoch]):
+        return
+    steps, epochs = roles.steps.copy(), frame.floats(epoch)
+    for rows in _rows_by(frame.groups(roles.identity)):
+        if (np.diff(epochs[rows]) < 0).any():  # several passes over the batch of one step
+            return
+        for at in np.flatnonzero((np.diff(epochs[rows]) > 0) & (np.diff(roles.steps[rows]) < 0)) + 1:
+            steps[rows[at:]] += roles.steps[rows[at - 1]] + (roles.steps[rows[at]] == 0)
+    roles.steps = steps
+    roles.notes.append(f"{roles.step} starts again in each {epoch}, so steps are counted through")
+
+
+def _rows_by(groups: Ints) -> list[Ints]:
+    order = np.argsort(groups, kind="stable")
+    bounds = np.flatnonzero(np.diff(groups[order], prepend=-2, append=-2))
+    return [order[start:end] for start, end in pairwise(bounds)]
+
+
+class _Splitter:
+    """Makes a piece of the rows of each run, split and benchmark. Rows without a step give a separate one."""
+
+    def __init__(self, sheet: Sheet, frame: Frame, roles: Roles) -> None:
+        self.sheet, self.frame, self.roles = sheet, frame, roles
+        self.values = {name: frame.floats(name) for name in roles.metrics}
+        self.problems = ProblemRows(frame, roles) if roles.has_problems else None
+        empty = [name for name, column in self.values.items() if np.isnan(column).all()]
+        empty = [name for name in empty if isinstance(sheet.rows, pd.DataFrame) or names_measure(name)]
+        self.unused: dict[str, str] = dict.fromkeys(empty, Skip.EMPTY)
+        for name in roles.metrics:
+            if frame.numbers(name) is None:
+                self.unused[name] = frame.first_text(name).replace(frame.source, sheet.file.name)
+        skipped = {roles.step, roles.key, roles.value, roles.problem}
+        self.settings = [name for name in frame.names if name not in skipped and name_key(name) not in NOT_LOGGED]
+        self.settings = [name for name in self.settings if name not in self.values]
+
+    def pieces(self) -> Iterator[Piece]:
+        frame, roles = self.frame, self.roles
+        stepless = np.ones(len(frame), np.bool_) if roles.steps is None else np.isnan(roles.steps)
+        for rows in _rows_by(frame.groups(roles.identity)):
+            stepped, others = rows[~stepless[rows]], rows[stepless[rows]]
+            first = self._piece(stepped, True) if len(stepped) else None
+            if first is not None and len(others):
+                others = self._results(others, first)
+            final = self._piece(others, False) if len(others) else None
+            yield from filter(None, (first, final if first is None or (final and final.run.metrics) else None))
+
+    def _results(self, rows: Ints, curves: Piece) -> Ints:
+        """Those rows without a step that are the final result of a run that has steps."""
+        filled = [rows[~np.isnan(column[rows])] for column in self.values.values()]
+        own, step = self._filled(rows), self.roles.step
+        is_said = step is not None and bool((self.frame.codes(step)[0][rows] >= 0).all())  # such as "final"
+        is_new = curves.run.metrics.keys().isdisjoint(filter(is_result, own))
+        is_final = max(map(len, filled)) <= 1 and (is_said or (is_new and any(map(is_result, own))))
+        if self.roles.has_problems or is_final:
+            return rows
+        if self.roles.key is not None and not conflicts(self.frame, self.roles):
+            return rows
+        if any(map(len, filled)):
+            self.roles.notes.append("left out rows without a step")
+        return rows[:0]
+
+    def _filled(self, rows: Ints) -> list[str]:
+        return [name for name, column in self.values.items() if not np.isnan(column[rows]).all()]
+
+    def _piece(self, rows: Ints, has_steps: bool) -> Piece:
+        roles = self.roles
+        steps = np.full(len(rows), NO_STEP)
+        if has_steps and roles.steps is not None:
+            steps = roles.steps[rows].astype(np.int64)
+        places = self._places(rows)
+        series = self._series(rows, steps, places)
+        scores: Mapping[str, ByStep] = {}
+        if self.problems is not None:
+            series, scores = self.problems.means(series, {name: rows[places.get(name, ...)] for name in series})
+        fixed = {name: text for name in self.settings if (text := self._constant(name, rows)) is not None}
+        split = fixed.get(roles.split or "", "")
+        if roles.split is not None and self.frame.numbers(roles.split) is not None:  # such as is_eval
+            split = "eval" if self.frame.floats(roles.split)[rows[0]] == 1 else "train"
+        variant, seed = fixed.get(roles.variant or ""), fixed.get(roles.seed or "")
+        dimensions = {name: fixed[name] for name in roles.dimensions if name in fixed}
+        piece = Piece(self._run(series, fixed), variant, seed, split, fixed.get(roles.benchmark or "", ""), dimensions)
+        problems = frozenset[str]() if self.problems is None else self.problems.ids(rows, steps)
+        return replace(piece, has_steps=has_steps, problems=problems, scores=scores, is_numbered=roles.is_numbered)
+
+    def _run(self, series: Mapping[str, Series], fixed: Mapping[str, str]) -> LoggedRun:
+        """fixed: the columns that have one value in all of its rows."""
+        metrics, repeated = ordered(series, self.sheet.is_log)
+        is_averaged = False
+        if repeated:
+            self._note_repeats(series)
+            is_averaged = any(_is_averaged(key, *curve, self.sheet.is_log) for key, curve in series.items())
+        name, settings = fixed.get(self.roles.run or "", ""), {**self.sheet.settings, **fixed}
+        return LoggedRun(name, self.frame.source, settings, metrics, unused=self.unused, is_averaged=is_averaged)
+
+    def _places(self, rows: Ints) -> dict[str, Ints]:
+        """In a table with a row for each value, the positions of each metric among these rows."""
+        if self.roles.key is None or self.roles.value is None:
+            return {}
+        codes, names = self.frame.codes(self.roles.key)
+        named = [(codes[rows[at[0]]], at) for at in _rows_by(codes[rows])]
+        return {names[code] if code >= 0 else self.roles.value: at for code, at in named}
+
+    def _series(self, rows: Ints, steps: Ints, places: Mapping[str, Ints]) -> dict[str, Series]:
+        if places and self.roles.value is not None:
+            return {name: (steps[at], self.values[self.roles.value][rows[at]]) for name, at in places.items()}
+        found = {}
+        part = slice(rows[0], rows[-1] + 1) if rows[-1] - rows[0] == len(rows) - 1 else rows  # a slice needs no copy
+        for name, column in self.values.items():
+            values = column[part]
+            logged = self._logged(name, rows) if np.isnan(values).any() and not self.roles.has_problems else None
+            found[name] = (steps, values) if logged is None else (steps[logged], values[logged])
+        return found
+
+    def _logged(self, name: str, rows: Ints) -> npt.NDArray[np.bool_] | None:
+        """Which rows of a log have this key. NaN in such a row may mean that training has broken down."""
+        given = self.sheet.rows
+        if isinstance(given, pd.DataFrame) or not self.sheet.is_log or not VITAL.fullmatch(name):
+            return None
+        return np.array([name in given[number - 1] for number in self.frame.table.index[rows]])
+
+    def _note_repeats(self, series: Mapping[str, Series]) -> None:
+        for steps, values in series.values():
+            given = steps[~np.isnan(values)]
+            if len(np.unique(given)) < len(given):
+                if has_several_per_step(given):
+                    self.roles.notes.append(AVERAGED)
+                if (np.diff(given) < 0).any() or not has_several_per_step(given):
+                    self.roles.notes.append(RESTARTED if _starts_again(given) else RESUMED)
+
+    def _constant(self, name: str, rows: Ints) -> str | None:
+        """The value of a column if it is the same in all rows of a piece; otherwise None."""
+        codes, texts = self.frame.codes(name)
+        own = codes[rows]
+        own = own[own >= 0]
+        if is_status(name) and name not in self.roles.used and self.problems is None:
+            own = own[-1:]  # the last one counts
+        return texts[own[0]] if len(own) and (own == own[0]).all() and len(texts[own[0]]) <= LONGEST else None
+
+
+def _is_averaged(name: str, steps: Ints, values: Floats, is_log: bool) -> bool:
+    """Whether a held-out result has different values in a row for one step. A log has that once after a resume."""
+    steps, values = steps[~np.isnan(values)], values[~np.isnan(values)]
+    is_held_out = is_result(name) and (has_word(name, HELD_OUT) or (is_accuracy(name) and not is_log))
+    differ = bool(((np.diff(steps) == 0) & (np.diff(values) != 0)).any())
+    return is_held_out and differ and (not is_log or has_several_per_step(steps))
+
+
+def _starts_again(steps: Ints) -> bool:
+    return bool(((np.diff(steps) < 0) & (steps[1:] <= steps[0])).any())
+
+
+# --- problem rows -----------------------------------------------------------------------------------------------------
+# Reads tables whose rows are problems or responses: the means over problems, and the result on each.
+
+
+_TEXTS = ("question", "prompt", "input")
+_OTHER_TEXTS = re.compile(r"(\w+_)?(query|question|prompt|problem|instruction|puzzle)(_text|_statement)?")
+_OTHER_IDS = re.compile(r"(challenge|item|case|puzzle|query|data|test|q)_?(id|idx|index)")
+_FEWEST, _MOST_RESPONSES = 6, 256  # different values of such a column, and rows for each
+_LONGEST_ID = 100  # characters
+
+
+class ProblemRows:
+    """Names a problem by the column `roles.problem`, by another one with texts or ids, or by its position."""
+
+    def __init__(self, frame: Frame, roles: Roles) -> None:
+        self._frame, self._roles = frame, roles
+        others = (name for form in (_OTHER_TEXTS, _OTHER_IDS) for name in frame.names if _names(frame, name, form))
+        column = roles.problem or next(others, None)
+        self._codes: Ints = frame.codes(column)[0] if column else np.full(len(frame), -1)
+        texts = frame.distinct(column) if column else []
+        is_text = name_key(column or "") in _TEXTS or any(" " in text or len(text) > _LONGEST_ID for text in texts)
+        self._ids = np.array([*map(text_id, texts)] if is_text else texts, object)
+        self._other_ids = _other_ids(frame, self._codes) if is_text else None
+
+    def means(
+        self, series: Mapping[str, Series], rows: Mapping[str, Ints]
+    ) -> tuple[dict[str, Series], dict[str, ByStep]]:
+        """For each metric and step, the mean over problems of the mean over their responses, and the latter means.
+
+        rows: for each metric, the rows that its values are from.
+        """
+        roles, given, rows = self._roles, dict(series), dict(rows)
+        counts = {name_key(name): name for name in series}
+        right = next((counts[key] for key in ("n_correct", "num_correct") if key in counts), None)
+        total = next((counts[key] for key in ("n_samples", "num_samples", "n", "k") if key in counts), None)
+        if right and total and "accuracy" not in counts:
+            with np.errstate(invalid="ignore", divide="ignore"):
+                given["accuracy"] = series[right][0], series[right][1] / series[total][1]
+            rows["accuracy"] = rows[right]
+        is_long = roles.key is not None or roles.problem is None
+        lacking = [name for name, (_, values) in series.items() if is_result(name) and 0 < np.isnan(values).mean() < 1]
+        roles.notes.append(f"values are means over {'rows' if is_long else f'problems ({roles.problem})'}")
+        roles.notes += [f"rows without a value of {name} do not count in its mean" for name in lacking[:3]]
+        found = {
+            name: _mean(steps, None if is_long else self._codes[rows[name]], values)
+            for name, (steps, values) in given.items()
+        }
+        return found, {name: self._scores(rows[name], *each) for name, each in given.items()}
+
+    def ids(self, rows: Ints, steps: Ints) -> frozenset[str]:
+        """The problems of the last step, to check that runs have the same ones."""
+        last = rows[steps == steps.max()]
+        if self._roles.problem is None:
+            return frozenset(map(str, range(len(last))))
+        codes, texts = self._frame.codes(self._roles.problem)
+        return frozenset(texts[code][-LONGEST:] for code in np.unique(codes[last]) if code >= 0)
+
+    def _scores(self, rows: Ints, steps: Ints, values: Floats) -> ByStep:
+        found: dict[int | None, Scores] = {}
+        order = np.argsort(steps, kind="stable")
+        for start, end in pairwise([0, *np.flatnonzero(np.diff(steps[order])) + 1, len(order)]):
+            at = order[start:end]
+            codes, own, known = self._codes[rows[at]], values[at], ~np.isnan(values[at])
+            if not known.any():
+                continue
+            if (codes < 0).any():
+                found[int(steps[at[0]])] = Scores(np.array(position_ids(len(at)), object)[known], own[known])
+            else:
+                places, problems = pd.factorize(codes[known])
+                responses = np.bincount(places)
+                means = np.bincount(places, own[known]) / responses
+                others = None if self._other_ids is None else self._other_ids[problems]
+                found[int(steps[at[0]])] = Scores(self._ids[problems], means, responses, others)
+        return found
+
+
+def _names(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
+    """Whether the column has such a name, and enough different values to name problems."""
+    if not form.fullmatch(name_key(name.rpartition("/")[2])) or (form is _OTHER_TEXTS and frame.holds_numbers(name)):
+        return False
+    return len(frame.distinct(name)) >= max(_FEWEST, len(frame) / _MOST_RESPONSES)
+
+
+def _other_ids(frame: Frame, problems: Ints) -> Ids | None:
+    """The id of each problem, if a column has exactly one for each."""
+    for name in filter(None, (frame.first((known,)) for known in NUMBERED)):
+        codes, texts = frame.codes(name)
+        is_complete = min(codes.min(), problems.min()) >= 0
+        if is_complete and len(texts) == count(problems) == count(frame.groups([name], problems)):
+            found = np.empty(len(texts), object)
+            found[problems] = np.array(texts, object)[codes]
+            return found
+    return None
+
+
+def _mean(steps: Ints, problems: Ints | None, values: Floats) -> Series:
+    found = pd.Series(values)
+    if problems is not None:  # a row without an id is a separate problem
+        ids = np.where(problems < 0, -1 - np.arange(len(problems)), problems)
+        found = found.groupby([steps, ids]).mean().groupby(level=0).mean()
+    else:
+        found = found.groupby(steps).mean()
+    return found.index.to_numpy(np.int64), np.asarray(found, np.float64)

@@ -1,0 +1,153 @@
+"""Reads MLflow experiments of other tools from a database file, an ``mlruns`` folder or a server.
+
+Files are opened read-only, because MLflow's own client would upgrade older databases.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from minrl.analysis.imports import Log, LoggedRun, Series, ordered
+from minrl.analysis.runs.stores.open import readable
+from minrl.analysis.runs.stores.points import Points
+from minrl.core import keys
+from minrl.core.addresses import public
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import read_yaml
+
+DATABASES = (".db", ".sqlite", ".sqlite3")
+PARENT = "mlflow.parent"  # the tag that `_marked` adds
+_RUN_NAME = "mlflow.runName"
+_RUNS = "SELECT run_uuid, name, start_time FROM runs WHERE experiment_id = ? AND lifecycle_stage = 'active'"
+_POINTS = "SELECT key, step, CASE WHEN is_nan THEN NULL ELSE value END FROM metrics WHERE run_uuid = ? ORDER BY rowid"
+
+
+class NoStoreError(ConfigError):
+    """A database belongs to another program than MLflow."""
+
+
+def read_database(file: Path, experiment: str | None) -> list[LoggedRun]:
+    """The runs of an experiment in a SQLite file. Raises `ConfigError` if it is not a database of MLflow."""
+    try:
+        with closing(sqlite3.connect(f"{file.resolve().as_uri()}?mode=ro", uri=True)) as database:
+            ask = database.execute
+            known = dict(ask("SELECT name, experiment_id FROM experiments WHERE lifecycle_stage = 'active'").fetchall())
+            filled = {found for (found,) in ask("SELECT DISTINCT experiment_id FROM runs")}
+            chosen = known[_experiment([name for name in known if known[name] in filled], experiment, str(file))]
+            stored, runs = ask(_RUNS, (chosen,)).fetchall(), {}
+            params, tags = (_by_run(ask(f"SELECT run_uuid, key, value FROM {table}")) for table in ("params", "tags"))
+            for run_id, name, started in stored:
+                rows = ask(_POINTS, (run_id,))
+                runs[run_id] = _run(str(name or run_id), params[run_id], tags[run_id], started, rows, str(file))
+            return _marked(runs)
+    except sqlite3.DatabaseError as error:
+        raise NoStoreError(f"{file} cannot be read as a database of MLflow: {error}") from error
+
+
+def read_folder(folder: Path, experiment: str | None) -> list[LoggedRun]:
+    """The runs of an experiment in an ``mlruns`` folder."""
+    found = {str(_meta(meta).get("name")): meta.parent for meta in sorted(folder.glob("*/meta.yaml"))}
+    filled = [name for name, place in found.items() if any(place.glob("*/metrics"))]
+    place = found[_experiment(filled, experiment, str(folder))]
+    runs = {}
+    for run in sorted(path.parent for path in place.glob("*/meta.yaml")):
+        meta = _meta(run / "meta.yaml")
+        if meta.get("lifecycle_stage") == "deleted":
+            continue
+        params, tags = (_texts(run / kind) for kind in ("params", "tags"))
+        rows = _lines(run / "metrics")
+        runs[run.name] = _run(str(meta.get("run_name")), params, tags, meta.get("start_time"), rows, str(folder))
+    return _marked(runs)
+
+
+def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
+    """The runs of an experiment on a tracking server."""
+    from minrl.analysis.runs.stores.server import ServerStore  # only here, because reading files needs no requests
+
+    with readable(uri):
+        store = ServerStore(uri)
+        store.experiment = _experiment(store.experiments(), experiment, public(uri))
+        stored, runs = store.all_runs(), {}
+        for run, points in zip(stored, store.histories(stored, ("*",)), strict=True):
+            name, started = run.tags.get(_RUN_NAME) or run.run_id, int(run.started_ms or 0)
+            runs[run.run_id] = LoggedRun(name, public(uri), dict(run.params), _series(points), started, tags=run.tags)
+        return _marked(runs)
+
+
+def _marked(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
+    """The runs without MLflow's own tags. Those that only group other runs get the tag `PARENT`. runs: by their id."""
+    parents = {run.tags.get(keys.TAG_PARENT) for run in runs.values()}
+    marked = []
+    for run_id, run in runs.items():
+        tags = {key: value for key, value in run.tags.items() if not key.startswith("mlflow.")}
+        is_parent = tags.get(keys.TAG_KIND) == "sweep" or (run_id in parents and not run.metrics)
+        marked.append(replace(run, tags=tags | ({PARENT: "true"} if is_parent else {})))
+    return marked
+
+
+def _experiment(known: Iterable[str], asked: str | None, where: str) -> str:
+    names = sorted(known)
+    if asked is not None and asked not in names:
+        raise ConfigError(f"{where} has no experiment {asked!r}{nearest(asked, names)}; it has {', '.join(names)}")
+    if not names:
+        raise ConfigError(f"{where} has no experiment with runs")
+    if asked is None and len(names) > 1:
+        raise ConfigError(f"{where} has {len(names)} experiments: name one with --experiment ({', '.join(names)})")
+    return asked or names[0]
+
+
+def _run(
+    name: str,
+    params: Mapping[str, str],
+    tags: Mapping[str, str],
+    started: Any,
+    rows: Iterable[tuple[str, int, float | None]],
+    source: str,
+) -> LoggedRun:
+    log = Log()
+    for key, step, value in rows:
+        log.add(key, step, np.nan if value is None else value)
+    metrics, repeated = log.metrics()
+    return LoggedRun(tags.get(_RUN_NAME) or name, source, dict(params), metrics, int(started or 0), repeated, tags)
+
+
+def _series(points: Points) -> dict[str, Series]:
+    found = {}
+    for place, key in enumerate(points.keys):
+        chosen = points.key == place
+        found[key] = points.step[chosen], points.value[chosen]
+    return ordered(found, is_log=True)[0]
+
+
+def _by_run(rows: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:
+    found: dict[str, dict[str, str]] = defaultdict(dict)
+    for run_id, key, value in rows:
+        found[run_id][key] = value
+    return found
+
+
+def _meta(file: Path) -> Mapping[str, Any]:
+    content = read_yaml(file)
+    return content if isinstance(content, dict) else {}
+
+
+def _texts(folder: Path) -> dict[str, str]:
+    files = [file for file in folder.rglob("*") if file.is_file()]
+    return {file.relative_to(folder).as_posix(): file.read_text("utf-8", "replace") for file in files}
+
+
+def _lines(folder: Path) -> Iterable[tuple[str, int, float]]:
+    """The values of all metrics. Each metric has a file with one line per value: time, value, step."""
+    for key, text in _texts(folder).items():
+        for line in text.splitlines():
+            parts = line.split()
+            if len(parts) >= 2:
+                yield key, int(parts[2]) if len(parts) > 2 else 0, float(np.float64(parts[1]))

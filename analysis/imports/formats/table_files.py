@@ -1,0 +1,126 @@
+"""Opens tables and JSON, without a look at what their columns mean. Large files get a faster method."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+import pyarrow as pa
+from pyarrow import csv, parquet
+
+from minrl.analysis.imports.formats.markdown import read_markdown
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LINE_BYTES, NESTING, LimitError, lines_of, parsed_json
+from minrl.core.tables import frame_of, open_table, read_table
+from minrl.core.tables.columnar import read_sheets
+from minrl.core.tables.sizes import check_parquet, check_text
+
+JSON_ENDINGS = (".json", ".jsonl", ".ndjson")
+LARGE = 20e6  # bytes; smaller files are read in a few seconds in any format
+
+
+def tables_in(file: Path, expected: Sequence[str] = ()) -> dict[str, pd.DataFrame]:
+    """The sheets of a workbook by name, the tables in Markdown by number, or the one table of another file."""
+    if file.suffix.lower() in (".md", ".markdown"):
+        if not (sheets := read_markdown(file)):
+            raise ConfigError(f"{file} has no table")
+        return {each.part: pd.DataFrame(each.rows) for each in sheets}
+    first = read_frame(file, expected)
+    tables = read_sheets(file) if file.suffix.lower() in (".xlsx", ".xls") else {}
+    return {name: frame_of(table) for name, table in tables.items()} if len(tables) > 1 else {"": first}
+
+
+def read_frame(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
+    """The table in a file. The index is the row number in the file. Raises `ConfigError` if it cannot be read."""
+    frame = _read_large(path) if path.is_file() and path.stat().st_size > LARGE else None
+    if frame is None:
+        frame = read_table(path, expected)
+    if frame.empty:
+        raise ConfigError(f"{path} has no rows")
+    return frame
+
+
+def _read_large(path: Path) -> pd.DataFrame | None:
+    """Reads the file with Arrow, which needs a tenth of the time and memory. None if the file is not simple enough."""
+    try:
+        if path.suffix.lower() == ".parquet":
+            check_parquet(path)
+            table = parquet.read_table(path)
+        elif path.suffix.lower() in (".csv", ".tsv"):
+            with open(path, "rb") as opened:
+                check_text(opened, is_packed=False, is_lines=True)
+            separator = "\t" if path.suffix.lower() == ".tsv" else ","
+            table = csv.read_csv(path, parse_options=csv.ParseOptions(delimiter=separator))
+        else:
+            return None
+    except (pa.ArrowException, OSError, LimitError):  # the other reader reports it with the file's name
+        return None
+    numbers = sum(pa.types.is_floating(kind) or pa.types.is_integer(kind) for kind in table.schema.types)
+    if not numbers or "" in table.column_names or len(set(table.column_names)) < table.num_columns:
+        return None
+    frame: pd.DataFrame = table.to_pandas(self_destruct=True, split_blocks=True)
+    frame.index = pd.RangeIndex(1, len(frame) + 1)
+    return frame
+
+
+def json_in(file: Path) -> Any:
+    """The content of a file of JSON, or the list of its JSON lines. Raises `ConfigError` if it is neither."""
+    try:
+        return _lines(file) if file.suffix.lower() != ".json" else parsed_json(decoded(file.read_bytes()))
+    except LimitError as error:
+        raise error if str(error).startswith(str(file)) else LimitError(f"{file}: {error}") from None
+    except ValueError:  # the table reader knows more forms, and names the place of a mistake
+        return _other_form(file)
+
+
+def documents_in(file: Path) -> list[Any]:
+    """The lines of JSON, the items of a list, or the one object."""
+    return content if isinstance(content := json_in(file), list) else [content]
+
+
+def _other_form(file: Path) -> list[Any]:
+    try:
+        return _lines(file)
+    except LimitError:
+        raise
+    except ValueError:
+        return [json.loads(json.dumps(row, default=float)) for _, row in open_table(file).rows()]
+
+
+def _lines(file: Path) -> list[Any]:
+    """The objects of all lines. An incomplete last line, as from a killed run, is skipped."""
+    if file.stat().st_size <= LINE_BYTES and (together := _at_once(file.read_bytes().splitlines())):
+        return together
+    rows: list[Any] = []
+    broken = None
+    for number, line in enumerate(lines_of(file), 1):
+        if line.isspace():
+            continue
+        if broken is not None:
+            raise broken
+        try:
+            rows.append(parsed_json(line))
+        except LimitError as error:
+            raise LimitError(f"{file}: line {number}: {error}") from None
+        except ValueError as error:
+            if not rows or line.rstrip()[-1:] in b"}],":
+                raise
+            broken = error
+    if not all(isinstance(row, dict) for row in rows) or not rows:
+        raise ConfigError(f"{file} has no object in each line")
+    return rows
+
+
+def _at_once(lines: Sequence[bytes]) -> list[Any]:
+    """Parses all lines as one list, which is twice as fast. Returns nothing unless each is a plain object."""
+    if any(line[:1] != b"{" or line.count(b"{") + line.count(b"[") > NESTING for line in lines):
+        return []
+    try:
+        rows: list[Any] = json.loads(b"[" + b",".join(lines) + b"]")
+    except (ValueError, RecursionError):
+        return []
+    return rows if len(rows) == len(lines) else []

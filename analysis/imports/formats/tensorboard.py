@@ -1,0 +1,160 @@
+"""Reads TensorBoard's event files."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from minrl.analysis.imports import Column, Log, LoggedRun
+from minrl.analysis.imports.formats.records import event_records
+from minrl.analysis.imports.formats.settings import flat
+from minrl.analysis.runs.stores.points import Ints
+from minrl.core.errors import ConfigError
+from minrl.core.limits import parsed_json
+
+PATTERN = "*tfevents*"
+# Subfolders within a run: TRL's ``runs/Dec22_10-36-30_host``, and the timestamp folder for hyperparameters.
+_FOLDER = re.compile(r"((^|/)(runs|logs?|tensorboard|tb)(/[^/]*)?)?(/\d{9,}\.\d+)?$")
+_ARGUMENTS = b"args/text_summary"  # Hugging Face's trainers write their arguments here, as JSON
+_DTYPES = {1: np.float32, 2: np.float64}
+
+
+def read_events(files: Sequence[Path], name: str, root: Path) -> LoggedRun:
+    """The run in one folder. If two files contain the same step, as after a resume, the later file counts."""
+    from google.protobuf.message import DecodeError  # only here, because other formats do not need protobuf
+
+    from minrl.analysis.imports.formats.messages import event
+
+    log, settings, started = Log(), dict[str, str](), 0.0
+    for file in sorted(files, key=lambda file: file.name):
+        content = file.read_bytes()
+        try:
+            starts, sizes = event_records(content)
+            columns = list(scalars(content, starts, sizes))
+            others = np.ones(len(starts), np.bool_)
+            for _, places, _, _ in columns:
+                others[places] = False
+            events = {
+                place: event().FromString(content[starts[place] : starts[place] + sizes[place]])
+                for place in np.flatnonzero(others).tolist()
+            }
+        except (ConfigError, DecodeError) as error:
+            raise ConfigError(f"{file} cannot be read as an event file of TensorBoard: {error}") from error
+        log.add_columns([*columns, *_numbers(events)])
+        settings |= _arguments(events)
+        started = started or next((found.wall_time for found in events.values()), 0.0)
+    metrics, repeated = log.metrics()
+    return LoggedRun(name, str(root), settings, metrics, round(1000 * started), repeated)
+
+
+def _numbers(events: Mapping[int, Any]) -> Iterator[Column]:
+    """The values of these events by tag, in the format of `scalars`."""
+    by_tag: dict[bytes, list[tuple[int, int, float]]] = defaultdict(list)
+    for place, found in events.items():
+        for value in found.summary.value:
+            if (number := _number(value)) is not None:
+                by_tag[value.tag].append((place, found.step, number))
+    for tag, rows in by_tag.items():
+        places, steps, values = (np.array(column) for column in zip(*rows, strict=True))
+        yield tag.decode(errors="replace"), places, steps, values
+
+
+def run_name(folder: Path, root: Path) -> str:
+    """The folder within `root`, without subfolders added by trainers: ``grpo-s0`` for ``grpo-s0/runs/Dec22_host``."""
+    name = "" if folder == root else folder.relative_to(root).as_posix()
+    return _FOLDER.sub("", name) or (folder if not name else root).name
+
+
+def _number(value: Any) -> float | None:
+    """The number of a scalar in the old or the new format; None for images, text and histograms."""
+    if value.HasField("metadata") and value.metadata.plugin_data.plugin_name not in (b"", b"scalars"):
+        return None
+    if value.HasField("simple_value"):
+        return float(value.simple_value)
+    if not value.HasField("tensor"):
+        return None
+    tensor = value.tensor
+    if tensor.tensor_content and tensor.dtype in _DTYPES:
+        numbers = np.frombuffer(tensor.tensor_content, _DTYPES[tensor.dtype])
+    else:
+        numbers = np.array([*tensor.float_val, *tensor.double_val])
+    return float(numbers[0]) if len(numbers) == 1 else None
+
+
+def _arguments(events: Mapping[int, Any]) -> dict[str, str]:
+    """The arguments that Hugging Face's trainers log; empty for others."""
+    for found in events.values():
+        for value in found.summary.value:
+            if value.tag == _ARGUMENTS:
+                try:
+                    return flat(parsed_json(value.tensor.string_val[0]))
+                except (IndexError, ValueError):
+                    return {}
+    return {}
+
+
+# --- scalars ----------------------------------------------------------------------------------------------------------
+# Reads the scalars of TensorBoard's event files in bulk, because a thousand runs have twenty million.
+#
+# An event with one number has this layout. Events of the same metric differ only in time, step and value::
+#
+#     09 time[8]  10 step[1-5]  2a size  0a size  0a size tag  15 value[4]
+
+
+_TIME, _VALUE = 9, 4  # bytes before the step, and at the end
+_BEFORE_VALUE = re.compile(rb"\x2a([\x00-\x7f])\x0a([\x00-\x7f])\x0a([\x00-\x7f])(.*)\x15", re.DOTALL)
+
+Bytes = npt.NDArray[np.uint8]
+
+
+def scalars(content: bytes, starts: Ints, sizes: Ints) -> Iterator[Column]:
+    """The values of all records with one scalar, as columns. A tag may have several columns."""
+    data = np.frombuffer(content, np.uint8)
+    for size in np.unique(sizes[sizes > _TIME + _VALUE]):
+        places = np.flatnonzero(sizes == size)
+        rows = data[starts[places, None] + np.arange(size)]
+        for digits in range(min(6, size - _TIME - _VALUE)):
+            chosen = _have_step(rows, digits)
+            begin = _TIME + (digits and digits + 1)
+            for text, same in _by_text(rows[chosen, begin:-_VALUE]):
+                if (tag := _tag(text)) is not None:
+                    at = np.flatnonzero(chosen)[same]
+                    values = rows[at, -_VALUE:].copy().view("<f4")[:, 0].astype(np.float64)
+                    yield tag.decode(errors="replace"), places[at], _steps(rows[at, begin - digits : begin]), values
+
+
+def _have_step(rows: Bytes, digits: int) -> npt.NDArray[np.bool_]:
+    """Which records have a step of this many bytes. Step 0 has none. All bytes but the last are 128 or more."""
+    if not digits:
+        return np.asarray(rows[:, _TIME] == 0x2A)
+    step = rows[:, _TIME + 1 : _TIME + 1 + digits]
+    return np.asarray((rows[:, _TIME] == 0x10) & (step[:, :-1] >= 128).all(axis=1) & (step[:, -1] < 128))
+
+
+def _steps(digits: Bytes) -> Ints:
+    """Decodes steps, which have seven bits per byte, lowest first."""
+    return (digits.astype(np.int64) & 127) @ (1 << 7 * np.arange(digits.shape[1], dtype=np.int64))
+
+
+def _by_text(rows: Bytes) -> Iterator[tuple[bytes, Any]]:
+    """Each distinct row, with a mask of its positions."""
+    if rows.size:
+        texts, which = np.unique(np.ascontiguousarray(rows).view(f"V{rows.shape[1]}")[:, 0], return_inverse=True)
+        for place, text in enumerate(texts):
+            yield text.tobytes(), which == place
+
+
+def _tag(text: bytes) -> bytes | None:
+    """The tag in the bytes between step and value; None if the event contains anything else."""
+    found = _BEFORE_VALUE.fullmatch(text)
+    if found is None:
+        return None
+    outer, inner, length = (found[place][0] for place in (1, 2, 3))
+    tag = found[4]
+    return tag if (outer, inner, length) == (len(tag) + 9, len(tag) + 7, len(tag)) else None

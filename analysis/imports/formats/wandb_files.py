@@ -1,0 +1,154 @@
+"""Reads W&B's run files. An offline run is stored completely in ``run-<id>.wandb``."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from minrl.analysis.imports import Log, LoggedRun, Series, ordered
+from minrl.analysis.imports.formats.records import wandb_records
+from minrl.analysis.imports.formats.settings import flat
+from minrl.core.errors import ConfigError
+from minrl.core.limits import NESTING, parsed_json
+
+PATTERN = "*.wandb"
+# Counters of training steps. W&B's own step counts calls of `log`, and a training step may have several.
+COUNTERS = ("train/global_step", "training/global_step", "eval/global_step", "global_step", "trainer/global_step")
+_PLAIN = "step"  # prime-rl's counter. Other scripts may mean something else, so most rows must have it.
+_OWN = "_step"
+_TIMINGS = "profiling/"  # TRL logs them for each micro-batch
+
+Row = dict[str, Any]
+
+
+def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
+    """The run in this file. If the file was cut off, it has the steps up to there.
+
+    step: the metric that counts steps. Raises `ConfigError` if the run lacks it, and for a corrupted file.
+    """
+    from google.protobuf.message import DecodeError  # only here, because other formats do not need protobuf
+
+    from minrl.analysis.imports.formats.messages import wandb_record
+
+    rows: list[Row] = []
+    config: dict[str, Any] = {}
+    name, run_id, group, started = file.stem, file.stem, "", 0
+    kind = wandb_record()
+    try:
+        for content in wandb_records(file.read_bytes()):
+            record = kind.FromString(content)
+            if record.HasField("run"):
+                run = record.run
+                run_id, group = run.run_id.decode(), run.run_group.decode()
+                name, started = run.display_name.decode() or run_id, 1000 * run.start_time.seconds
+                config |= _items(run.config.update)
+            elif record.HasField("config"):
+                config |= _items(record.config.update)
+            elif record.HasField("history"):
+                rows.append({_OWN: record.history.step.num} | _items(record.history.item))
+    except (ConfigError, DecodeError, ValueError) as error:
+        raise ConfigError(f"{file} cannot be read as a run file of W&B: {error}") from error
+    metrics, repeated = log_of(rows, step, str(file)).metrics()
+    config.pop("_wandb", None)
+    tags = {"group": group, "run_id": run_id}
+    return LoggedRun(name, str(file), flat(config), metrics, started, repeated, tags)
+
+
+def joined(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
+    """Joins the files of a resumed run, which has one file for each start. For repeated steps, the newest counts."""
+    found: dict[str, LoggedRun] = {}
+    for run in sorted(runs, key=lambda run: run.started_ms):
+        before = found.get(run.tags["run_id"])
+        if before is not None:
+            both = {key: _after(before.metrics.get(key), run.metrics.get(key)) for key in before.metrics | run.metrics}
+            metrics, repeated = ordered(both, is_log=True)
+            settings = before.settings | run.settings
+            repeated = max(before.repeated, run.repeated, repeated)
+            run = replace(run, settings=settings, metrics=metrics, repeated=repeated)
+        found[run.tags["run_id"]] = run
+    return list(found.values())
+
+
+def _after(first: Series | None, second: Series | None) -> Series:
+    parts = [series for series in (first, second) if series is not None]
+    steps, values = (np.concatenate(column) for column in zip(*parts, strict=True))
+    return steps, values
+
+
+def log_of(rows: Sequence[Row], step: str | None, where: str) -> Log:
+    """The history of a run by training step. Sizes of tables and images are left out.
+
+    A row without the run's counter belongs to the latest step, or to step 0. A step may have many such rows, and many
+    of TRL's timings. Their mean counts.
+    """
+    counters = _counters(rows) if step is None else (_checked_counter(rows, step, where),)
+    log, latest = Log(), 0
+    many: dict[str, list[float]] = defaultdict(list)
+
+    def add_means() -> None:
+        if many:
+            log.add_row(latest, {key: sum(values) / len(values) for key, values in many.items()})
+            many.clear()
+
+    skipped = {*COUNTERS, *counters}
+    for row in rows:
+        counted = _counted(row, counters)
+        if counted is not None and counted != latest:
+            add_means()
+            latest = counted
+        media = tuple(key.removesuffix("_type") for key in row if key.endswith("._type"))
+        names = [key for key in row if key[0] != "_" and key not in skipped and not key.startswith(media)]
+        metrics = {key: row[key] for key in names}
+        if counted is None or all(key.startswith(_TIMINGS) for key in metrics):
+            for key, value in metrics.items():
+                if isinstance(value, int | float):
+                    many[key].append(value)
+        else:
+            log.add_row(latest, metrics)
+    add_means()
+    return log
+
+
+def _counters(rows: Sequence[Row]) -> tuple[str, ...]:
+    """The names under which the run counts its steps. OpenRLHF has one for training and one for evaluations."""
+    names = tuple(name for name in COUNTERS if any(name in row for row in rows))
+    if not names and 2 * sum(_is_whole(row.get(_PLAIN)) for row in rows) > len(rows):
+        names = (_PLAIN,)
+    if not names and all(key.startswith(("_", _TIMINGS)) for row in rows for key in row):
+        return ()  # TRL ended before it logged a step
+    # verl passes its step to W&B, whose counter is then also right in rows without verl's.
+    is_passed = all(_counted(row, names) in (None, row.get(_OWN)) for row in rows)
+    return (*names, _OWN) if is_passed else names
+
+
+def _checked_counter(rows: Sequence[Row], step: str, where: str) -> str:
+    """The counter that the user has named. Raises `ConfigError` unless it has whole numbers."""
+    counted = [row for row in rows if row.get(step) is not None]
+    if rows and not (counted and all(_counted(row, (step,)) == row[step] for row in counted)):
+        logged = [name for name in (*COUNTERS, _PLAIN, _OWN) if any(name in row for row in rows)]
+        raise ConfigError(f"{where} has no whole numbers for --step {step!r}: choose one of {', '.join(logged)}")
+    return step
+
+
+def _is_whole(value: object) -> bool:
+    return isinstance(value, int | float) and abs(value) < 2**63 and value == int(value)
+
+
+def _counted(row: Row, counters: Sequence[str]) -> int | None:
+    return next((int(row[name]) for name in counters if _is_whole(row.get(name))), None)
+
+
+def _items(items: Iterable[Any]) -> dict[str, Any]:
+    found = {}
+    for item in items:
+        key = ".".join(part.decode() for part in item.nested_key) or item.key.decode()
+        if key:
+            text = item.value_json
+            found[key] = parsed_json(text) if len(text) > NESTING else json.loads(text)  # most are single numbers
+    return found

@@ -1,0 +1,82 @@
+"""Reads runs from W&B's server with W&B's own client."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable
+from datetime import datetime
+from typing import Any
+
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.formats.settings import flat
+from minrl.analysis.imports.formats.wandb_files import log_of
+from minrl.core.errors import ConfigError
+from minrl.core.installation import install_command
+
+SCHEME, _SITE = "wandb:", "https://wandb.ai/"
+_PAUSES = (1, 5)  # seconds before the second and the third attempt to read a run
+_PROJECT = re.compile(rf"(?:{SCHEME}|{_SITE})([^/?#]+/[^/?#]+)(?:/(?:workspace|table|overview)?)?(?:[?#].*)?")
+
+
+def project_of(source: str) -> str | None:
+    """``entity/project`` from ``wandb:entity/project`` or from the project's web address; None for other sources.
+
+    Raises `ConfigError` for other pages of W&B.
+    """
+    if not source.startswith((SCHEME, _SITE)):
+        return None
+    found = _PROJECT.fullmatch(source)
+    if found is None:
+        raise ConfigError(f"{source} is not a W&B project: give {SCHEME}ENTITY/PROJECT")
+    return found[1]
+
+
+def read_project(project: str, progress: Callable[[int, int], None] | None, step: str | None = None) -> list[LoggedRun]:
+    """All runs of a project, with every step. step: the metric that counts steps.
+
+    Raises `ConfigError` if the client is missing or gets no answer.
+    """
+    try:
+        import wandb  # only here, because few users need it
+        from wandb.sdk.lib.service.service_connection import WandbApiFailedError
+    except ImportError:
+        raise ConfigError(f"reading from W&B's server needs wandb: {install_command('wandb')}") from None
+    failures = (wandb.Error, WandbApiFailedError)  # a page of history raises the second, which is no `wandb.Error`
+    try:
+        listed = wandb.Api().runs(project)
+        found = []
+        for run in listed:
+            found.append(_with_retries(run, f"{SCHEME}{project}", step, failures))
+            if progress is not None:
+                progress(len(found), len(listed))
+    except ConfigError:
+        raise
+    except (wandb.Error, WandbApiFailedError, ValueError) as error:
+        raise ConfigError(f"no runs of {project} from W&B's server: {_reason(error)}") from error
+    return found
+
+
+def _with_retries(run: Any, source: str, step: str | None, failures: tuple[type[Exception], ...]) -> LoggedRun:
+    pauses = list(_PAUSES)
+    while True:
+        try:
+            return read_run(run, source, step)
+        except failures as error:
+            if not pauses:
+                raise ConfigError(
+                    f"W&B's server did not send the run {run.name!r} of {source}: {_reason(error)}. Try again later"
+                ) from error
+            time.sleep(pauses.pop(0))
+
+
+def _reason(error: Exception) -> str:
+    return " ".join(str(error).split())
+
+
+def read_run(run: Any, source: str, step: str | None = None) -> LoggedRun:
+    """Converts a run from W&B's client."""
+    metrics, repeated = log_of(list(run.scan_history()), step, f"the run {run.name!r} of {source}").metrics()
+    started = datetime.fromisoformat(run.created_at.replace("Z", "+00:00"))
+    tags = {"group": run.group or "", "run_id": run.id}
+    return LoggedRun(run.name, source, flat(run.config), metrics, round(1000 * started.timestamp()), repeated, tags)

@@ -1,0 +1,334 @@
+"""Opens what users name: minrl's sweeps, archives and imported studies, and files, folders and servers of other tools.
+
+All commands on results and `open_study` call `find_sources`. The readers of other tools are imported only when needed.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.analysis.imports.baseline_file import is_baseline
+from minrl.analysis.imports.options import ReadOptions as ReadOptions  # commands import it from here
+from minrl.analysis.imports.study_file.description import NAME, load_description, study_file_of
+from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, drafts
+from minrl.analysis.runs.archive import ENDING
+from minrl.analysis.runs.load import OnRead
+from minrl.analysis.runs.manifest import is_folder_name
+from minrl.analysis.runs.source import imported_study, label, open_sources, split_archive
+from minrl.analysis.runs.stores.folders import FolderStore
+from minrl.analysis.runs.stores.open import open_store, readable
+from minrl.core.addresses import default_uri, public, sqlite_file
+from minrl.core.commands import command as full_command
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import local_path, read_json
+from minrl.core.values import few
+from minrl.trainer.record.plan import PLAN_FILE
+
+if TYPE_CHECKING:
+    from minrl.analysis.imports.study import Reading
+
+PYTHON = "open_study"  # in place of a command, for advice
+_JOINED = 3  # more sources are named after the first
+_LONGEST_NAME = 120  # bytes
+
+
+@dataclass(frozen=True)
+class Sources:
+    """What a user has named. minrl's own runs are read by `runs`, because a sweep may still be running.
+
+    own: sweeps, sweep files, archives and imported studies.
+    study: all other sources, read as one study.
+    lines, warnings: how they were read. See also `lasting_warnings`.
+    arguments: open the same runs in another command.
+    baselines: the runs of baseline files.
+    """
+
+    own: tuple[str, ...]
+    runs_dir: Path
+    tracking_uri: str | None = None
+    study: Runs | None = None
+    lines: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    arguments: tuple[str, ...] = ()
+    baselines: tuple[Runs, ...] = ()
+
+    @property
+    def others(self) -> list[Runs]:
+        """The runs that are already read."""
+        return [*([] if self.study is None else [self.study]), *self.baselines]
+
+    @property
+    def label(self) -> str:
+        """A title, which is also a file name for results."""
+        return ",".join(filter(None, (label(self.own), *(runs.sweep for runs in self.others))))
+
+    def reading(self, found: Sequence[Runs]) -> Sequence[str]:
+        """How the files were read. A study that was imported earlier has kept the choices."""
+        return self.lines or [f"When imported: {each['choice']}" for each in drafts.choices(found)]
+
+    def runs(
+        self, metric_keys: Sequence[str] = ALL_KEYS, progress: OnRead | None = None, environments: bool = False
+    ) -> list[Runs]:
+        """minrl's own runs as `open_sources` returns them, then the others."""
+        found = open_sources(self.own, self.runs_dir, self.tracking_uri, metric_keys, progress, environments)
+        for stored in self.baselines:
+            name = stored.runs["variant"].iloc[0]
+            if any(other is not stored and name in set(other.runs["variant"]) for other in (*found, *self.others)):
+                raise ConfigError(f"the baseline {stored.source} has the name of other runs, {name}: rename the file")
+        return [*found, *self.others]
+
+
+def find_sources(
+    given: Sequence[str],
+    runs_dir: Path,
+    tracking_uri: str | None = None,
+    options: ReadOptions | None = None,
+    command: str = "compare",
+    progress: OnRead | None = None,
+) -> Sources:
+    """Sorts the names into minrl's own and others, and reads all others as one study. Advice names `command`.
+
+    A sweep or an imported study wins over a folder of the same name. Raises `ConfigError` for a name that is not found,
+    for sources that form no study, and for reading options without a source to which they apply.
+    """
+    stored = [each for each in given if is_baseline_file(each)]
+    found = _sources(
+        [each for each in given if each not in stored],
+        runs_dir,
+        tracking_uri,
+        options or ReadOptions(),
+        command,
+        progress,
+    )
+    if not stored:
+        return found
+    from minrl.analysis.imports.baseline_runs import read_baseline  # only here, because it needs the readers
+
+    baselines = tuple(read_baseline(local_path(each, "SOURCE")) for each in dict.fromkeys(stored))
+    return replace(found, arguments=(*found.arguments, *stored), baselines=baselines)
+
+
+def is_baseline_file(given: str) -> bool:
+    """Whether a name is that of a file from `minrl compare --save-baseline`."""
+    return given.lower().endswith(".json") and not _is_address(given) and is_baseline(local_path(given, "SOURCE"))
+
+
+def _sources(
+    given: Sequence[str],
+    runs_dir: Path,
+    tracking_uri: str | None,
+    options: ReadOptions,
+    command: str,
+    progress: OnRead | None,
+) -> Sources:
+    sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
+    names = [sorter.own_name(each) for each in given]
+    own = tuple(name for name in names if name is not None)
+    others = [each for each, name in zip(given, names, strict=True) if name is None]
+    flags = options.arguments()
+    if not others:
+        if flags:
+            raise _not_for_own(flags, own, runs_dir, command)
+        return Sources(own, runs_dir, tracking_uri, warnings=tuple(sorter.warnings), arguments=own)
+    name = study_name(others, options)
+    if _is_stored(name, runs_dir) or name in own:  # or their results would overwrite each other
+        name += "@files"
+    reading = read_files(others, options, name, command, progress)
+    warnings = (*sorter.warnings, *reading.warnings)
+    arguments = (*own, *map(public, others), *flags)
+    return Sources(own, runs_dir, tracking_uri, reading.study.runs(), tuple(reading.lines), warnings, arguments)
+
+
+def read_files(
+    given: Sequence[str], options: ReadOptions, name: str, command: str, progress: OnRead | None = None
+) -> Reading:
+    """Files, folders and servers of other tools as one study. Raises `ConfigError` if they form none."""
+    from minrl.analysis.imports.reading import read
+
+    paths = [each for each in given if not _is_address(each) and not each.endswith(ENDING)]  # archives may be built in
+    places = [os.path.realpath(_existing(each)) if each in paths else each for each in given]
+    for each, place in zip(given, places, strict=True):
+        if places.count(place) > 1:
+            raise ConfigError(f"{public(each)} is named twice: name it once")
+    return read(given, options, name, "compare" if command == PYTHON else command, progress)
+
+
+def stated_baseline(given: Sequence[str]) -> str | None:
+    """The baseline of the study files among these sources. Raises `ConfigError` if one is not valid."""
+    found = (study_file_of(local_path(each, "SOURCE")) for each in given if each and not _is_address(each))
+    return load_description(files, ReadOptions()).baseline if (files := [*filter(None, found)]) else None
+
+
+def as_argument(given: str | os.PathLike[str]) -> str:
+    """A source as text. A `Path` that exists stays a path, because `Path` drops the ``./`` that would mark it."""
+    text = os.fspath(given)
+    is_bare = not isinstance(given, str) and text == Path(text).name and Path(text).exists()
+    return f"./{text}" if is_bare else text
+
+
+def lasting_warnings(sources: Sequence[Runs]) -> list[str]:
+    """The warnings that imported runs keep, because they apply to every result."""
+    plans = [(runs.plan or {}).get(IMPORTED) or {} for runs in sources]
+    return list(dict.fromkeys(str(line) for plan in plans for line in plan.get("warnings", ())))
+
+
+def study_name(given: Sequence[str], options: ReadOptions) -> str:
+    """A name for these sources that is valid as a folder: ``results`` for ``../results/``, ``a+b`` for two files."""
+    parts = list(dict.fromkeys(_short_name(each, options.experiment) for each in given))
+    name = "+".join(parts) if len(parts) <= _JOINED else f"{parts[0]}+{len(parts) - 1}_more"
+    name = "".join(each if each.isprintable() and each not in "/\\:," else "_" for each in name).lstrip(".~- ")
+    return name.encode()[:_LONGEST_NAME].decode(errors="ignore") or "study"
+
+
+def _short_name(given: str, experiment: str | None) -> str:
+    if _is_address(given):
+        return experiment or re.split("[/?#]", public(given).partition("?")[0].rstrip("/"))[-1]
+    path = Path(os.path.abspath(local_path(given, "SOURCE")))
+    path = next(each for each in (path, *path.parents) if "*" not in str(each) or each.exists())  # above a pattern
+    path = path.parent if path.name == NAME else path
+    return path.name if path.is_dir() else Path(path.name.removesuffix(".gz")).stem
+
+
+class _Sorter:
+    """Decides which names are minrl's own. is_read_anyway: a runs folder is read like a folder of another tool."""
+
+    def __init__(self, runs_dir: Path, tracking_uri: str | None, command: str, is_read_anyway: bool) -> None:
+        self._runs_dir, self._tracking_uri = runs_dir, tracking_uri
+        self._uri = tracking_uri or default_uri(runs_dir)
+        self._command, self._is_read_anyway = command, is_read_anyway
+        self.warnings: list[str] = []
+
+    def own_name(self, given: str) -> str | None:
+        """The name for `open_sources`, or None for a source of another tool."""
+        if not given:
+            raise ConfigError("a name is empty: give a sweep, a file or a folder")
+        if _is_address(given):
+            return None
+        path = local_path(given, "SOURCE")
+        if path.is_file() and study_file_of(path) is not None:
+            return None
+        if not path.is_dir() and (path.suffix in (".yaml", ".yml") or split_archive(given)[0] is not None):
+            return given
+        is_name = given == path.name and is_folder_name(given) and not _is_pattern(given)
+        if is_name and (_is_stored(given, self._runs_dir) or (not path.is_file() and self._is_in_store(given))):
+            if path.exists() and not _is_sweep(path):
+                kinds = "imported study" if imported_study(self._runs_dir, given) else "sweep"
+                other = "folder" if path.is_dir() else "file"
+                self.warnings.append(f"{given} is the {kinds} of this name: write ./{given} for the {other}")
+            return given
+        return self._of_folder(given, path) if _existing(given).is_dir() else None
+
+    def _is_in_store(self, name: str) -> bool:
+        """Whether the store has a sweep that the runs folder lacks. Raises `ConfigError` if it is no folder either."""
+        is_folder, file = Path(name).exists(), sqlite_file(self._uri)
+        known, where = [], str(self._runs_dir)
+        if file is None or file.is_file():
+            try:
+                with readable(self._uri):
+                    store = open_store(self._uri)
+                    if store.runs(name, "trial") or store.runs(name, "sweep"):
+                        return True
+                    known, where = [] if is_folder else store.sweeps(), public(self._uri)
+            except ConfigError as error:
+                if not is_folder:
+                    raise ConfigError(f"{name} not found as a file or folder, and {error}") from error
+                self.warnings.append(f"{name} is read as a folder, because {error}")
+        if is_folder:
+            return False
+        known = sorted({*known, *_stored_names(self._runs_dir)})
+        near = nearest(name, sorted({*known, *_entries(Path())}), most=3)
+        there = f"It has {few(known, 12)}" if known else "Check the path, or give --runs-dir or --tracking-uri"
+        raise ConfigError(f"{name} not found{near}: no such file or folder, and no sweep {name!r} in {where}. {there}")
+
+    def _of_folder(self, given: str, path: Path) -> str | None:
+        folder = Path(os.path.abspath(path))
+        if study_file_of(folder) is not None:
+            return None
+        if _is_sweep(folder):
+            if folder.parent.resolve() == self._runs_dir.resolve():
+                return folder.name
+            how = self._call(folder.name, Path(os.path.normpath(path / "..")))
+            raise ConfigError(f"{given} is a sweep in another runs folder: use {how}")
+        if not self._is_read_anyway and (names := _of_runs_folder(folder)):
+            how = self._call(names[0], path)
+            raise ConfigError(f"{given} is a runs folder with {few(names, 12)}: name one of them, as in {how}")
+        return None
+
+    def _call(self, name: str, runs_dir: Path) -> str:
+        if self._command == PYTHON:
+            return f"`{PYTHON}({name!r}, runs_dir={str(runs_dir)!r})`"
+        target = [f"{name}{ENDING}"] if self._command == "export" else []
+        return f"`{full_command(shlex.join([self._command, name, *target]), runs_dir, self._tracking_uri)}`"
+
+
+def _not_for_own(flags: Sequence[str], own: Sequence[str], runs_dir: Path, command: str) -> ConfigError:
+    flag = f"{flags[0].removeprefix('--')}=" if command == PYTHON else flags[0]
+    if folder := next((name for name in own if name == Path(name).name and Path(name).is_dir()), None):
+        advice = f"leave it out, or write ./{folder} to read the folder"
+    elif any(imported_study(runs_dir, name) for name in own):
+        advice = "leave it out, or import the files again with it and --force"
+    else:
+        advice = "leave it out"
+    return ConfigError(f"{flag} is for reading files of other tools, not for {few(own, 3)}: {advice}")
+
+
+def _is_address(given: str) -> bool:
+    return given.startswith("wandb:") or re.match(r"[a-z][\w+]*://", given) is not None
+
+
+def _is_pattern(given: str) -> bool:
+    """Whether it names files by ``*``, or a part of a file by ``#``."""
+    if not re.search(r"[*?#[]", given) or Path(given).exists():
+        return False
+    from minrl.analysis.imports.detection.sources import exists
+
+    return exists(given)
+
+
+def _existing(given: str) -> Path:
+    """The path. Raises `ConfigError` if it does not exist, with a similar name for its first missing part."""
+    path = local_path(given, "SOURCE")
+    if path.exists() or _is_pattern(given):
+        return path
+    missing = next((part for part in (path, *path.parents) if part.parent.exists()), path)
+    near = nearest(missing.name, _entries(missing.parent))
+    raise ConfigError(f"{given} not found{near}: give a file or a folder that exists")
+
+
+def _entries(folder: Path) -> list[str]:
+    try:
+        return sorted(name for name in os.listdir(folder) if not name.startswith("."))
+    except OSError:
+        return []
+
+
+def _is_stored(name: str, runs_dir: Path) -> bool:
+    is_sweep = (runs_dir / name / PLAN_FILE).is_file() or FolderStore(runs_dir).planned(name) is not None
+    return is_sweep or imported_study(runs_dir, name) is not None
+
+
+def _is_sweep(folder: Path) -> bool:
+    """Whether minrl wrote this folder. Other tools may have a plan.json, too."""
+    try:
+        trials = read_json(folder / PLAN_FILE).get("trials")
+    except (OSError, ValueError, RecursionError):
+        return False
+    return isinstance(trials, list) and all(isinstance(each, dict) and "trial_id" in each for each in trials)
+
+
+def _stored_names(runs_dir: Path) -> list[str]:
+    sweeps = [name for name in _entries(runs_dir) if _is_sweep(runs_dir / name)]
+    return [*sweeps, *(name.removesuffix(ENDING) for name in _entries(runs_dir / IMPORTED) if name.endswith(ENDING))]
+
+
+def _of_runs_folder(folder: Path) -> list[str]:
+    """The sweeps and studies of a runs folder. None without a sweep if it has other files: TensorBoard uses runs/."""
+    names = _stored_names(folder)
+    has_sweep = any(_is_sweep(folder / name) for name in names)
+    return names if has_sweep or {*_entries(folder)} <= {*names, IMPORTED, "compare", "claims", "reports"} else []

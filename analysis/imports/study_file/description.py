@@ -1,0 +1,317 @@
+"""The content of a study file: which files hold what. It is data only.
+
+The table of keys in docs/study_file.md and the JSON schema are generated from `KEYS`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.study_file.templates import columns_of, operands
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import Unquoted, read_yaml, scalar
+
+NAME = "study.yaml"
+SHARE, PERCENT = "share", "percent"
+ROW = "row"  # a column that numbers the rows which agree in everything else
+ROLES = ("variant", "seed", "repeat", "step", "benchmark", "split", "problem", "response")
+BY_NAME = ("variant", "seed", "step", "benchmark", "problem", "response")  # by default, the column of this name
+_HAS_FILES = re.compile(r"^\W{0,2}(files|sources)['\"]?\s*:", re.MULTILINE)
+_LARGEST = 1 << 20  # bytes
+
+Filter = Mapping[str, tuple[str | None, ...]]  # values by column; None is an empty cell
+Schema = dict[str, Any]
+_TEXT: Schema = {"type": ["string", "number", "boolean"]}
+_CELL: Schema = {"type": ["string", "number", "boolean", "null"]}
+_TEXTS: Schema = {"anyOf": [_TEXT, {"type": "array", "items": _TEXT}]}
+_BY_NAME: Schema = {"type": "object", "additionalProperties": _TEXT}
+_FILTER: Schema = {"type": "object", "additionalProperties": {"anyOf": [_CELL, {"type": "array", "items": _CELL}]}}
+_OF_METRIC = {"from": _TEXT, "where": _FILTER, "unit": _TEXT, "better": {"enum": ["higher", "lower"]}}
+_METRIC: Schema = {"anyOf": [_CELL, {"type": "object", "properties": _OF_METRIC, "additionalProperties": False}]}
+_REPEATS = ("first", "last", "mean")
+
+
+class Key(NamedTuple):
+    example: str
+    text: str
+    schema: Schema
+
+
+OF_SOURCE = {
+    "files": Key('"logs/{variant}-s{seed}.csv"', "Paths from the study file's folder; one or a list.", _TEXTS),
+    "ignore": Key('["logs/old*"]', "Paths that match `files`, and are not read.", _TEXTS),
+    "format": Key("lm_eval", "`table`, `json`, `text`, or a tool as for `--kind`; default: by the file's name.", _TEXT),
+    "experiment": Key("gsm8k", "Of an MLflow store with several.", _TEXT),
+    "rows": Key('"{variant}.results"', "The path to the rows in JSON. A list of keys if they contain dots.", _TEXTS),
+    "lines": Key('"step {step} acc={acc}"', "The form of the lines with results in a text file.", _TEXT),
+    "columns": Key('"{variant}_acc"', "Makes a row of each such column, with its cell as `value`.", _TEXT),
+    "set": Key("{variant: base}", "Columns with one value for all rows.", _BY_NAME),
+    "parse": Key('{run: "{variant}-{seed}"}', "Splits a column into further columns.", _BY_NAME),
+    "where": Key("{language: en, k: [1, 4]}", "Uses only rows with these values. `null` is an empty cell.", _FILTER),
+    "exclude": Key('{run: "debug*"}', "Leaves out rows with any of these values.", _FILTER),
+    "variant": Key('"{loss}_lr{lr}"', "The column with the variant, or a text with several columns.", _TEXT),
+    "seed": Key("train_seed", "The seed of training. Runs with equal seeds form pairs.", _CELL),
+    "repeat": Key("run_id", "Tells apart repeated runs without seeds.", _TEXT),
+    "axis": Key("lr", "Settings at which each variant has its own runs; one or a list.", _TEXTS),
+    "step": Key("iteration", "Without it, a value belongs to the end of its run.", _CELL),
+    "benchmark": Key("task", "The set of problems. The main result is the mean over these sets.", _CELL),
+    "condition": Key("shots", "Ways in which one model was evaluated; one or a list. Shown like benchmarks.", _TEXTS),
+    "split": Key("phase", "Metrics get its value in front of their names, except for `held_out`.", _TEXT),
+    "held_out": Key("val", "The value of `split` with the results.", _TEXT),
+    "problem": Key("question_id", "The id or text of a problem. A run's value is the mean over problems.", _CELL),
+    "response": Key("sample", "Tells apart responses to one problem, whose mean counts.", _CELL),
+    "rename": Key(
+        "{step: {final: 500}}",
+        "Replaces values of a column, or of one of the keys above.",
+        {"type": "object", "additionalProperties": _BY_NAME},
+    ),
+    "repeats": Key("last", "Of several values with one key: `first`, `last` or `mean`.", {"enum": [*_REPEATS]}),
+    "metrics": Key(
+        "{accuracy: correct / n}",
+        "The metrics, the main one first. `*` in a name keeps all such columns of numbers.",
+        {"anyOf": [_TEXTS, {"type": "object", "additionalProperties": _METRIC}]},
+    ),
+}
+OF_STUDY = {
+    "baseline": Key("grpo", "The default of `--against`.", _TEXT),
+    "untrained": Key("base", "The variant that is the model before training. One result of it counts as exact.", _TEXT),
+    "until": Key("500", "Leaves out later steps.", {"type": "integer", "minimum": 0}),
+    "sources": Key(
+        "[{files: a.csv}, {files: b.json}]",
+        "Several kinds of files, each with the keys above `baseline`. Keys outside apply to all.",
+        {"type": "array", "minItems": 1},
+    ),
+}
+KEYS = OF_SOURCE | OF_STUDY
+
+
+@dataclass(frozen=True)
+class Metric:
+    """formula: a column, or arithmetic on columns. better: 1 for higher, -1 for lower, 0 if it is not stated."""
+
+    name: str
+    formula: str
+    where: Filter = field(default_factory=dict)
+    unit: str = ""
+    better: int = 0
+
+    @property
+    def is_pattern(self) -> bool:
+        return "*" in self.name
+
+
+@dataclass(frozen=True)
+class Source:
+    """Files of one form. The fields are those of `OF_SOURCE`. roles: of `ROLES`; None switches a default off."""
+
+    folder: Path
+    files: tuple[str, ...]
+    metrics: tuple[Metric, ...]
+    roles: Mapping[str, str | None] = field(default_factory=dict)
+    ignore: tuple[str, ...] = ()
+    format: str | None = None
+    experiment: str | None = None
+    rows: tuple[str, ...] = ()
+    lines: str | None = None
+    columns: str | None = None
+    constants: Mapping[str, str] = field(default_factory=dict)
+    parse: Mapping[str, str] = field(default_factory=dict)
+    where: Filter = field(default_factory=dict)
+    exclude: Filter = field(default_factory=dict)
+    axes: tuple[str, ...] = ()
+    conditions: tuple[str, ...] = ()
+    held_out: str | None = None
+    rename: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    repeats: str | None = None
+
+    @property
+    def named(self) -> list[str]:
+        """The columns that it uses, with those of `BY_NAME`."""
+        roles = [*filter(None, ({name: name for name in BY_NAME} | dict(self.roles)).values())]
+        found = [name for text in (*roles, *self.axes, *self.conditions) for name in columns_of(text)]
+        found += [name for it in self.metrics if not it.is_pattern for name in (*operands(it.formula), *it.where)]
+        return [*dict.fromkeys([*found, *self.parse, *self.where, *self.exclude])]
+
+
+@dataclass(frozen=True)
+class Description:
+    """file: for messages. contents: of each study file as plain data, with the options that the user has added."""
+
+    file: str
+    sources: tuple[Source, ...]
+    contents: tuple[Mapping[str, Any], ...]
+    baseline: str | None = None
+    untrained: str | None = None
+    until: int | None = None
+
+
+def study_file_of(path: Path) -> Path | None:
+    """The path itself, or `NAME` in this folder, if it is YAML with the key ``files`` or ``sources``."""
+    for file in (path / NAME, path / "study.yml") if path.is_dir() else (path,):
+        if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size < _LARGEST:
+            try:
+                if _HAS_FILES.search(decoded(file.read_bytes())):
+                    return file
+            except OSError as error:
+                raise ConfigError(f"{file} cannot be read: {error.strerror}") from error
+    return None
+
+
+def load_description(files: Sequence[Path], options: ReadOptions) -> Description:
+    """One study from these study files. Options replace their keys. Raises `ConfigError` with file and key."""
+    found = [parse_description(_plain(read_yaml(file, as_text=True)), file, options) for file in files]
+    shared: dict[str, Any] = {}
+    for key in ("baseline", "untrained", "until"):
+        if len(values := {getattr(each, key) for each in found} - {None}) > 1:
+            raise ConfigError(f"{' and '.join(map(str, files))} differ in {key}: use the same value")
+        shared[key] = next(iter(values), None)
+    sources, contents = (tuple(it for each in found for it in getattr(each, key)) for key in ("sources", "contents"))
+    return Description(" and ".join(map(str, files)), sources, contents, **shared)
+
+
+def parse_description(content: Any, file: Path, options: ReadOptions | None = None) -> Description:
+    """The same for plain data, whose paths begin in the folder of `file`."""
+    try:
+        _check_keys(content, KEYS, "a study file")
+        content = _with_options(content, options or ReadOptions())
+        shared = {key: value for key, value in content.items() if key in OF_SOURCE}
+        listed = content.get("sources", [{}])
+        _expect(isinstance(listed, list) and bool(listed), "sources", listed)
+        for each in listed:
+            _check_keys(each, OF_SOURCE, "each of sources")
+        sources = tuple(_source(shared | each, file.parent) for each in listed)
+        baseline, untrained, until = (_text(content, key) for key in ("baseline", "untrained", "until"))
+        _expect(until is None or until.isdecimal(), "until", until)
+    except ConfigError as error:
+        raise ConfigError(f"{file}: {error}") from error
+    return Description(str(file), sources, (content,), baseline, untrained, None if until is None else int(until))
+
+
+def schema() -> Schema:
+    """The JSON schema of study files, for editors."""
+    keys = {name: {"description": key.text, **key.schema} for name, key in KEYS.items()}
+    source = {"type": "object", "properties": {name: keys[name] for name in OF_SOURCE}, "additionalProperties": False}
+    return {
+        **{"$schema": "http://json-schema.org/draft-07/schema#", "title": "A study file of minrl", "type": "object"},
+        "properties": keys | {"sources": keys["sources"] | {"items": source}},
+        "additionalProperties": False,
+        "anyOf": [{"required": ["files", "metrics"]}, {"required": ["sources"]}],
+    }
+
+
+def _plain(value: Any) -> Any:
+    """Every single value as text, so that ``1.10`` and ``no`` stay as they are written."""
+    if isinstance(value, dict):
+        return {str(key): _plain(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return [*map(_plain, value)]
+    return None if value is None or (isinstance(value, Unquoted) and scalar(value) is None) else str(value)
+
+
+def _with_options(content: dict[str, Any], options: ReadOptions) -> dict[str, Any]:
+    if options.pattern is not None:
+        raise ConfigError("--pattern does not apply to a study file: write its placeholders into files or parse")
+    given: dict[str, Any] = {name: getattr(options, name) for name in ("variant", "seed", "step", "experiment")}
+    given |= {"format": options.kind, "axis": [*options.axes] or None, "repeats": "last" if options.newest else None}
+    given = {key: value for key, value in given.items() if value is not None}
+    if options.seed == ROW:
+        given |= {"seed": None, "repeat": ROW}
+    found = content | given | ({} if options.until is None else {"until": str(options.until)})
+    if isinstance(listed := content.get("sources"), list):
+        found["sources"] = [each | given if isinstance(each, dict) else each for each in listed]
+    return found
+
+
+def _check_keys(content: Any, known: Mapping[str, Any], what: str) -> None:
+    if not isinstance(content, dict):
+        raise ConfigError(f"{what} must be a mapping with keys such as {', '.join([*known][:2])}")
+    for key in content:
+        if key not in known:
+            raise ConfigError(f"unknown key {key!r} in {what}{nearest(key, [*known])}; known: {', '.join(known)}")
+
+
+def _expect(holds: bool, key: str, value: Any) -> None:
+    if not holds:
+        hint = "; a text that begins with a brace needs quotes" * isinstance(value, dict)
+        raise ConfigError(f"{key} must look like `{key}: {KEYS[key].example}`, not like {value!r}{hint}")
+
+
+def _text(content: Mapping[str, Any], key: str) -> str | None:
+    _expect((value := content.get(key)) is None or (isinstance(value, str) and bool(value)), key, value)
+    return value
+
+
+def _texts(content: Mapping[str, Any], key: str) -> tuple[str, ...]:
+    value = content.get(key)
+    found = value if isinstance(value, list) else [] if value is None else [value]
+    _expect(all(isinstance(each, str) and each for each in found), key, value)
+    return tuple(found)
+
+
+def _mapping(value: Any, key: str) -> dict[str, str]:
+    _expect(isinstance(value, dict) and all(isinstance(each, str) for each in value.values()), key, value)
+    return dict(value)
+
+
+def _filter(value: Any, key: str) -> Filter:
+    _expect(isinstance(value, dict), key, value)
+    found = {name: tuple(each) if isinstance(each, list) else (each,) for name, each in value.items()}
+    _expect(all(it is None or isinstance(it, str) for each in found.values() for it in each), key, value)
+    return found
+
+
+def _source(content: Mapping[str, Any], folder: Path) -> Source:
+    for key in ("files", "metrics"):
+        if not content.get(key):
+            raise ConfigError(f"{key} is missing: add a line such as `{key}: {KEYS[key].example}`")
+    rows, rename = _texts(content, "rows"), content.get("rename", {})
+    _expect(isinstance(rename, dict), "rename", rename)
+    _expect(content.get("repeats") in (None, *_REPEATS), "repeats", content.get("repeats"))
+    if bool(content.get("split")) != bool(content.get("held_out")):
+        raise ConfigError("split and held_out belong together: name the column, and its value with the results")
+    return Source(
+        folder,
+        _texts(content, "files"),
+        _metrics(content["metrics"]),
+        {role: _text(content, role) for role in ROLES if role in content},
+        _texts(content, "ignore"),
+        *(_text(content, "format"), _text(content, "experiment")),
+        rows=rows if isinstance(content.get("rows"), list) else tuple(part for it in rows for part in it.split(".")),
+        lines=_text(content, "lines"),
+        columns=_text(content, "columns"),
+        constants=_mapping(content.get("set", {}), "set"),
+        parse=_mapping(content.get("parse", {}), "parse"),
+        where=_filter(content.get("where", {}), "where"),
+        exclude=_filter(content.get("exclude", {}), "exclude"),
+        axes=_texts(content, "axis"),
+        conditions=_texts(content, "condition"),
+        held_out=_text(content, "held_out"),
+        rename={name: _mapping(values, "rename") for name, values in rename.items()},
+        repeats=content.get("repeats"),
+    )
+
+
+def _metrics(given: Any) -> tuple[Metric, ...]:
+    named = given if isinstance(given, dict) else dict.fromkeys(_texts({"metrics": given}, "metrics"))
+    return tuple(_metric(name, value) for name, value in named.items())
+
+
+def _metric(name: str, given: Any) -> Metric:
+    parts = given if isinstance(given, dict) else {"from": given}
+    _check_keys(parts, _OF_METRIC, f"the metric {name}")
+    formula, unit, better = parts.get("from") or f"{{{name}}}", parts.get("unit") or "", parts.get("better")
+    _expect(bool(name) and isinstance(formula, str) and isinstance(unit, str), "metrics", {name: given})
+    if not formula.strip() or not operands(formula):
+        raise ConfigError(f"the metric {name} must come from a column, not from {formula!r}")
+    if better not in (None, "higher", "lower"):
+        raise ConfigError(f"better of the metric {name} must be higher or lower, not {better!r}")
+    found = Metric(
+        name, formula, _filter(parts.get("where", {}), "where"), unit, {"higher": 1, "lower": -1}.get(str(better), 0)
+    )
+    return replace(found, unit=unit or SHARE) if name == "accuracy" else found

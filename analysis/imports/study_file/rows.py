@@ -1,0 +1,292 @@
+"""Finds the files that a study file names, and turns each into rows. Placeholders in paths become columns."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.formats import FORMATS, trackers
+from minrl.analysis.imports.formats.sheet import shown
+from minrl.analysis.imports.formats.table_files import JSON_ENDINGS, documents_in, tables_in
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.study_file.description import Source
+from minrl.analysis.imports.study_file.templates import LINE, PATH, is_literal, pattern
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.limits import check_values, lines_of
+from minrl.core.tables import name_key
+from minrl.core.values import few
+
+Row = dict[str, Any]
+Progress = Callable[[int, int], None]
+VALUE = "value"  # the column of a single number in JSON, and of the cells that `columns` moves to rows
+TOOLS = {each.kind: each for each in FORMATS if each.kind != "sidecars"}
+_FORMATS = ("table", "markdown", "json", "jsonl", "text", *trackers.KINDS, *TOOLS)
+_LONGEST_LINE, _START = 10_000, 1 << 16  # characters of a line with a result; bytes that show the format of a file
+UNMATCHED = "files"
+
+
+@dataclass
+class Ledger:
+    """What has become of every file and row. Excluded ones are counted under the key of the study file that did it."""
+
+    read: set[Path] = field(default_factory=set)
+    skipped: dict[Path, str] = field(default_factory=dict)
+    rows: int = 0
+    used: int = 0
+    excluded: Counter[str] = field(default_factory=Counter)
+
+    def exclude(self, key: str, rows: int, is_new: bool = False) -> None:
+        """is_new: these rows are not yet counted as read."""
+        self.rows += rows * is_new
+        self.excluded += Counter({key: rows})
+
+
+@dataclass(frozen=True)
+class Table:
+    """The rows of a file. The index is each row's number in it. settings: columns with one value for all rows."""
+
+    file: Path
+    rows: pd.DataFrame
+    settings: Mapping[str, str]
+
+
+def tables_of(source: Source, ledger: Ledger, progress: Progress | None = None) -> list[Table]:
+    """Raises `ConfigError` if no file matches, or if one cannot be read as described."""
+    if source.format not in (None, *_FORMATS):
+        raise ConfigError(f"unknown format {source.format!r}{nearest(str(source.format), _FORMATS)}")
+    files = matching(source, ledger)
+    kind = source.format or (None if source.rows else trackers.kind_of(next(iter(files))))
+    found: list[Table] = []
+    if kind in (*trackers.KINDS, *TOOLS):
+        groups: dict[tuple[tuple[str, str], ...], list[Path]] = defaultdict(list)
+        for file, fields in files.items():
+            groups[tuple(fields.items())].append(file)
+        for place, same in groups.items():
+            found += [
+                Table(it.file, it.rows, {**it.settings, **dict(place)})
+                for it in _of_tool(str(kind), same, source, ledger)
+            ]
+        if not found:
+            raise ConfigError(f"files: {few(source.files, 3)} has no file of the format {kind}")
+    else:
+        for done, (file, fields) in enumerate(files.items(), 1):
+            found += [Table(file, rows, fields) for rows in _of_file(file, source, ledger)]
+            ledger.read.add(file)
+            if progress is not None:
+                progress(done, len(files))
+    if source.lines is not None and not any(len(table.rows.columns) for table in found):
+        raise ConfigError(f"lines: no line of {few(source.files, 3)} contains {source.lines!r}")
+    return [_shaped(table, source) for table in found]
+
+
+def matching(source: Source, ledger: Ledger) -> dict[Path, dict[str, str]]:
+    """The files, sorted, with the values of their placeholders. With the format of a tool, `files` may name folders."""
+    inside = r"(?:/.+)?" if source.format in (*trackers.KINDS, *TOOLS) else ""
+    ignored = [pattern(os.path.normpath(each), PATH, after=r"(?:/.+)?") for each in source.ignore]
+    found: dict[Path, dict[str, str]] = {}
+    for template in map(os.path.normpath, source.files):
+        start, form = Path(*takewhile(is_literal, Path(template).parts)), pattern(template, PATH, after=inside)
+        others, before = [], len(found)
+        for name in _names(source.folder, start):
+            file, fields = Path(os.path.abspath(source.folder / name)), form.match(name)
+            if fields is None:
+                others.append(name)
+                ledger.skipped.setdefault(file, UNMATCHED)
+            elif any(each.match(name) is not None for each in ignored):
+                ledger.skipped[file] = "ignore"
+            else:
+                found.setdefault(file, fields)
+        if len(found) == before:
+            alike = [name for name in others if Path(name).suffix == Path(template).suffix] or others
+            there = f"; there are {few(alike, 3)}" if alike else ""
+            raise ConfigError(f"files: {template} matches no {'further ' * bool(before)}file{there}")
+    return dict(sorted(found.items()))
+
+
+def _names(folder: Path, start: Path) -> Iterator[str]:
+    """The files at or below `start`, without hidden ones, as paths from `folder`. No folder is entered twice."""
+    top = os.path.join(folder, start)
+    if os.path.isfile(top):
+        yield str(start)
+    entered = [Path(top).resolve()]
+
+    def is_new(path: Path) -> bool:
+        if not path.is_symlink():
+            return True
+        target = path.resolve()
+        if any(target.is_relative_to(each) or each.is_relative_to(target) for each in entered):
+            return False
+        entered.append(target)
+        return True
+
+    for place, folders, names in os.walk(top, followlinks=True):
+        visible = sorted(name for name in folders if not name.startswith(".") or "__" in name)
+        folders[:] = [name for name in visible if is_new(Path(place, name))]
+        prefix = os.path.normpath(os.path.join(start, os.path.relpath(place, top)))
+        yield from (name if prefix == "." else f"{prefix}/{name}" for name in sorted(names) if not name.startswith("."))
+
+
+def _of_file(file: Path, source: Source, ledger: Ledger) -> list[pd.DataFrame]:
+    """An empty file gives one empty row, so that its run counts as failed."""
+    if not file.stat().st_size:
+        return [_frame([(1, {})])]
+    if source.lines is not None or source.format == "text":
+        return [_of_lines(file, source.lines, ledger)]
+    is_json = file.name.lower().removesuffix(".gz").endswith(JSON_ENDINGS) or bool(source.rows)
+    if source.format in ("json", "jsonl") or (is_json and source.format is None):
+        return [_of_json(file, source, ledger)]
+    tables = tables_in(file, source.named)
+    return [rows.assign(part=name) if len(tables) > 1 else rows for name, rows in tables.items()]
+
+
+def _frame(rows: Sequence[tuple[int, Row]]) -> pd.DataFrame:
+    return pd.DataFrame([row for _, row in rows], index=[number for number, _ in rows], dtype=object)
+
+
+def _of_lines(file: Path, template: str | None, ledger: Ledger) -> pd.DataFrame:
+    if template is None:
+        raise ConfigError('the format text needs lines: add a line such as `lines: "step {step} acc={acc}"`')
+    form, lines = (
+        pattern(template, LINE, before=r".*?(?<![^\W\d_](?=\w))", after=".*"),
+        decoded(b"".join(lines_of(file))).splitlines(),
+    )
+    matches = (
+        (number, form.match(line) if len(line) < _LONGEST_LINE else None) for number, line in enumerate(lines, 1)
+    )
+    rows = [(number, fields) for number, fields in matches if fields is not None]
+    ledger.exclude("lines", len(lines) - len(rows), is_new=True)
+    return _frame(rows or [(1, {})])
+
+
+def _of_json(file: Path, source: Source, ledger: Ledger) -> pd.DataFrame:
+    documents, named = documents_in(file), {*map(name_key, source.named)}
+    path = [part.removesuffix("[]") for part in source.rows if part != "[]"]
+    by_document = [[*_walk(each, path, {}, {})] for each in documents]
+    if not any(by_document) and path:
+        first = documents[0] if documents else None
+        there = f"; it begins with the keys {few([*first], 8)}" if isinstance(first, dict) else ""
+        raise ConfigError(f"{shown(file)} has nothing at rows: {'.'.join(source.rows)}{there}")
+    ledger.exclude("rows", sum(not each for each in by_document), is_new=True)
+    rows = [it for each in by_document for row in each for it in _items(row, named, file)]
+    return _frame([*enumerate(rows or [{}], 1)])
+
+
+def _walk(node: Any, path: Sequence[str], above: Row, fields: Row) -> Iterator[Row]:
+    """A row has the single values of all objects around it. Every list on the way is a list of rows."""
+    if isinstance(node, list):
+        for each in node:
+            yield from _walk(each, path, above, fields)
+    elif not path:
+        yield above | (_flat(node) if isinstance(node, dict) else {VALUE: node}) | fields
+    elif isinstance(node, dict):
+        form = pattern(path[0])
+        keys = {key: found for key in node if (found := form.match(key)) is not None}
+        keys = {key: found for key, found in keys.items() if isinstance(node[key], dict | list)} or keys
+        around = _flat({key: value for key, value in node.items() if key not in keys})
+        above = above | {name: value for name, value in around.items() if not isinstance(value, list)}
+        for key, found in keys.items():
+            yield from _walk(node[key], path[1:], above, fields | found)
+
+
+def _flat(content: Row, prefix: str = "") -> Row:
+    """``{"a": {"b": 1}}`` has the column ``a.b``."""
+    found: Row = {}
+    for key, value in content.items():
+        if isinstance(value, dict):
+            found |= _flat(value, f"{prefix}{key}.")
+        else:
+            found[prefix + key] = value
+    return found
+
+
+def _items(row: Row, named: Collection[str], file: Path) -> Iterator[Row]:
+    """If named columns hold lists, a row for each of their items. Other lists are of no use."""
+    lists = {name: value for name, value in row.items() if isinstance(value, list)}
+    single = {name: value for name, value in row.items() if name not in lists} if lists else row
+    lists = {name: value for name, value in lists.items() if name_key(name) in named}
+    if len({*map(len, lists.values())}) > 1:
+        sizes = ", ".join(f"{name} has {len(value)}" for name, value in lists.items())
+        raise ConfigError(f"{shown(file)}: lists must be equally long, but {sizes}: give each its own entry of sources")
+    if not any(lists.values()):
+        yield single
+    for cells in zip(*lists.values(), strict=True):
+        yield single | {
+            name: str(it) if isinstance(it, dict | list) else it for name, it in zip(lists, cells, strict=True)
+        }
+
+
+def _of_tool(kind: str, files: Sequence[Path], source: Source, ledger: Ledger) -> Iterator[Table]:
+    """The files of a known tool. Its format defines the columns step, benchmark, problem and response."""
+    own = [
+        it
+        for it in files
+        if (TOOLS[kind].recognises(it, _start(it)) if kind in TOOLS else trackers.kind_of(it) == kind)
+    ]
+    ledger.skipped |= {file: "format" for file in files if file not in {*own}} if len(own) < len(files) else {}
+    ledger.read |= {*own}
+    if own:
+        yield from _of_format(kind, own, ledger) if kind in TOOLS else _of_tracker(kind, own, source)
+
+
+def _of_format(kind: str, files: Sequence[Path], ledger: Ledger) -> Iterator[Table]:
+    sheets, unused = TOOLS[kind].read(files)
+    ledger.read -= unused.keys() - {sheet.file for sheet in sheets}
+    ledger.skipped |= {file: f"format ({why})" for file, why in unused.items()}
+    for sheet in sheets:
+        rows = sheet.rows if isinstance(sheet.rows, pd.DataFrame) else _frame([*enumerate(map(dict, sheet.rows), 1)])
+        yield Table(sheet.file, rows.assign(response=range(len(rows))) if "problem" in rows else rows, sheet.settings)
+
+
+def _of_tracker(kind: str, files: Sequence[Path], source: Source) -> Iterator[Table]:
+    root = Path(os.path.commonpath([file.parent for file in files]))
+    for part in trackers.read(kind, files, root, ReadOptions(experiment=source.experiment), iter):
+        for run in (piece.run for piece in part.pieces):
+            name = {"run": run.name or (part.named_by or root).name}
+            yield Table(part.file or root, _of_run(run), {**run.tags, **run.settings, **name})
+
+
+def _start(file: Path) -> bytes:
+    with open(file, "rb") as opened:
+        return opened.read(_START)
+
+
+def _of_run(run: LoggedRun) -> pd.DataFrame:
+    columns = {key: pd.Series(values, steps) for key, (steps, values) in run.metrics.items()}
+    rows = pd.DataFrame(columns).sort_index() if columns else pd.DataFrame(index=[0])
+    return rows.assign(step=rows.index).set_axis(range(1, len(rows) + 1))
+
+
+def _shaped(table: Table, source: Source) -> Table:
+    """Spells the columns as the study file does, and applies `columns`."""
+    rows, spelled = table.rows.rename(columns=str), {name_key(name): name for name in source.named}
+    alike = Counter(map(name_key, rows.columns))
+    rows = rows.rename(
+        columns={
+            it: spelled[key]
+            for it in rows.columns
+            if (key := name_key(it)) in spelled and alike[key] == 1 and it not in source.named
+        }
+    )
+    if source.columns is not None:
+        form = pattern(source.columns)
+        moved = {
+            name: found for name in rows.columns if name not in source.named and (found := form.match(name)) is not None
+        }
+        if not moved:
+            raise ConfigError(
+                f"{shown(table.file)} has no columns like {source.columns}; it has {few([*rows.columns], 12)}"
+            )
+        rest = rows.drop(columns=[*moved])
+        check_values(len(moved) * rest.size, table.file.stat().st_size)
+        parts = [rest.assign(**fields).assign(**{VALUE: rows[name]}) for name, fields in moved.items()]
+        rows = pd.concat(parts)
+    return Table(table.file, rows, {**table.settings, **source.constants})

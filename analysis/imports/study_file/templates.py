@@ -1,0 +1,100 @@
+"""Texts with placeholders, such as ``{variant}-s{seed}``, and arithmetic on columns, such as ``correct / total``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+
+import numpy as np
+
+from minrl.analysis.runs.stores.points import Floats
+from minrl.core.errors import ConfigError
+
+ANY = "any"  # a placeholder whose value is not kept
+_PARTS = re.compile(r"(\{[^{}]+\}|\*\*/|\*)")
+_DIGITS = ("seed", "step")
+_OPERATOR = re.compile(r"\s+([-+*/])\s+(?![^{]*\})")
+_NUMBER = re.compile(r"-?(\d+\.?\d*|\.\d+)(e-?\d+)?")
+_MOST_WILDCARDS = 12  # matching gets slow with more
+# What a placeholder and a star match in a path, in a name, and in a line of text.
+PATH, NAME, LINE = (r"[^/]+?", r"[^/]*?"), (r".+?", r".*?"), (r"[^\s,;|}]+", r".*?")
+
+
+def fields_of(template: str) -> list[str]:
+    """The names of the placeholders, each once."""
+    return [*dict.fromkeys(part[1:-1] for part in _PARTS.findall(template) if part[0] == "{" and part[1:-1] != ANY)]
+
+
+def columns_of(text: str) -> list[str]:
+    """The columns that a role needs: the text itself, or its placeholders."""
+    return fields_of(text) or [text]
+
+
+def filled(template: str, values: dict[str, str]) -> str:
+    return re.sub(r"\{([^{}]+)\}", lambda found: values[found[1]], template)
+
+
+def is_literal(template: str) -> bool:
+    return _PARTS.search(template) is None
+
+
+@dataclass(frozen=True)
+class Pattern:
+    """A template that is compared with texts."""
+
+    expression: re.Pattern[str]
+    fields: tuple[str, ...]
+
+    def match(self, text: str) -> dict[str, str] | None:
+        """The value of each placeholder; None if the text has another form."""
+        found = self.expression.fullmatch(text)
+        return None if found is None else dict(zip(self.fields, found.groups(), strict=True))
+
+
+@cache
+def pattern(template: str, kind: tuple[str, str] = NAME, before: str = "", after: str = "") -> Pattern:
+    """A placeholder that comes again must have the same value. before, after: expressions for the rest of the text."""
+    fields: list[str] = []
+    parts = _PARTS.split(template)
+    if len(parts) // 2 > _MOST_WILDCARDS:
+        raise ConfigError(f"{template!r} has more than {_MOST_WILDCARDS} placeholders: use fewer")
+    for at, part in enumerate(parts):
+        name = part[1:-1]
+        if at % 2 == 0:
+            parts[at] = r"\s+".join(map(re.escape, re.split(r"\s+", part))) if kind == LINE else re.escape(part)
+        elif part == "**/":
+            parts[at] = r"(?:[^/]+/)*"
+        elif part == "*" or name == ANY:
+            parts[at] = kind[1]
+        elif name in fields:
+            parts[at] = rf"(?:\{fields.index(name) + 1})"
+        else:
+            fields.append(name)
+            parts[at] = r"(\d+)" if name in _DIGITS else f"({kind[0]})"
+    return Pattern(re.compile(before + "".join(parts) + after, re.DOTALL), tuple(fields))
+
+
+def operands(formula: str) -> list[str]:
+    """The columns in a formula. Operators have spaces around them; a name in braces may contain any."""
+    parts = _OPERATOR.split(formula.strip())[::2]
+    return [*dict.fromkeys(_column(part) for part in parts if len(parts) == 1 or not _NUMBER.fullmatch(part))]
+
+
+def calculated(formula: str, column: Callable[[str], Floats]) -> Floats:
+    """The value in each row. Products and quotients come before sums."""
+    parts = _OPERATOR.split(formula.strip())
+    values = [float(it) if len(parts) > 1 and _NUMBER.fullmatch(it) else column(_column(it)) for it in parts[::2]]
+    terms = [np.asarray(values[0], np.float64)]
+    with np.errstate(all="ignore"):
+        for operator, value in zip(parts[1::2], values[1:], strict=True):
+            if operator in "*/":
+                terms[-1] = terms[-1] * value if operator == "*" else terms[-1] / value
+            else:
+                terms.append(np.asarray(value if operator == "+" else -value))
+        return np.asarray(sum(terms[1:], terms[0]), np.float64)
+
+
+def _column(part: str) -> str:
+    return part[1:-1] if part[0] == "{" and part[-1] == "}" else part

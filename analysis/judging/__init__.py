@@ -1,1 +1,0 @@
-"""Tests claims on runs."""

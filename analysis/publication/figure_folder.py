@@ -1,0 +1,111 @@
+"""Draws all figures of a sweep, and writes them to a folder with its tables and an index page."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from minrl.analysis.compare.user_names import as_chosen, find_metric, find_variant, find_variants
+from minrl.analysis.figures import all_figures, draw_all
+from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.files import browser, write_drawings
+from minrl.analysis.figures.index import write_index
+from minrl.analysis.figures.metrics import metric_panels
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.tables.final import final_markdown, final_table, with_names
+from minrl.analysis.publication.tables.late import late_report
+from minrl.analysis.publication.tables.spread import spread_markdown
+from minrl.analysis.runs import Runs, is_imported, slices
+from minrl.analysis.runs.comparability import check_comparable, studied
+from minrl.analysis.runs.names import name_columns
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.core.text_table import to_csv
+
+FORMATS = ("png", "svg", "pdf")
+
+
+@dataclass(frozen=True)
+class DrawnFigures:
+    """The figures of some runs. left_out: why the others cannot be drawn, by name."""
+
+    runs: Runs
+    x: XAxis
+    against: str | None
+    drawings: Sequence[Drawing]
+    left_out: Mapping[str, str]
+
+
+def draw(
+    runs: Runs,
+    variants: Sequence[str] | None,
+    against: str | None,
+    x: XAxis,
+    at: Mapping[str, Any],
+    metrics: Sequence[str],
+    accept_differences: bool,
+) -> DrawnFigures:
+    """Raises `ConfigError` for an unknown variant, setting or metric, and for runs that cannot be compared."""
+    runs = slices.at(runs, at) if at else runs
+    against, labels = against and find_variant([runs], against), find_variants([runs], variants)
+    if labels is not None:
+        if against is not None and against not in labels:
+            raise ConfigError(f"--against {against} is not among --variants {','.join(labels)}: add it there")
+        runs = runs.select(labels)
+    check_comparable(runs, studied([runs]), accept_differences)
+    extra = [metric_panels(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
+    [runs] = as_chosen([runs], None, metrics, accept_differences)
+    drawings, left_out = draw_all(runs, x, against=against)
+    return DrawnFigures(runs, x, against, [*drawings, *extra], left_out)
+
+
+def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list[Path]:
+    """The output folder of each. Figures of an archive do not overwrite those of a sweep with the same name."""
+    folders = []
+    for runs in sweeps:
+        archive = [Path(runs.source).stem] if runs.source.endswith(".zip") and not is_imported(runs) else []
+        usual = Path(runs_dir, *archive, runs.sweep, "figures")
+        folder = usual if out is None else out / runs.sweep if len(sweeps) > 1 else out
+        if folder in folders:
+            raise ConfigError(
+                f"the figures of two sweeps would both be written to {folder}: draw one at a time, with --out"
+            )
+        folders.append(folder)
+    return folders
+
+
+def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int | str | None) -> dict[str, Any]:
+    """Writes figures, tables and their index page, and pictures if there is a browser. Returns names and paths."""
+    runs, drawings = drawn.runs, drawn.drawings
+    if isinstance(width, str) and {*formats} <= {"png"}:
+        formats = [*formats, "pdf"]
+    pictures = [*dict.fromkeys(formats)] if formats and browser() is not None else []
+    suffix = "" if drawn.x is XAxis.step else f"_by_{drawn.x}"
+    unfit: dict[str, list[str]] = {}
+    files = write_drawings(
+        drawings, folder, suffix, pictures, width, lambda name, text: unfit.setdefault(text, []).append(name)
+    )
+    markdown, table = late_report(runs)
+    against = drawn.against if drawn.against in set(runs.runs["variant"]) else None
+    tables = {
+        "late_means.md": markdown,
+        "late_means.csv": to_csv(table.assign(**name_columns(runs.runs))),
+        "final.md": final_markdown(runs, against=against),
+        "final.csv": to_csv(with_names(final_table(runs), runs)),
+    }
+    if spread := spread_markdown(runs):
+        tables["seed_spread.md"] = spread
+    for name, content in tables.items():
+        write_atomically(folder / name, content.encode())
+    return {
+        "sweep": runs.sweep,
+        "page": str(write_index(folder, runs.sweep, [*all_figures()])),
+        "figures": [drawing.name for drawing in drawings],
+        "findings": {drawing.name: drawing.heading.finding for drawing in drawings},
+        "pictures": pictures,
+        "files": [str(file) for file in (*files, *(folder / name for name in tables))],
+        "notes": [f"{', '.join(names)}: {text}" for text, names in unfit.items()],
+        "left_out": dict(drawn.left_out),
+    }

@@ -1,0 +1,249 @@
+"""Builds the table of variants by benchmarks or endpoints with its caption, as plain text for any format."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from decimal import Decimal
+from math import isfinite
+from string import ascii_lowercase
+
+from minrl.analysis.compare.accounts import listed
+from minrl.analysis.compare.beside import LATE_NOTE, Column, marks
+from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.ranking import SINGLE, TOO_FEW, Ranked, are_single
+from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.budget import explained
+from minrl.analysis.measures.endpoints import SHARE
+from minrl.analysis.measures.headlines import is_accuracy, meaning
+from minrl.analysis.measures.numbers import LARGE, number
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.results import Results, sentence
+from minrl.analysis.runs import without_seed
+from minrl.analysis.runs.replicates import bases, own_bases
+from minrl.analysis.statistics.means import LEAST
+
+DASH = "\N{EN DASH}"
+TESTS = {Method.paired: "paired t test", Method.welch: "Welch's t test"}
+_REPEATS = "No test: 95% of repeated runs would differ by less than this."
+_PROBLEMS = "No test: 95% interval over problems, for these two models only."
+
+
+@dataclass(frozen=True)
+class TableCell:
+    """One variant at one endpoint. What is not known is "".
+
+    spread: the standard deviation. half: half of the interval. marks: a star, and the letters of footnotes.
+    """
+
+    level: str = ""
+    spread: str = ""
+    difference: str = ""
+    half: str = ""
+    marks: str = ""
+
+
+@dataclass(frozen=True)
+class TableRow:
+    """marks: the letter of a footnote. count: the number of seeds."""
+
+    name: str
+    marks: str
+    count: str
+    cells: Sequence[TableCell]
+
+
+@dataclass(frozen=True)
+class PaperTable:
+    """counted: the heading of `TableRow.count`. headings: those of the cells. footnotes: by letter."""
+
+    counted: str
+    headings: Sequence[str]
+    rows: Sequence[TableRow]
+    caption: str
+    footnotes: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class _Digits:
+    """How a column writes numbers. decimals: None for those of `number`. is_share: it is written in percent."""
+
+    scale: float
+    decimals: int | None
+    is_share: bool
+
+    def __call__(self, value: float, sign: str = "") -> str:
+        if not isfinite(value):
+            return ""
+        if self.decimals is None:
+            return number(value, self.scale, 3, sign)
+        return f"{Decimal(value).scaleb(2 * self.is_share):{sign}.{self.decimals}f}"  # it rounds as the share does
+
+
+@dataclass
+class _Footnotes:
+    """Gives equal texts the same letter."""
+
+    letters: dict[str, str] = field(default_factory=dict)
+
+    def letter(self, text: str) -> str:
+        rounds, place = divmod(len(self.letters), len(ascii_lowercase))
+        return self.letters.setdefault(text, ascii_lowercase[place] * (rounds + 1)) if text else ""
+
+
+def table_of(results: Results) -> PaperTable:
+    """Raises `ConfigError` if no variant can be compared with the baseline."""
+    columns, footnotes, digits = results.columns, _Footnotes(), _digits(results)
+    marked, rows = marks(columns), []
+    for variant, name in results.names.items():
+        letter = footnotes.letter(f"Runs: {marked[variant]}." if variant in marked else "")
+        cells = [_cell(results, variant, *each, footnotes) for each in zip(columns, digits, strict=True)]
+        rows.append(TableRow(name, letter, _count(results, variant), cells))
+    runs = results.comparisons.runs
+    counted = "Runs" if without_seed(runs) or (len(bases(runs)) > 1 and not own_bases(runs)) else "Seeds"
+    headings = [_heading(results, column, each) for column, each in zip(columns, digits, strict=True)]
+    caption = " ".join([_title(results, digits), *_legend(results, rows), *_limits(results)])
+    return PaperTable(counted, headings, rows, caption, {letter: text for text, letter in footnotes.letters.items()})
+
+
+def _digits(results: Results) -> list[_Digits]:
+    """Scores are in percent with one decimal, or with two if an interval would otherwise look like none."""
+    found = []
+    for column in results.columns:
+        first, key = column.ranked[0].difference, results.comparisons.measured(column.endpoint).key
+        largest = max((abs(it) for name in results.names for it in results.values(name, column)), default=0.0)
+        is_share = first.unit == SHARE and largest <= 1
+        is_score = column.endpoint in (MEAN, *results.benchmark_names) or is_accuracy(meaning(key))
+        is_percent = is_share or (is_score and LARGE <= first.scale <= 100)
+        halves = [each.difference.half_width * (100 if is_share else 1) for each in column.ranked]
+        found.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in halves)))
+    decimals = 1 + any(is_narrow for *_, is_narrow in found)
+    return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in found]
+
+
+def _ranked(column: Column, variant: str) -> Ranked | None:
+    return next((each for each in column.ranked if each.difference.of == variant), None)
+
+
+def _cell(results: Results, variant: str, column: Column, digits: _Digits, footnotes: _Footnotes) -> TableCell:
+    level = digits(results.comparisons.level(variant, column.endpoint, results.against))
+    spread = digits(float(results.values(variant, column).std())) if level else ""
+    ranked = _ranked(column, variant)
+    if ranked is None and results.comparisons.budget is not XAxis.step:  # each pair of runs has its own level
+        return TableCell(difference="baseline")
+    if ranked is None or not ranked.difference.n:
+        return TableCell(level, spread)
+    found = ranked.difference
+    mark = "*" if ranked.is_clear else footnotes.letter(_footnote(ranked))
+    return TableCell(level, spread, digits(found.effect, "+"), digits(found.half_width), mark)
+
+
+def _footnote(ranked: Ranked) -> str:
+    found = ranked.difference
+    if ranked.is_in_doubt:
+        return f"Not significant, because the difference depends on {found.doubt}."
+    if found.untested is not None:
+        return f"No test: {found.failure.reason if found.failure else found.untested}."
+    return _PROBLEMS if found.over_problems else _REPEATS if isfinite(found.repeat_range) else ""
+
+
+def _count(results: Results, variant: str) -> str:
+    """The number of seeds with a value, or its range over the columns that have any."""
+    if results.comparisons.budget is XAxis.step:
+        counts = {len(results.values(variant, column)) for column in results.columns}
+    else:
+        counts = {each.counts[each.of != variant] for each in results.differences if variant in (each.of, each.against)}
+    return DASH.join(map(str, dict.fromkeys((min(counts - {0}, default=0), max(counts)))))
+
+
+def _words(column: Column) -> str:
+    found = column.ranked[0].difference
+    return found.endpoint.removesuffix(found.budget.at_equal)
+
+
+def _has_benchmarks(results: Results) -> bool:
+    return bool(results.benchmark_names) and {*results.benchmark_names} <= {it.endpoint for it in results.columns}
+
+
+def _heading(results: Results, column: Column, digits: _Digits) -> str:
+    if _has_benchmarks(results) and column.endpoint in (MEAN, *results.benchmark_names):
+        return results.benchmark_names.get(column.endpoint, "Mean")
+    unit = column.ranked[0].difference.unit
+    unit = "%" if digits.is_share else "" if unit == SHARE else unit
+    words = _words(column)  # the name of a logged metric stays as it is
+    is_described = words.startswith(("late ", "early ", "final ", "held-out "))
+    return (words[0].upper() + words[1:] if is_described else words) + (f" ({unit})" if unit else "")
+
+
+def _title(results: Results, digits: Sequence[_Digits]) -> str:
+    compared = f"compared with {results.names[results.against]}{results.comparisons.budget.at_equal}"
+    if not _has_benchmarks(results):
+        return f"Variants {compared}."
+    pairs = [each for each in zip(results.columns, digits, strict=True) if each[0].endpoint in results.benchmark_names]
+    shares = [results.benchmark_names[column.endpoint] for column, each in pairs if each.is_share]
+    unit = " in percent" if len(shares) == len(pairs) else f" ({listed(shares)} in percent)" if shares else ""
+    words = _words(pairs[0][0]).replace(results.benchmark_names[pairs[0][0].endpoint], "scores", 1)
+    words = words if words.startswith(("late scores", "final scores", "scores")) else "scores"
+    has_mean = any(column.endpoint == MEAN for column in results.columns)
+    mean = " The mean gives each benchmark the same weight." * has_mean
+    return sentence(f"{words} on {len(pairs)} benchmarks{unit}, {compared}") + mean
+
+
+def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
+    """Explains what the cells have, and nothing else."""
+    cells = [cell for row in rows for cell in row.cells]
+    tests = [
+        name
+        for method, name in TESTS.items()
+        if any(it.is_tested and it.method is method for it in results.differences)
+    ]
+    level = "mean over runs (standard deviation)" if any(cell.spread for cell in cells) else "value"
+    first = f"its {level}, followed by " * any(cell.level for cell in cells)
+    interval = f", {PLUS_MINUS} half of the pointwise 95% confidence interval ({listed(tests, 'or')})" if tests else ""
+    yield f"Each variant has {first}its difference from {results.names[results.against]}{interval}."
+    if tests:
+        yield f"*: significant at 5%{correction(results)}."
+        if any(each.n and each.method is Method.numbers for each in results.differences):
+            yield f"A test needs {LEAST} runs on each side."
+    elif all(each.untested is None for each in results.differences if each.n):
+        yield f"{SINGLE if are_single([each for it in results.columns for each in it.ranked]) else TOO_FEW}."
+    if any(not cell.level and not cell.difference for cell in cells):
+        yield f"{DASH}: no value."
+
+
+def correction(results: Results) -> str:
+    """`` after Holm's correction for ...``, to follow the level of the tests."""
+    joint = [column for column in results.columns if column.family > 1]
+    alone = [column for column in results.columns if column.family == 1]
+    sizes = {sum(bool(each.difference.n) for each in column.ranked) for column in alone}
+    if joint:
+        size = sum(bool(each.difference.n) for column in joint for each in column.ranked)
+        where = "on the benchmarks and their mean" if _has_benchmarks(results) else f"in {listed(map(_words, joint))}"
+        others = ", and separately for each other endpoint" * bool(alone)
+        return f" after Holm's correction for all {size} comparisons {where}{others}"
+    several = len(alone) > 1
+    if max(sizes) < 2:
+        return ", without correction for the number of endpoints" * several
+    count = f"{max(sizes)} " * (len(sizes) == 1)
+    return f" after Holm's correction for the {count}comparisons" + ", separately for each endpoint" * several
+
+
+def _limits(results: Results) -> Iterator[str]:
+    """What readers must know about the measures and the runs."""
+    comparisons, found = results.comparisons, results.differences
+    if comparisons.budget is not XAxis.step:
+        yield explained(comparisons.budget)
+    elif any(each.endpoint.startswith("late ") for each in found):
+        yield LATE_NOTE
+    if results.untrained is not None:
+        yield f"The row {results.names[results.untrained]} is the untrained model."
+    yield from results.selection
+    if len(comparisons.looks.sizes) > 1:
+        yield "Intervals and tests are corrected for planned interim analyses."
+    if any(each.n and each.method is Method.paired and not all(run.used for run in each.accounts) for each in found):
+        yield "Paired differences use only the seeds that both variants have."
+    if any(run.collapse and run.used for each in found for run in each.accounts):
+        yield "Collapsed runs are included."
+    remarks = (line for each in found for line in each.notes if line.startswith("compared "))
+    yield from map(sentence, dict.fromkeys(remarks))

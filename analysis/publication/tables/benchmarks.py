@@ -1,0 +1,156 @@
+"""Adds differences from a baseline to the table of variants by benchmarks, and writes such a table as text."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass
+from math import isnan, nan
+from typing import Any
+
+import pandas as pd
+
+from minrl.analysis.compare.beside import LATE_NOTE, everyone, run_notes_of
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.ranking import PLUS_MINUS, Ranked, corrected, size
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.measures.benchmarks import MEAN, base_variant, mean_name
+from minrl.analysis.measures.numbers import number, scale_of
+from minrl.analysis.measures.outcomes import end_keys, evaluation_of
+from minrl.analysis.publication.tables.levels import final_table
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.untrained import has_untrained
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+
+DIFFERENCE = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
+
+Row = Mapping[Hashable, Any]
+Differences = Mapping[tuple[str, str], Ranked]  # by point and benchmark
+
+
+@dataclass(frozen=True)
+class Written:
+    """A table as text. The first cell of a row is its name. has_runs: whether the last column describes the runs."""
+
+    head: list[str]
+    rows: list[list[str]]
+    note: str
+    has_runs: bool
+
+
+def benchmark_table(comparisons: Comparisons) -> pd.DataFrame:
+    """The rows of `final_table` for the benchmarks and their mean. Raises `ConfigError` without several benchmarks."""
+    if not comparisons.benchmarks:
+        raise ConfigError("these runs have fewer than two benchmarks or held-out sets")
+    table = final_table(comparisons.runs, comparisons.histories)
+    is_kept = table["set"].isin([*comparisons.benchmarks, mean_name(comparisons.benchmarks)])
+    return table[is_kept & ((table["point"] != "") | (not has_untrained(comparisons.runs)))].reset_index(drop=True)
+
+
+def benchmark_differences(comparisons: Comparisons, against: str) -> Differences:
+    """Each point minus the baseline at the same values of the axes, corrected for the whole table (Holm)."""
+    runs, sets = comparisons.runs, comparisons.benchmarks
+    endpoints = {mean_name(sets): MEAN, **sets} if sets else {}
+    points = runs.runs[runs.runs["variant"] != against].drop_duplicates("point").to_dict("records")
+    found = {
+        (str(row["point"]), name): comparisons.attempt(
+            str(row["variant"]), against, endpoint, {axis: row[axis] for axis in runs.axes}
+        )
+        for name, endpoint in endpoints.items()
+        for row in points
+    }
+    return dict(zip(found, corrected([*found.values()]), strict=True))
+
+
+def benchmark_frame(
+    sources: Sequence[Runs], against: str | None = None, at: Mapping[str, Any] | None = None, accept: bool = False
+) -> pd.DataFrame:
+    """`benchmark_table` with the columns `DIFFERENCE`, which are empty for the baseline and for step 0."""
+    comparisons = Comparisons(sources, everyone(sources, against) if against else None, at, accept)
+    against = reference(comparisons.runs, against)
+    table, found = benchmark_table(comparisons), benchmark_differences(comparisons, against)
+    rows = [_record(found.get(cell), against) for cell in zip(table["point"], table["set"], strict=True)]
+    return table.join(pd.DataFrame(rows, columns=DIFFERENCE))
+
+
+def _record(ranked: Ranked | None, against: str) -> tuple[object, ...]:
+    if ranked is None:
+        return against, nan, nan, nan, nan, 0, False
+    found = ranked.difference
+    test = (found.low, found.high, ranked.p) if found.is_tested else (nan, nan, nan)
+    return against, found.effect, *test, found.n, ranked.is_clear
+
+
+def benchmark_notes(found: Differences) -> list[str]:
+    """What readers must know about the runs behind these differences."""
+    return run_notes_of([each.difference for each in found.values()])
+
+
+def as_text(
+    table: pd.DataFrame, runs: Runs, found: Differences, names: Mapping[str, str] | None = None, intervals: bool = True
+) -> Written:
+    """Rows of `final_table` with one column for each set, and with stars and the mean's difference from `found`.
+
+    names: by point; by default the column method. intervals: whether levels get half of their interval.
+    """
+    scale, sets = scale_of(table["mean"]), dict(zip(table["set"], table["k"], strict=True))
+    against = next((each.difference.against for each in found.values()), "")
+    mean = next((name for _, name in found), None)
+    has_runs = not is_imported(runs) or bool(table["runs"].max() > 1 or table["not_complete"].any())
+    has_stars = any(each.difference.is_tested for each in found.values())
+    rows = []
+    for (method, point), part in table.groupby(["method", "point"], sort=False):
+        cells = {row["set"]: row for row in part.to_dict("records")}
+        row = [str(method) if names is None else names.get(str(point), str(method))]
+        for name in sets:
+            star = " *" if (each := found.get((str(point), name))) and each.is_clear else "  "
+            row.append(with_interval(cells[name], scale, intervals) + star * has_stars)
+        if mean is not None:
+            row.append(size(each.difference) if (each := found.get((str(point), mean))) else "")
+        rows.append([*row, *[runs_of(part)] * has_runs])
+    with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean} - {0}) > 1
+    head = [_heading(name, k if with_k and name != mean else 0, runs) for name, k in sets.items()]
+    head += [f"{mean} minus {against}"] * (mean is not None) + ["runs"] * has_runs
+    return Written(["method", *head], rows, _note(table, runs, against if has_stars else "", intervals), has_runs)
+
+
+def _heading(name: str, k: int, runs: Runs) -> str:
+    return (name if is_imported(runs) else name.replace("_", " ")) + (f", average@{k}" if k else "")
+
+
+def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool) -> str:
+    """against: the baseline, if there are stars."""
+    notes = []
+    if table["runs"].max() > 1:
+        has_intervals = intervals and table["high"].notna().any()
+        notes.append("Means over runs" + f" {PLUS_MINUS} half of the 95% t interval" * bool(has_intervals) + ".")
+    if against:
+        notes.append(
+            f"*: differs from {against} after correction for the whole table (Holm, 5%). The difference has "
+            f"{PLUS_MINUS} half of its 95% interval."
+        )
+    if (table["point"] == "").any():
+        notes.append("Base: before the first step.")
+    if base := base_variant(runs):
+        notes.append(f"{base} is the untrained model.")
+    if after := [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
+        notes.append(f"Trained models had {evaluation_of(after[0])}. The base model may have had fewer problems.")
+    elif not runs.has_one_step:
+        notes.append(LATE_NOTE.replace("Late", "Trained models"))
+    largest = table.groupby("set")["mean"].max()
+    if largest.max() > 1 and largest.between(0, 1, inclusive="right").any():
+        small = ", ".join(map(str, largest.index[largest.between(0, 1, inclusive="right")]))
+        notes.append(f"No value of {small} is above 1: check that all columns have the same unit.")
+    return " ".join(notes)
+
+
+def runs_of(part: pd.DataFrame) -> str:
+    """``10``, or ``10 (2 diverged)``, for the rows of one method in `final_table`."""
+    marked = "; ".join(filter(None, dict.fromkeys(part["not_complete"])))
+    return f"{part['runs'].max()}{f' ({marked})' if marked else ''}"
+
+
+def with_interval(row: Row, scale: float = 1.0, interval: bool = True) -> str:
+    """``0.500 ± 0.248``: the mean and half of the interval from a row of `final_table`; a dash if there is none."""
+    half = row["high"] - row["mean"] if interval else nan
+    return number(row["mean"], scale, 3) + ("" if isnan(half) else f" {PLUS_MINUS} {number(half, scale, 3)}")

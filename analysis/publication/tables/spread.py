@@ -1,0 +1,37 @@
+"""Creates the table of the standard deviation between seeds, by variant and step."""
+
+from __future__ import annotations
+
+import math
+
+import numpy as np
+
+from minrl.analysis.figures.panels import held_out
+from minrl.analysis.figures.spread import FEWEST, spreads
+from minrl.analysis.figures.style import looks
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.tables.final import heading_lines
+from minrl.analysis.runs import Runs
+from minrl.core.text_table import TextTable
+
+MOST_STEPS = 8  # columns; seed_spread.csv has all steps
+
+
+def spread_markdown(runs: Runs) -> str | None:
+    """A row for each variant and a column for each evaluation. None without held-out accuracy of `FEWEST` seeds."""
+    panel = held_out(runs)
+    if panel is None or (found := spreads(runs, [panel], XAxis.step)).empty:
+        return None
+    table = found.pivot_table(index="point", columns="x", values="sd")
+    shown = np.linspace(0, len(table.columns) - 1, min(len(table.columns), MOST_STEPS)).round().astype(int)
+    table, seeds = table.iloc[:, shown], found.groupby("point")["seeds"].agg(["min", "max"])
+    lines = heading_lines(runs, "standard deviation of held-out accuracy between seeds")
+    rows = []
+    for point, look in looks(runs.points).items():
+        if point in table.index:
+            cells = ["-" if math.isnan(sd) else f"{sd:.3f}" for sd in table.loc[point].to_numpy()]
+            count = "-".join(map(str, dict.fromkeys(seeds.loc[point])))
+            rows.append([look.name, *cells, count])
+    lines.append(TextTable(["method", *(f"step {step:.0f}" for step in table.columns), "runs"], rows, "lr").markdown())
+    lines += ["", f"It includes the noise of sampling the responses. A dash: fewer than {FEWEST} runs have this step."]
+    return "\n".join(lines) + "\n"

@@ -1,0 +1,327 @@
+"""Writes verdicts to files. HTML comes from `page`; Markdown, CSV and JSON are made here."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections.abc import Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.former import former_columns, former_test_columns, note_former_verdicts
+from minrl.analysis.claims.outlook import HEADING, cell, commands, next_step
+from minrl.analysis.claims.sentences import confirming, found, interval, number, p_value, sentence, unusual
+from minrl.analysis.claims.shown import headline, progress, shown
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint, all_of, heading
+from minrl.analysis.compare.accounts import carried, collapsed, thin
+from minrl.analysis.compare.estimator import Doubt
+from minrl.analysis.compare.more_seeds import MORE
+from minrl.analysis.publication.verdicts.page import page
+from minrl.analysis.runs.names import columns_of
+from minrl.analysis.statistics.means import as_float
+from minrl.core.escapes import for_markdown
+from minrl.core.files import write_atomically
+from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
+
+CHANCES = {f"chance_{more}": more for more in MORE}  # the power of this many new seeds
+HALF_WIDTHS = {f"half_width_{more}": more for more in MORE}  # of their 95% interval
+VERDICT_COLUMNS = [
+    *("claim", "statement", "verdict", "sentence", "comparison", "effect", "low", "high", "unit", "n", "about"),
+    *("p_corrected", "p_holm", "units_needed", "units_needed_at_most"),
+    *("label", "shown", *CHANCES, "seeds_advised", "next_step", "stated_difference", *HALF_WIDTHS),
+]
+
+
+def frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
+    """One row per comparison, including those that do not decide. The columns of the claim are repeated."""
+    table = pd.DataFrame([row for verdict in verdicts for row in _records(verdict)])
+    # Added last, so that the columns of earlier releases keep their places whichever row has them first.
+    return table.join(pd.DataFrame([_precision(it) for it in verdicts for _ in (*it.findings, *it.beside)]))
+
+
+def verdict_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
+    """One row per claim, with its deciding test. `Study.verdicts` documents the columns."""
+    table = pd.DataFrame([_deciding(verdict) for verdict in verdicts], columns=VERDICT_COLUMNS)
+    return table.astype(
+        dict.fromkeys(("units_needed", "units_needed_at_most", "seeds_advised"), "Int64")
+        | dict.fromkeys((*CHANCES, "stated_difference", *HALF_WIDTHS), "float64")
+    )
+
+
+def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
+    deciding = verdict.deciding
+    low, high = deciding.interval
+    return {
+        "claim": verdict.claim.id,
+        "statement": verdict.claim.statement,
+        "verdict": str(verdict.status),
+        "sentence": sentence(verdict),
+        "comparison": deciding.comparison.words,
+        "effect": deciding.effect,
+        "low": low,
+        "high": high,
+        "unit": deciding.comparison.measured.unit,
+        "n": deciding.n,
+        "about": None if deciding.measured is None else str(deciding.measured.about),
+        **_of_claim(verdict),
+        **_for_readers(verdict),
+        **_precision(verdict),
+    }
+
+
+def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
+    """What the claim shows, and what more seeds would add."""
+    outlook = verdict.outlook
+    chances = {each.seeds: each.chance for each in outlook.options} if outlook and outlook.claims else {}
+    return {
+        "label": headline(verdict),
+        "shown": " ".join(f"{each.text}." for each in shown(verdict)),
+        **{name: chances.get(more) for name, more in CHANCES.items()},
+        "seeds_advised": None if outlook is None else outlook.seeds,
+        "next_step": next_step(verdict),
+    }
+
+
+def _precision(verdict: ClaimVerdict) -> dict[str, float | None]:
+    """The difference at which the chances hold, and what new seeds give for it, in the unit of the weakest test."""
+    options = verdict.outlook.options if verdict.outlook and verdict.outlook.claims else ()
+    half_widths = {each.seeds: each.half_width for each in options}
+    stated = options[0].difference if options else None
+    return {"stated_difference": stated, **{name: half_widths.get(more) for name, more in HALF_WIDTHS.items()}}
+
+
+def _joint(verdict: ClaimVerdict, finding: Finding) -> dict[str, Any]:
+    """What a test shows after correction; None for tests that do not decide, and without an interval."""
+    joint = verdict.joint(finding) if any(finding is each for each in verdict.findings) else Joint()
+    values = (joint.low, joint.high, str(joint.status)) if math.isfinite(joint.high - joint.low) else (None,) * 3
+    return dict(zip(("joint_low", "joint_high", "jointly"), values, strict=True))
+
+
+def _outlook(verdict: ClaimVerdict) -> dict[str, Any] | None:
+    outlook = verdict.outlook
+    if outlook is None:
+        return None
+    return {
+        "chances": {each.seeds: each.chance for each in outlook.options},
+        "seconds": {each.seeds: each.seconds for each in outlook.options},
+        "pooled": not outlook.claims,
+        "claims": outlook.claims,
+        "variants": outlook.variants,
+        "half_widths": {each.seeds: each.half_width for each in outlook.options},
+        "difference": outlook.options[0].difference,
+        "comparison": outlook.test.words,
+        "unit": outlook.test.measured.unit,
+    }
+
+
+def _of_claim(verdict: ClaimVerdict) -> dict[str, Any]:
+    least, most = verdict.needed or (None, None)
+    return {"p_corrected": verdict.p, "p_holm": verdict.p, "units_needed": least, "units_needed_at_most": most}
+
+
+def _records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
+    claim = verdict.claim
+    shared = {
+        "claim": claim.id,
+        "statement": claim.statement,
+        "question": claim.question,
+        "verdict": str(verdict.status),
+        **_of_claim(verdict),
+        "depends_on_diverged_runs": verdict.without_carrying is not None or verdict.doubt is Doubt.failed_runs,
+        "claims_in_question": verdict.family,
+    }
+    both = [("decides", verdict.findings), ("beside", verdict.beside)]
+    former, added = former_columns(verdict), _for_readers(verdict)
+    return [
+        shared
+        | {"role": role}
+        | _record(finding)
+        | _names(verdict, finding)
+        | former
+        | former_test_columns(finding)
+        | added
+        | _joint(verdict, finding)
+        for role, findings in both
+        for finding in findings
+    ]
+
+
+def _names(verdict: ClaimVerdict, finding: Finding) -> dict[str, str]:
+    return columns_of(verdict.kinds, final=finding.comparison.endpoint.startswith(("final", "averaged")))
+
+
+def _record(finding: Finding) -> dict[str, Any]:
+    comparison, measured = finding.comparison, finding.measured
+    low, high = finding.interval
+    told = {
+        "comparison": comparison.words,
+        "endpoint": comparison.endpoint,
+        "budget": str(comparison.budget),
+        "unit": comparison.measured.unit,
+        "test": str(comparison.test),
+        "relevant": comparison.relevant,
+        "shown_by_the_papers_picture": comparison.picture,
+        "alone": str(finding.status),
+        "effect": finding.effect,
+        "low": low,
+        "high": high,
+        "n": finding.n,
+        "by_base": json.dumps(_by_base(finding)),
+        "left_out": "; ".join(finding.pairs.lost),
+        "over_few_steps": "; ".join(thin(finding.pairs.accounts)),
+        "not_complete": "; ".join(carried(finding.pairs.accounts)),
+        "missing": finding.pairs.missing,
+    }
+    if measured is None:
+        return told
+    said, spread = measured.evidence, measured.heterogeneity
+    return told | {
+        "about": str(measured.about),
+        "method": str(finding.pairs.method),
+        "collapsed": "; ".join(collapsed(finding.pairs.accounts)),
+        "independent_units": measured.found.n,
+        "sd": as_float(measured.found.sd) if measured.found.df else None,
+        "p": as_float(said.holds),
+        "p_two_sided": finding.p_two_sided,
+        "p_opposite": as_float(said.fails),
+        "p_negligible": as_float(said.negligible),
+        "sd_between_bases": None if spread is None else spread.sd,
+        "p_of_equal_bases": None if spread is None else spread.p,
+        **_width(finding),
+    }
+
+
+def _by_base(finding: Finding) -> dict[str, float]:
+    return finding.pairs.by_base if finding.pairs.weights else {}
+
+
+def _width(finding: Finding) -> dict[str, float | None]:
+    """Each source's share of the interval's variance, None if unknown."""
+    shares = {} if finding.width is None else finding.width.parts.shares
+    return {f"variance_from_{name}": shares.get(name) for name in ("responses", "problems", "training", "bases")}
+
+
+def as_json(verdicts: Sequence[ClaimVerdict]) -> str:
+    """All verdicts with all their numbers, as JSON. Numbers that are not finite become null."""
+    return json.dumps([_plain(_nested(verdict)) for verdict in verdicts], indent=1, ensure_ascii=False) + "\n"
+
+
+def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
+    claim = {key: value for key, value in asdict(verdict.claim).items() if key not in ("tests", "beside")}
+    units = [{"base": b, "seed": s} for b, s in zip(*_first_units(verdict), strict=True)]
+    return (
+        claim
+        | _of_claim(verdict)
+        | former_columns(verdict)
+        | _for_readers(verdict)
+        | _precision(verdict)
+        | {
+            "verdict": str(verdict.status),
+            "sentence": sentence(verdict),
+            "units_needed_if_reevaluated": verdict.needed_if_reevaluated,
+            "outlook": _outlook(verdict),
+            "commands": [command for command, _ in commands(verdict)],
+            "confirms": verdict.confirms,
+            "by_value": {
+                axis: {value: str(status) for value, status in found.items()}
+                for axis, found in verdict.by_value.items()
+            },
+            "at_other_budgets": {str(budget): str(status) for budget, status in verdict.budgets.items()},
+            "with_accuracy_0_after_a_stop": str(verdict.without_carrying or verdict.status),
+            "diverged": {role: {"runs": n, "diverged": k} for role, (k, n) in verdict.diverged.items()},
+            "stopped": {role: {"runs": n, "stopped": k} for role, (k, n) in verdict.stopped.items()},
+            "depends_on": verdict.doubt,
+            "sweeps": list(verdict.sweeps),
+            "tuned": list(verdict.tuned),
+            **_names(verdict, verdict.deciding),
+            "units": units,
+            "tests": [_with_differences(finding) | _joint(verdict, finding) for finding in verdict.findings],
+            "beside": [_with_differences(finding) for finding in verdict.beside],
+        }
+    )
+
+
+def _first_units(verdict: ClaimVerdict) -> tuple[Sequence[str], Sequence[int]]:
+    pairs = verdict.deciding.pairs
+    return pairs.bases, pairs.seeds
+
+
+def _with_differences(finding: Finding) -> dict[str, Any]:
+    pairs = finding.pairs
+    units = [
+        {"base": base, "seed": seed, "difference": float(value)}
+        for base, seed, value in zip(pairs.bases, pairs.seeds, pairs.values, strict=True)
+        if pairs.weights  # runs without pairs have no differences of their own
+    ]
+    conditions = [{"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in pairs.conditions]
+    added = {"by_base": _by_base(finding), "units": units, "conditions": conditions}
+    return _record(finding) | former_test_columns(finding) | added
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {str(key): _plain(each) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(each) for each in value]
+    return None if isinstance(value, float) and not math.isfinite(value) else value
+
+
+def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Path]:
+    """Writes claims.html (with this title), claims.md, claims.csv and claims.json, and returns their paths."""
+    folder.mkdir(parents=True, exist_ok=True)
+    note_former_verdicts(folder / "claims.csv")
+    contents = {
+        "html": page(verdicts, title),
+        "md": markdown(verdicts),
+        "csv": to_csv(frame(verdicts)),
+        "json": as_json(verdicts),
+    }
+    paths = [folder / f"claims.{ending}" for ending in contents]
+    for path, content in zip(paths, contents.values(), strict=True):
+        write_atomically(path, content.encode())
+    return paths
+
+
+# --- markdown ---------------------------------------------------------------------------------------------------------
+# Renders the claims table as GitHub-flavoured Markdown, for documents and issues.
+
+
+def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
+    """The models and tasks of the runs, one row per claim with all of its tests, then what undecided claims show."""
+    of = all_of(verdicts)
+    above = filter(None, (of and f"Runs of {of}.", confirming(verdicts)))
+    head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
+    table = TextTable([*head, HEADING.capitalize()], [*map(_row, verdicts)])
+    undecided = [
+        f"- Claim {each.claim.id}: {prose(found(each))}" for each in verdicts if each.status is ClaimStatus.undecided
+    ]
+    return "\n\n".join(filter(None, [*above, table.markdown(), "\n".join(undecided)])) + "\n"
+
+
+def prose(text: str) -> str:
+    """A sentence as Markdown, with commands as code."""
+    parts = re.split("(`minrl [^`\n]+`[.,]?)", text)
+    return " ".join(filter(None, (part if place % 2 else for_markdown(part) for place, part in enumerate(parts))))
+
+
+def with_commands(text: str) -> Cell:
+    """The same for the cell of a table."""
+    parts = re.split("`(minrl [^`\n]+)`", text)
+    return tuple(Styled(part, "code") if place % 2 else part for place, part in enumerate(parts))
+
+
+def _row(verdict: ClaimVerdict) -> list[Cell]:
+    lines = [_test(finding) for finding in verdict.findings if finding.n]
+    lines += [each for each in (verdict.marks, *unusual(verdict)) if lines and each]
+    tests: list[str | Styled] = [part for line in lines for part in (BREAK, line)][1:]
+    shown = (Styled(verdict.label, "bold"), f", {done}" if (done := progress(verdict)) else "")
+    return [verdict.claim.id, verdict.claim.statement, shown, tuple(tests) or "-", p_value(verdict.p), cell(verdict)]
+
+
+def _test(finding: Finding) -> str:
+    return f"{finding.comparison.words}: {number(finding.effect, finding, signed=True)} ({interval(finding)})"

@@ -1,0 +1,207 @@
+"""Renders verdicts for the terminal: the short form, and the table with a row for each test of each claim."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from textwrap import wrap
+
+from rich.console import Group, RenderableType
+from rich.padding import Padding
+from rich.rule import Rule
+from rich.table import Table
+from rich.text import Text
+
+from minrl.analysis.claims import brief, outlook
+from minrl.analysis.claims.budgets import at_other_budgets
+from minrl.analysis.claims.catalogue import Request
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.sentences import (
+    cautions,
+    confirming,
+    corrected_p,
+    ended_early,
+    interval,
+    method,
+    number,
+    p_value,
+    subject,
+)
+from minrl.analysis.claims.shown import headline, shown
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
+from minrl.analysis.compare.accounts import merged
+from minrl.core.text_table import aligned
+from minrl.core.values import plural
+
+WIDE = 120  # columns of a terminal that leave space for p-values
+INDENT = 4
+COLOURS = {
+    ClaimStatus.supported: "green",
+    ClaimStatus.contradicted: "red",
+    ClaimStatus.irrelevant: "cyan",
+    ClaimStatus.partial: "cyan",
+    ClaimStatus.undecided: "yellow",
+    ClaimStatus.not_tested: "dim",
+}
+MARKS = {
+    ClaimStatus.supported: "\N{CHECK MARK}",
+    ClaimStatus.contradicted: "\N{BALLOT X}",
+    ClaimStatus.irrelevant: "\N{ALMOST EQUAL TO}",
+    ClaimStatus.undecided: "?",
+}
+NOTE = (
+    "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). effect: mean "
+    "difference between runs, with its 95% interval. n: pairs of runs, or runs on the smaller side. "
+    f"{' '.join(MARKS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
+    "The row of a test is not corrected for the number of claims, and its p is two-sided. Intervals in sentences are "
+    "joint: all of one question hold together with 95%."
+)
+
+# Headings and widths of the columns after a test. The text before them gets the remaining width.
+_OF_TEST = (("holds if", 14), ("effect", 8), ("95% interval", 19), ("n", 3))
+_P = ("p", 7)
+_NARROWEST = 30  # columns for a statement
+Columns = Sequence[tuple[str, int]]
+
+
+def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
+    """The answer, a row for each tested claim, and the caveats. Print it with ``soft_wrap=True``."""
+    tested = brief.tested(verdicts)
+    cells = [[brief.word(each), str(each.claim.id), "", brief.difference(each.deciding)] for each in tested]
+    room = width - max(map(len, aligned(cells, "lrll")), default=0) - 2
+    rows, styles = [], []
+    for verdict, (word, claim, _, difference) in zip(tested, cells, strict=True):
+        first, *others = wrap(brief.statement(verdict), max(room, _NARROWEST), break_on_hyphens=False) or [""]
+        rows += [[word, claim, first, difference], *(["", "", line, ""] for line in others)]
+        styles += [COLOURS[verdict.status]] * (1 + len(others))
+    table = [Text(line) for line in aligned(rows, "lrll")]
+    for line, row, style in zip(table, rows, styles, strict=True):
+        line.stylize(style, 0, len(row[0]))
+    return Text("\n").join([Text(brief.answer(verdicts), "bold"), *table, *map(Text, brief.caveats(verdicts))])
+
+
+def closing(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
+    """The next step, `more`, and each command on one line, so that it can be copied. Print it like `overview`."""
+    step, commands = brief.next_step(verdicts)
+    lines = [Text(" ".join(filter(None, (step and f"Next: {step}", more))))]
+    lines += [Text.assemble("  ", (it, "bold"), (f"  # {time}" if time else "", "dim")) for it, time in commands]
+    return Text("\n").join(lines)
+
+
+def legend(verdicts: Sequence[ClaimVerdict]) -> str:
+    """The lines below `terminal_table`."""
+    return f"{tests}. {NOTE}" if (tests := method(verdicts)) else NOTE
+
+
+def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
+    """All claims with their tests in `width` columns, at least 80. p-values are shown if they fit."""
+    wide = width >= WIDE
+    columns, names = _of_claim(verdicts, wide), [Text(name, style="bold") for name, _ in _of_test(wide)]
+    parts = [*_above(verdicts), _head(columns), _line(Text("test", style="bold"), names, _of_test(wide), INDENT)]
+    parts.append(Rule(style="dim"))
+    for verdict in verdicts:
+        parts += [*_lines(verdict, columns, wide), ""]
+    return Group(*parts, _counts(verdicts))
+
+
+def _above(verdicts: Sequence[ClaimVerdict]) -> list[RenderableType]:
+    of = all_of(verdicts)
+    lines = [Text(line, style="italic") for line in (of and f"Runs of {of}", confirming(verdicts)) if line]
+    return [*lines, ""] if lines else []
+
+
+def _head(columns: Columns) -> RenderableType:
+    names = [Text(name, style="bold") for name, _ in columns]
+    return _line(Text("#".rjust(INDENT - 2) + "  claim", style="bold"), names, columns, 0)
+
+
+def _counts(verdicts: Sequence[ClaimVerdict]) -> Text:
+    told = [Text(text, style=COLOURS[status]) for status, text in counted(verdicts)]
+    return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(told))
+
+
+def _of_claim(verdicts: Sequence[ClaimVerdict], wide: bool) -> Columns:
+    """Headings and widths of the columns after a claim."""
+    name = heading(verdicts)
+    results = (name, max(len(text) for text in (name, *map(headline, verdicts))))
+    return (results, ("p corr.", _P[1])) if wide else (results,)
+
+
+def _of_test(wide: bool) -> Columns:
+    return (*_OF_TEST, _P) if wide else _OF_TEST
+
+
+def _claim_line(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
+    claim = verdict.claim
+    cells = [Text(headline(verdict), style=COLOURS[verdict.status]), Text(corrected_p(verdict))][: len(columns)]
+    return _line(Text(claim.statement, style="bold"), cells, columns, INDENT, Text(f"{claim.id:>{INDENT - 2}}", "bold"))
+
+
+def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[RenderableType]:
+    tested = verdict.status is not ClaimStatus.not_tested
+    yield _claim_line(verdict, columns)
+    pictured = [finding for finding in verdict.beside if finding.comparison.picture]
+    for finding in (*verdict.findings, *pictured):
+        if finding.n:
+            yield _test_line(finding, wide)
+            if finding.bases_differ:
+                yield Padding(_note(_by_base(finding), "magenta"), (0, 0, 0, 2))
+    if not tested:
+        yield _note(f"{'; '.join(verdict.missing)}: run {verdict.to_run}", "dim")
+    yield from (_note(f"{MARKS[each.joint.status]} {each.text}.", "") for each in shown(verdict))
+    if tested and verdict.marks:
+        yield _note(verdict.marks, "magenta")
+    for note in notes(verdict):
+        yield _note(note, "magenta")
+
+
+def _test_line(finding: Finding, wide: bool) -> RenderableType:
+    comparison = finding.comparison
+    words = ("the picture: " if comparison.picture else "") + _compared(comparison)
+    cells = [
+        Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
+        Text(number(finding.effect, finding, signed=True)),
+        Text(interval(finding)),
+        Text(str(finding.n)),
+        *([Text(p_value(finding.p_two_sided))] if wide else []),
+    ]
+    return _line(Text(words, style="dim"), cells, _of_test(wide), INDENT)
+
+
+def _line(
+    words: Text, cells: Sequence[Text], columns: Sequence[tuple[str, int]], indent: int, lead: Text | None = None
+) -> RenderableType:
+    """A row with `words` at column `indent`, `lead` before them, and the cells at the right edge."""
+    row = Table.grid(padding=(0, 1, 0, 0), expand=True)
+    if indent:
+        row.add_column(width=indent - 1, no_wrap=True)
+    row.add_column(ratio=1, overflow="fold")
+    for place, (_, width) in enumerate(columns):
+        row.add_column(width=width, justify="left" if place == 0 else "right", no_wrap=True)
+    row.add_row(*([lead or ""] if indent else []), words, *cells)
+    return row
+
+
+def _note(words: str, style: str) -> RenderableType:
+    return Padding(Text(words, style=style), (0, 0, 0, INDENT))
+
+
+def _compared(comparison: Request) -> str:
+    return comparison.words.removesuffix(comparison.wanted).strip()
+
+
+def _by_base(finding: Finding) -> str:
+    means = ", ".join(f"{number(mean, finding, True)} on base {base}" for base, mean in finding.pairs.by_base.items())
+    return f"the bases differ: {means}"
+
+
+def notes(verdict: ClaimVerdict) -> list[str]:
+    """What readers must know about a verdict, one line each."""
+    if verdict.status is ClaimStatus.not_tested:
+        return []
+    found = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
+    found += cautions(verdict)
+    found += filter(None, [outlook.next_step(verdict), *at_other_budgets(verdict), ended_early(verdict)])
+    by_endpoint: dict[str, list[str]] = {}
+    for finding in verdict.findings:
+        by_endpoint.setdefault(finding.comparison.measured.words, []).extend(finding.pairs.notes)
+    return found + merged(by_endpoint)

@@ -1,0 +1,70 @@
+"""Reads the runs of sweeps from trial folders and from MLflow's stores."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from minrl.analysis.runs.stores.points import Points
+from minrl.core.keys import TAG_PLANNED, TAG_SUPERSEDED
+
+_ENDED = ("FINISHED", "FAILED", "KILLED")
+
+
+class Store(Protocol):
+    """The interface of a reader: `FolderStore`, and for MLflow `SqliteStore`, `ServerStore` or `ClientStore`."""
+
+    identity: str
+
+    def sweeps(self) -> list[str]:
+        """The names of all sweeps, sorted."""
+
+    def runs(self, sweep: str, kind: str) -> list[StoredRun]:
+        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
+
+    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+        """The points of each run, in the given order."""
+
+    def files(self, run: StoredRun, folder: str) -> list[str]:
+        """The sorted paths of a run's artifacts in `folder`; empty if there are none or they cannot be reached."""
+
+    def content(self, run: StoredRun, path: str) -> bytes | None:
+        """An artifact of a run; None if it cannot be read."""
+
+
+@dataclass(frozen=True)
+class StoredRun:
+    """A run as a store describes it, without its metrics' histories.
+
+    keys: the metrics that it has logged, for stores that are read metric by metric.
+    stamp: changes whenever a point is added to the run. None if the store cannot tell, so the points must be read
+    again.
+    """
+
+    run_id: str
+    tags: Mapping[str, str]
+    params: Mapping[str, str]
+    started_ms: int | None
+    artifact_uri: str = ""
+    keys: Sequence[str] = field(default=())
+    stamp: str | None = None
+
+    @property
+    def counts(self) -> bool:
+        """Whether no other run has replaced it, and the sweep file still includes it."""
+        # Not part of a query: MLflow's != also drops runs without the tag.
+        return self.tags.get(TAG_SUPERSEDED) != "true" and self.tags.get(TAG_PLANNED) != "false"
+
+
+def ended_stamp(status: str, end_time: int | None, latest: Mapping[str, Any]) -> str | None:
+    """A `StoredRun.stamp` for stores without row numbers. Only runs that have ended get one.
+
+    latest: the newest value of each metric. These values differ if an ended run was resumed.
+    """
+    if status not in _ENDED:
+        return None
+    told = [status, end_time, sorted((key, str(value)) for key, value in latest.items())]
+    return hashlib.sha256(json.dumps(told).encode()).hexdigest()[:16]

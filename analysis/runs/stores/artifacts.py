@@ -1,0 +1,42 @@
+"""Reads artifacts of runs: files in a local folder, and JSON objects from any store."""
+
+from __future__ import annotations
+
+import json
+import logging
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote, urlparse
+
+from minrl.analysis.runs.stores import Store, StoredRun
+
+log = logging.getLogger(__name__)
+
+
+def json_artifact(store: Store, run: StoredRun, path: str) -> dict[str, Any] | None:
+    """A JSON object from a run's artifacts. None, with a warning, if it cannot be read or is not an object."""
+    content = store.content(run, path)
+    if content is None:
+        return None
+    try:
+        found = json.loads(content)
+    except ValueError as error:
+        log.warning("%s of run %s is not JSON: %s", path, run.run_id, error)
+        return None
+    return found if isinstance(found, dict) else None
+
+
+def folder_of(uri: str) -> Path:
+    """The folder for a ``file:`` address or a path."""
+    return Path(unquote(urlparse(uri).path))
+
+
+def files_in(root: Path, folder: str) -> list[str]:
+    """The sorted paths of the files in a subfolder, relative to `root`."""
+    there = root / folder
+    found = there.iterdir() if there.is_dir() else ()
+    return sorted(file.relative_to(root).as_posix() for file in found if file.is_file())
+
+
+def content_in(root: Path, path: str) -> bytes | None:
+    return (root / path).read_bytes() if (root / path).is_file() else None

@@ -1,0 +1,111 @@
+"""Caches the points of a sweep in the runs folder or in memory, so that they are read from the store only once.
+
+Only points are cached. The list of runs, their parameters and their states always come from the store. Each run is
+cached with the stamp that the store gave it. A run with a new stamp, or without one, is read again, so results of a
+running sweep are never outdated. The cache contains all metrics, whichever were requested first.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from minrl.analysis.runs.stores import StoredRun
+from minrl.analysis.runs.stores.points import Points, join
+from minrl.core.files import atomic_path
+
+FOLDER = ".cache"
+FORMAT = 1
+_STAMPS = b"minrl.stamps"
+
+Read = Callable[[Sequence[StoredRun]], Points]
+
+
+class Cache:
+    """The cached points of one sweep, in a file in the runs folder. The file is read in the background."""
+
+    def __init__(self, runs_dir: Path, store: str, sweep: str) -> None:
+        digest = hashlib.sha256(json.dumps([FORMAT, store, sweep]).encode()).hexdigest()[:16]
+        self._file = runs_dir / FOLDER / f"{digest}.parquet"
+        reader = ThreadPoolExecutor(1)
+        self._kept = reader.submit(_load, self._file)
+        reader.shutdown(wait=False)
+
+    def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
+        """The points of `runs`. Those that are missing or outdated in the cache come from `read`, and update it."""
+        kept, stamps = self._kept.result()
+        points, known = _completed(kept, stamps, runs, read)
+        if known.keys() != stamps.keys() or any(stamps[run_id] != stamp for run_id, stamp in known.items()):
+            _save(self._file, points.of(known), known)
+        return points
+
+
+class Memory:
+    """The same in memory, for a process that reads one sweep repeatedly."""
+
+    def __init__(self) -> None:
+        self._kept: Points | None = None
+        self._stamps: Mapping[str, str] = {}
+
+    def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
+        """The points of `runs`. Only runs with new points are read again."""
+        self._kept, self._stamps = _completed(self._kept, self._stamps, runs, read)
+        return self._kept
+
+
+def _completed(
+    kept: Points | None, stamps: Mapping[str, str], runs: Sequence[StoredRun], read: Read
+) -> tuple[Points, Mapping[str, str]]:
+    """The points of `runs` and their current stamps. Runs whose stamp is still that in `stamps` come from `kept`."""
+    fresh = {run.run_id for run in runs if run.stamp is not None and stamps.get(run.run_id) == run.stamp}
+    missing = [run for run in runs if run.run_id not in fresh]
+    known = {run.run_id: run.stamp for run in runs if run.stamp is not None}
+    if kept is None or not fresh:
+        return read(missing), known
+    if not missing:
+        return kept, known
+    return join([kept.of(run.run_id for run in runs if run.run_id in fresh), read(missing)]), known
+
+
+def _load(file: Path) -> tuple[Points | None, Mapping[str, str]]:
+    """The cached points and stamps. Nothing if the file is missing or corrupted, because it is only a copy."""
+    try:
+        table = pq.read_table(file, page_checksum_verification=True)
+        stamps: dict[str, str] = json.loads((table.schema.metadata or {})[_STAMPS])
+        return Points.from_arrow(table), stamps
+    except (OSError, KeyError, ValueError, pa.ArrowException):
+        return None, {}
+
+
+def _save(file: Path, points: Points, stamps: Mapping[str, str]) -> None:
+    """Writes the cache. If the folder is not writable, the next call only takes longer."""
+    table = points.to_arrow().replace_schema_metadata({_STAMPS: json.dumps(dict(stamps))})
+    with suppress(OSError), atomic_path(file) as temporary:
+        write_parquet(table, temporary)
+
+
+def write_parquet(table: pa.Table, target: object, level: int = 1) -> None:
+    """Writes a table. Equal tables result in equal bytes."""
+    pq.write_table(table, target, **parquet_options(table.schema, level))
+
+
+def parquet_options(schema: pa.Schema, level: int) -> dict[str, Any]:
+    """Options for Parquet. float64 columns are split by bytes, which compresses noisy numbers best."""
+    split = [field.name for field in schema if pa.types.is_floating(field.type)]
+    packed = [field.name for field in schema if field.name not in split and not pa.types.is_boolean(field.type)]
+    return {
+        "compression": "zstd",
+        "compression_level": level,
+        "use_dictionary": packed,
+        "column_encoding": {name: "BYTE_STREAM_SPLIT" for name in split},
+        "write_page_checksum": True,
+        "write_statistics": False,
+    }

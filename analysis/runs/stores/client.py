@@ -1,0 +1,112 @@
+"""Reads any MLflow store through MLflow's client: databases other than SQLite, and SQLite with an unknown revision.
+
+MLflow is imported only when a store is opened, because this takes seconds.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.analysis.runs.stores import StoredRun, ended_stamp
+from minrl.analysis.runs.stores.points import Points, Row, matches, points_by_run
+from minrl.core import keys
+from minrl.core.addresses import RUNS_A_PAGE, public, without_secrets
+from minrl.core.errors import ConfigError
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+    from mlflow.entities import Run
+
+log = logging.getLogger(__name__)
+
+# MLflow's client reads these variables.
+os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
+os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
+
+
+class ClientStore:
+    """The project's experiment in the store at `uri`. Methods raise MlflowException if the store does not answer."""
+
+    def __init__(self, uri: str) -> None:
+        from mlflow import MlflowClient
+        from mlflow.exceptions import MlflowException
+
+        self.identity = uri
+        try:
+            self._client: MlflowClient = MlflowClient(uri)
+        except MlflowException as error:
+            said = without_secrets(str(error), uri).partition("\n")[0]
+            raise ConfigError(f"{public(uri)!r} is not a store that MLflow knows: {said}") from None
+
+    def sweeps(self) -> list[str]:
+        """The names of all sweeps, sorted."""
+        return sorted({run.data.tags[keys.TAG_SWEEP] for run in self._search("") if keys.TAG_SWEEP in run.data.tags})
+
+    def runs(self, sweep: str, kind: str) -> list[StoredRun]:
+        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
+        quoted = sweep.replace("'", "")
+        found = self._search(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
+        return [_stored(run) for run in found]
+
+    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+        """The points of each run, in the given order."""
+        for run in runs:
+            rows = [row for key in run.keys if matches(key, patterns) for row in self._history(run.run_id, key)]
+            yield from points_by_run([run.run_id], rows)
+
+    def files(self, run: StoredRun, folder: str) -> list[str]:
+        """The sorted paths of a run's artifacts in `folder`. Empty, with a warning, if they cannot be reached."""
+        try:
+            return sorted(each.path for each in self._client.list_artifacts(run.run_id, folder) if not each.is_dir)
+        except Exception as error:  # each kind of artifact store raises its own errors
+            self._warn(f"{folder}/", run, error)
+            return []
+
+    def content(self, run: StoredRun, path: str) -> bytes | None:
+        """An artifact of a run. None, with a warning, if it cannot be read."""
+        try:
+            with tempfile.TemporaryDirectory() as folder:
+                return Path(self._client.download_artifacts(run.run_id, path, folder)).read_bytes()
+        except Exception as error:  # each kind of artifact store raises its own errors
+            self._warn(path, run, error)
+            return None
+
+    def _search(self, condition: str) -> list[Run]:
+        experiment = self._client.get_experiment_by_name(keys.EXPERIMENT)
+        if experiment is None:
+            return []
+        found: list[Run] = []
+        token = None
+        while True:
+            page = self._client.search_runs(
+                [experiment.experiment_id], condition, max_results=RUNS_A_PAGE, page_token=token
+            )
+            found += page
+            token = page.token
+            if not token:
+                return found
+
+    def _history(self, run_id: str, key: str) -> Iterator[Row]:
+        for point in self._client.get_metric_history(run_id, key):
+            yield run_id, key, point.step, point.value, point.timestamp
+
+    def _warn(self, path: str, run: StoredRun, error: Exception) -> None:
+        said = without_secrets(str(error), self.identity).partition("\n")[0]
+        log.warning("%s of run %s cannot be read: %s", path, run.run_id, said)
+
+
+def _stored(run: Run) -> StoredRun:
+    return StoredRun(
+        run.info.run_id,
+        run.data.tags,
+        run.data.params,
+        run.info.start_time,
+        run.info.artifact_uri or "",
+        sorted(run.data.metrics),
+        ended_stamp(run.info.status, run.info.end_time, run.data.metrics),
+    )

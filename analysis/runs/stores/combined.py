@@ -1,0 +1,161 @@
+"""Reads a sweep from its trial folders, and from MLflow only what they lack. Warns where the two disagree."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby
+from pathlib import Path
+
+from minrl.analysis.runs.stores import Store, StoredRun
+from minrl.analysis.runs.stores.folders import SENT_TO, FolderStore, newest_first, warn_once
+from minrl.analysis.runs.stores.open import open_store, readable
+from minrl.analysis.runs.stores.points import Points
+from minrl.core import keys
+from minrl.core.addresses import default_uri, public, sqlite_file
+from minrl.core.errors import ConfigError
+from minrl.core.values import few, plural
+from minrl.trainer.record.directory import SUPERSEDED, State
+from minrl.trainer.tracking.contents import read_mark
+
+NAMED = 3  # trials in one warning
+
+
+def open_sweep(sweep: str, runs_dir: Path, uri: str) -> Store:
+    """The reader for a sweep: its folders, unless the runs folder lacks it, or the user has chosen another store.
+
+    The address in MLFLOW_TRACKING_URI is not such a choice, because it is usually set for all projects.
+    """
+    folders = FolderStore(runs_dir)
+    planned = folders.planned(sweep)
+    if planned is None:
+        return open_store(uri)
+    if uri in (default_uri(runs_dir), os.environ.get("MLFLOW_TRACKING_URI")):
+        return CombinedStore(folders, sweep, uri)
+    store = open_store(uri)
+    there = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.counts}
+    if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in there]:
+        warn_once(f"{public(uri)} lacks {_named(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}")
+    return store
+
+
+class CombinedStore:
+    """One sweep of a runs folder. A planned trial comes from MLflow if its folder is missing, corrupted or outdated.
+
+    local: the folders of the runs that are read from there, by run id.
+    """
+
+    def __init__(self, folders: FolderStore, sweep: str, uri: str) -> None:
+        self.identity = folders.identity
+        self._folders, self._sweep, self._uri = folders, sweep, uri
+        self._sweep_dir = Path(folders.identity, sweep)
+        own = folders.runs(sweep, "trial")  # first: a run that a folder names is in the store by then
+        self._store, stored = self._stored()
+        remote = self._remote(own, stored)
+        replaced = {_trial(run) for run in remote}
+        own = [run for run in own if _trial(run) not in replaced]
+        if self._store is not None:
+            self._warn_of_deleted(own, stored)
+        ended = [run for run in remote if _state(run) != State.running]  # others may have started a moment ago
+        if own and ended:
+            why = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
+            warn_once(f"read from {public(uri)}: {_named(ended)}, {why}")
+        self._trials = sorted([*own, *remote], key=newest_first)
+        self.local = {run.run_id: Path(run.artifact_uri) for run in own}
+
+    def sweeps(self) -> list[str]:
+        return [self._sweep]
+
+    def runs(self, sweep: str, kind: str) -> list[StoredRun]:
+        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
+        return list(self._trials) if kind == "trial" else self._folders.runs(sweep, kind)
+
+    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+        for store, some in groupby(runs, self._of):
+            yield from store.histories(list(some), patterns)
+
+    def files(self, run: StoredRun, folder: str) -> list[str]:
+        return self._of(run).files(run, folder)
+
+    def content(self, run: StoredRun, path: str) -> bytes | None:
+        return self._of(run).content(run, path)
+
+    def _of(self, run: StoredRun) -> Store:
+        is_local = run.run_id in self.local or run.tags[keys.TAG_KIND] == "sweep"
+        return self._folders if is_local or self._store is None else self._store
+
+    def _stored(self) -> tuple[Store | None, list[StoredRun]]:
+        """MLflow's store and all its trials of the sweep. No store if there is none, or if it cannot be read."""
+        file = sqlite_file(self._uri)
+        if file is not None and not file.is_file():
+            return None, []
+        try:
+            with readable(self._uri):
+                store = open_store(self._uri)
+                return store, store.runs(self._sweep, "trial")
+        except ConfigError as error:
+            warn_once(f"only the folders in {self._sweep_dir} are read, because {error}")
+            return None, []
+
+    def _remote(self, own: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
+        """The runs to read from MLflow. The plan in the runs folder decides which trials belong to the sweep."""
+        here, copies = {_trial(run): run for run in own}, {run.run_id: run for run in stored}
+        plan = self._folders.plan(self._sweep)
+        planned = None if plan is None else {trial["trial_id"] for trial in plan["trials"]}
+        # MLflow does not know which trials were trained again, or planned again, with --offline.
+        aside = {read_mark(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED}/*/")}
+        current = [run for run in stored if run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.run_id not in aside]
+        wanted, others = [], []
+        for run in current:
+            trial = _trial(run)
+            if planned is not None and trial not in planned:
+                others += [run] if run.counts else []
+            elif trial not in here or _is_outdated(here[trial], copies.get(here[trial].run_id)):
+                wanted.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))
+        # A trial whose folder is still here was removed from the sweep file.
+        begun = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if others else ()
+        if others := [run for run in others if _trial(run)[:8] not in begun]:
+            warn_once(
+                f"left out: {_named(others)} in {public(self._uri)}, which the plan in {self._sweep_dir} does not "
+                "list. To read the sweep as MLflow has it, give another --runs-dir with this --tracking-uri"
+            )
+        return wanted
+
+    def _warn_of_deleted(self, own: Sequence[StoredRun], stored: Sequence[StoredRun]) -> None:
+        there = {run.run_id for run in stored}
+        gone = [run for run in own if run.run_id not in there and _is_same(run.tags.get(SENT_TO), self._uri)]
+        if gone:
+            warn_once(
+                f"deleted in MLflow, but still counted: {_named(gone)}. To leave a trial out, also move its folder "
+                f"out of {self._sweep_dir}; `minrl sync {self._sweep}` restores it in MLflow"
+            )
+
+
+def _is_outdated(own: StoredRun, copy: StoredRun | None) -> bool:
+    """Whether another machine has trained the trial again, or has finished it. copy: the folder's run in MLflow."""
+    if copy is None:
+        return False
+    has_ended = _state(copy) in keys.ENDED and _state(own) in (State.interrupted, State.failed)
+    return has_ended or copy.tags.get(keys.TAG_SUPERSEDED) == "true"
+
+
+def _is_same(sent_to: str | None, uri: str) -> bool:
+    """Whether a trial was sent to this store. A SQLite file may have moved with the runs folder."""
+    then, now = sqlite_file(sent_to or ""), sqlite_file(uri)
+    return sent_to == public(uri) or (then is not None and now is not None and then.name == now.name)
+
+
+def _state(run: StoredRun) -> str:
+    return run.tags.get(keys.TAG_STATE, State.running)
+
+
+def _trial(run: StoredRun) -> str:
+    return run.tags.get(keys.TAG_TRIAL_ID, "")
+
+
+def _named(runs: Sequence[StoredRun]) -> str:
+    """``2 trials (grpo seed 0; grpo seed 1)``"""
+    points = ((run.tags.get(keys.TAG_POINT) or run.tags[keys.TAG_VARIANT], run.tags[keys.TAG_SEED]) for run in runs)
+    names = [f"{name} seed {seed}" for name, seed in sorted(points)]
+    return f"{plural(len(runs), 'trial')} ({few(names, NAMED, '; ')})"

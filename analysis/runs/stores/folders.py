@@ -1,0 +1,181 @@
+"""Reads the folders of trials, with the same results as their copies in MLflow. Writes nothing."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, lru_cache
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from minrl.analysis.runs.stores import StoredRun
+from minrl.analysis.runs.stores.artifacts import content_in, files_in
+from minrl.analysis.runs.stores.points import Points, points_of_run
+from minrl.core import keys
+from minrl.core.errors import DamagedError, damaged
+from minrl.trainer.config.compose import flatten_written
+from minrl.trainer.record import reevaluation
+from minrl.trainer.record.directory import MetricLine, State, TrialRecord, parse_config
+from minrl.trainer.record.plan import PLAN_FILE, read_plan
+from minrl.trainer.record.repair import faults
+from minrl.trainer.tracking.contents import end_of, end_tags, param_text, read_mark, settings_from, tags_from
+
+log = logging.getLogger(__name__)
+
+SENT_TO = "minrl.sent_to"  # a tag that only this reader sets: the store to which the trial was copied
+_METRICS = "metrics.jsonl"
+_SECTION = re.compile(rb"\n(?=\w+:)")  # the start of a top-level entry of config.yaml
+
+
+class FolderStore:
+    """The sweeps of a runs folder. The `artifact_uri` of a run is the path of its folder.
+
+    A run has the id of its copy in MLflow. Until there is one, its id is derived from the sweep and the trial.
+    """
+
+    def __init__(self, runs_dir: Path) -> None:
+        self._runs_dir = runs_dir.resolve()
+        self.identity = str(self._runs_dir)
+
+    def sweeps(self) -> list[str]:
+        """The names of all sweeps, sorted."""
+        names = [plan.parent.name for plan in self._runs_dir.glob(f"*/{PLAN_FILE}")]
+        return sorted(name for name in {*names, keys.SINGLE} if self.planned(name) is not None)
+
+    def planned(self, sweep: str) -> list[Path] | None:
+        """The folders of the sweep's trials, which need not exist. None if the runs folder has no such sweep."""
+        folder = self._runs_dir / sweep
+        if sweep == keys.SINGLE and not (folder / PLAN_FILE).exists():  # `minrl train` writes no plan
+            return sorted(file.parent for file in folder.glob("[!.]*/trial.json")) or None
+        trials = (self.plan(sweep) or {}).get("trials")
+        if not isinstance(trials, list) or not all(isinstance(each, dict) and "directory" in each for each in trials):
+            return None  # other tools may have a plan.json, too
+        return [folder / trial["directory"] for trial in trials] or None
+
+    def plan(self, sweep: str) -> dict[str, Any] | None:
+        """The sweep's plan. None if there is none, and with a warning if it is corrupted."""
+        try:
+            return read_plan(self._runs_dir / sweep) if (self._runs_dir / sweep).is_dir() else None
+        except DamagedError as error:
+            warn_once(str(error))
+            return None
+
+    def runs(self, sweep: str, kind: str) -> list[StoredRun]:
+        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
+        if kind == "trial":
+            return read_trials(self.planned(sweep) or ())
+        tags = {keys.TAG_KIND: kind, keys.TAG_SWEEP: sweep}
+        return [StoredRun(sweep, tags, {}, None, str(self._runs_dir / sweep))] if self.plan(sweep) else []
+
+    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+        """The points of each run, in the given order."""
+        for run in runs:
+            yield _points(run.run_id, reevaluation.all_lines(TrialRecord(Path(run.artifact_uri)))).matching(patterns)
+
+    def files(self, run: StoredRun, folder: str) -> list[str]:
+        """The sorted paths of a run's files in `folder`; empty if there are none."""
+        return files_in(Path(run.artifact_uri), folder)
+
+    def content(self, run: StoredRun, path: str) -> bytes | None:
+        """A file of a run; None if it does not exist."""
+        if run.tags.get(keys.TAG_KIND) == "sweep" and path == PLAN_FILE:
+            return json.dumps(self.plan(run.run_id)).encode()
+        return content_in(Path(run.artifact_uri), path)
+
+
+def read_trials(folders: Sequence[Path]) -> list[StoredRun]:
+    """The runs of the trials that have started in these folders, newest first.
+
+    A trial with a corrupted record is left out, with a warning that names the file.
+    """
+    found = []
+    for folder in folders:
+        try:
+            run = _run(TrialRecord(folder))
+        except (DamagedError, OSError) as error:
+            warn_once(f"the folder of {folder.name} is not read, because {error}")
+            continue
+        found += [] if run is None else [run]
+    newest: dict[str, StoredRun] = {}
+    for run in sorted(found, key=newest_first):
+        # `minrl train` can train the same settings under two names, which are not two seeds.
+        first = newest.setdefault(run.tags[keys.TAG_TRIAL_ID], run)
+        if first is not run:
+            warn_once(f"{run.artifact_uri} is left out, because {Path(first.artifact_uri).name} is the same trial")
+    return list(newest.values())
+
+
+def newest_first(run: StoredRun) -> tuple[int, str]:
+    """A sort key for the order of `Store.runs`."""
+    return -(run.started_ms or 0), run.run_id
+
+
+@cache
+def warn_once(text: str) -> None:
+    """Logs a warning only once, because the dashboard reads a sweep every second."""
+    log.warning("%s", text)
+
+
+def _run(record: TrialRecord) -> StoredRun | None:
+    """None if the trial has not started. Raises `DamagedError`."""
+    status = record.status()
+    if status is None:
+        return None
+    stamp = _stamp(record.path)  # before reading, so that a line that is added meanwhile changes it
+    if fault := next(faults(record), None):
+        raise fault
+    end = end_of(record)
+    if end is not None and end.state is not State.done and (lost := record.broken_lines()):
+        warn_once(f"{record.path / _METRICS} has lines that are cut off or corrupted: {lost} left out")
+    identity = replace(record.identity(), sweep=record.path.parent.name)  # the folder may have been renamed
+    environment, mark, settings = record.environment(), read_mark(record.path), _settings(record)
+    tags = tags_from(settings, environment, identity)
+    tags |= {keys.TAG_STATE: str(State.running)} if end is None else end_tags(end.state, end.reason)
+    tags |= {SENT_TO: str(mark["uri"])} if mark.get("run_id") and mark.get("uri") else {}
+    unsent = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
+    params = {name: _text(value) for name, value in settings_from(settings, environment).items()}
+    started_ms = int(status.started_at * 1000)
+    return StoredRun(str(mark.get("run_id") or unsent), tags, params, started_ms, str(record.path), stamp=stamp)
+
+
+_text = lru_cache(maxsize=4096, typed=True)(param_text)
+
+
+def _stamp(folder: Path) -> str:
+    found = (file.stat() for name in (_METRICS, reevaluation.FILE) if (file := folder / name).exists())
+    return " ".join(f"{each.st_size}:{each.st_mtime_ns}" for each in found)
+
+
+def _settings(record: TrialRecord) -> dict[str, Any]:
+    """The settings in config.yaml by dotted name, without those that later releases have added."""
+    try:
+        return {name: value for text in _SECTION.split(record.config_text()) for name, value in _section(text).items()}
+    except ValueError as error:  # written by a version without checksums
+        raise damaged(record.path / "config.yaml", "it holds no configuration") from error
+
+
+@lru_cache(maxsize=4096)  # parsing takes longer than everything else, and the trials of a sweep share most sections
+def _section(text: bytes) -> Mapping[str, Any]:
+    return flatten_written(parse_config(text))
+
+
+def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
+    """`trainer.tracking.contents.points_of` as columns, which avoids a Python object for each value."""
+    counts = np.array([len(line.metrics) for line in lines], np.int64)
+    value = np.fromiter(chain.from_iterable(line.metrics.values() for line in lines), np.float64)
+    step = np.repeat(np.array([line.step for line in lines], np.int64), counts)
+    stamp = np.repeat(np.array([line.timestamp_ms for line in lines], np.int64), counts)
+    names = sorted(set().union(*(line.metrics for line in lines)))
+    place = {name: index for index, name in enumerate(names)}
+    key = np.fromiter(map(place.__getitem__, chain.from_iterable(line.metrics for line in lines)), np.int32)
+    kept = ~np.isinf(value)
+    used, code = np.unique(key[kept], return_inverse=True)
+    known = tuple(names[index] for index in used)
+    return points_of_run(run_id, known, code.astype(np.int32), step[kept], value[kept], stamp[kept])

@@ -1,0 +1,61 @@
+"""Chooses the reader for a store's address.
+
+A reader's packages are imported only when it is chosen.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from minrl.analysis.runs.stores import Store
+from minrl.core.addresses import public, remedy, sqlite_file, without_secrets
+from minrl.core.errors import ConfigError
+from minrl.core.installation import require_full
+
+
+def open_store(uri: str) -> Store:
+    """A reader for the store. It never creates a missing database, unlike MLflow's client with a SQLite path."""
+    file = sqlite_file(uri)
+    if file is not None and not file.is_file():
+        raise ConfigError(f"no MLflow store at {file}: run a sweep first, or give --runs-dir or --tracking-uri")
+    if file is not None:
+        from minrl.analysis.runs.stores.sqlite import open_sqlite
+
+        if (direct := open_sqlite(file)) is not None:
+            return direct
+    if uri.startswith(("http://", "https://")):
+        from minrl.analysis.runs.stores.server import ServerStore
+
+        return ServerStore(uri)
+    require_full(f"reading {public(uri)} with MLflow's client")
+    from minrl.analysis.runs.stores.client import ClientStore  # MLflow takes seconds to import
+
+    return ClientStore(uri)
+
+
+@contextmanager
+def readable(uri: str) -> Iterator[None]:
+    """Turns errors of a store into a `ConfigError` with one line, without the password that an address may contain."""
+    try:
+        yield
+    except _store_errors() as error:
+        said = without_secrets(str(error), uri).partition("\n")[0]
+        how = remedy(uri, said)
+        told = f"the MLflow store {public(uri)} cannot be read: {said}"
+        raise ConfigError(f"{told}; {how}" if how else told) from None
+
+
+def _store_errors() -> tuple[type[Exception], ...]:
+    """The error types of the readers in use, without importing the packages of the others."""
+    errors: list[type[Exception]] = [sqlite3.DatabaseError]
+    names = {
+        "adbc_driver_manager": "Error",
+        "requests": "RequestException",
+        "sqlalchemy.exc": "SQLAlchemyError",
+        "mlflow.exceptions": "MlflowException",
+    }
+    errors += [getattr(sys.modules[module], name) for module, name in names.items() if module in sys.modules]
+    return tuple(errors)

@@ -1,0 +1,146 @@
+"""Reads a SQLite store directly, with the same results as MLflow's client in a tenth of the time and memory.
+
+MLflow may change its tables, so only tested revisions are read. For others `open_sqlite` returns None, and the caller
+uses MLflow's client. The file is opened read-only, with short transactions, so that a trial that writes waits only
+milliseconds.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+from adbc_driver_sqlite import dbapi
+
+from minrl.analysis.runs.stores import StoredRun
+from minrl.analysis.runs.stores.artifacts import content_in, files_in, folder_of
+from minrl.analysis.runs.stores.points import Points, points_of_run
+from minrl.core import keys
+
+REVISIONS = ("dc11669786a5", "f4a9b2c7d1e6")  # of MLflow 3.17 and 3.18, which have the same tables of runs
+BUSY_S = 30.0  # a trial locks the file for a much shorter time
+_CACHE_KIB = 65_536
+
+# Reads metrics in the order in which they were written, which is the order of the pages in the file. No column is ever
+# NULL: a value that is NaN is stored as 0.
+_HISTORY = (
+    "SELECT key, step, value, is_nan, timestamp FROM metrics INDEXED BY index_metrics_run_uuid WHERE run_uuid = ?"
+)
+# Rows are only added, never changed, and the newest row has the highest number.
+_STAMP = "SELECT rowid FROM metrics INDEXED BY index_metrics_run_uuid WHERE run_uuid = ? ORDER BY rowid DESC LIMIT 1"
+_OF_KIND = (
+    "FROM runs AS run "
+    "JOIN experiments AS experiment ON experiment.experiment_id = run.experiment_id "
+    "JOIN tags AS kind ON kind.run_uuid = run.run_uuid AND kind.key = ? AND kind.value = ? "
+    "JOIN tags AS sweep ON sweep.run_uuid = run.run_uuid AND sweep.key = ? AND sweep.value = ? "
+    "WHERE experiment.name = ? AND run.lifecycle_stage = 'active' "
+)
+_RUNS = f"SELECT run.run_uuid, run.start_time, run.artifact_uri {_OF_KIND} ORDER BY run.start_time DESC, run.run_uuid"
+_TAGS, _PARAMS = (
+    f"SELECT run_uuid, key, value FROM {table} WHERE run_uuid IN (SELECT run.run_uuid {_OF_KIND})"
+    for table in ("tags", "params")
+)
+_SWEEPS = (
+    "SELECT DISTINCT sweep.value FROM runs AS run "
+    "JOIN experiments AS experiment ON experiment.experiment_id = run.experiment_id "
+    "JOIN tags AS sweep ON sweep.run_uuid = run.run_uuid AND sweep.key = ? "
+    "WHERE experiment.name = ? AND run.lifecycle_stage = 'active'"
+)
+
+
+def open_sqlite(file: Path) -> SqliteStore | None:
+    """The store in `file`, or None if it has an unknown revision."""
+    try:
+        database = sqlite3.connect(_read_only(file), uri=True, timeout=BUSY_S, isolation_level=None)
+        database.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
+        found = database.execute("SELECT version_num FROM alembic_version").fetchall()
+        experiments = database.execute("SELECT count(*) FROM experiments WHERE name = ?", (keys.EXPERIMENT,)).fetchone()
+    except sqlite3.DatabaseError:  # not a database, a missing table, or a journal that needs write access
+        return None
+    # Several experiments with this name belong to different workspaces.
+    known = len(found) == 1 and found[0][0] in REVISIONS and experiments[0] <= 1
+    return SqliteStore(file, database) if known else None
+
+
+class SqliteStore:
+    """The project's experiment in one SQLite file."""
+
+    def __init__(self, file: Path, database: sqlite3.Connection) -> None:
+        self.identity = str(file.resolve())
+        self._file, self._database = file, database
+
+    def sweeps(self) -> list[str]:
+        """The names of all sweeps, sorted."""
+        return sorted(name for (name,) in self._database.execute(_SWEEPS, (keys.TAG_SWEEP, keys.EXPERIMENT)))
+
+    def runs(self, sweep: str, kind: str) -> list[StoredRun]:
+        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
+        wanted = (keys.TAG_KIND, kind, keys.TAG_SWEEP, sweep, keys.EXPERIMENT)
+        ask = self._database.execute
+        ask("BEGIN")  # so that everything read about a run is consistent
+        try:
+            found = ask(_RUNS, wanted).fetchall()
+            tags, params = _by_run(ask(_TAGS, wanted)), _by_run(ask(_PARAMS, wanted))
+            stamps = {run_id: ask(_STAMP, (run_id,)).fetchone() for run_id, *_ in found}
+        finally:
+            ask("COMMIT")
+        return [
+            StoredRun(
+                run_id,
+                tags.get(run_id, {}),
+                params.get(run_id, {}),
+                started_ms,
+                artifact_uri or "",
+                stamp=str(stamps[run_id][0] if stamps[run_id] else 0),
+            )
+            for run_id, started_ms, artifact_uri in found
+        ]
+
+    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+        """The points of each run, in the given order, read as columns to avoid a Python object for each value."""
+        with dbapi.connect(_read_only(self._file)) as database, database.cursor() as cursor:
+            cursor.execute(f"PRAGMA busy_timeout = {round(1000 * BUSY_S)}")
+            for run in runs:
+                yield self._history(run, cursor).matching(patterns)
+
+    def files(self, run: StoredRun, folder: str) -> list[str]:
+        """The sorted paths of a run's artifacts in `folder`; empty if there are none."""
+        return files_in(self._artifacts(run), folder)
+
+    def content(self, run: StoredRun, path: str) -> bytes | None:
+        """An artifact of a run; None if it does not exist."""
+        return content_in(self._artifacts(run), path)
+
+    def _artifacts(self, run: StoredRun) -> Path:
+        """The folder of a run's artifacts.
+
+        A folder next to the store comes first, because a copied store still has the address of the original.
+        """
+        beside = self._file.resolve().parent / "mlartifacts" / run.run_id / "artifacts"
+        return beside if beside.is_dir() else folder_of(run.artifact_uri)
+
+    def _history(self, run: StoredRun, cursor: dbapi.Cursor) -> Points:
+        cursor.execute(_HISTORY, (run.run_id,))
+        rows = cursor.fetch_arrow_table()
+        names = rows["key"].combine_chunks().dictionary_encode()
+        step, value, is_nan, stamp = (rows.column(place).to_numpy() for place in range(1, 5))
+        found = names.dictionary.to_pylist()
+        known = tuple(sorted(found))
+        place = np.array([known.index(name) for name in found], np.int32)
+        return points_of_run(
+            run.run_id, known, place[names.indices.to_numpy()], step, np.where(is_nan, np.nan, value), stamp
+        )
+
+
+def _by_run(rows: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:
+    found: dict[str, dict[str, str]] = defaultdict(dict)
+    for run_id, key, value in rows:
+        found[run_id][key] = value
+    return found
+
+
+def _read_only(file: Path) -> str:
+    return f"{file.resolve().as_uri()}?mode=ro"

@@ -1,0 +1,393 @@
+"""Verdicts on runs with planted effects, and what is told when runs are missing, differ or diverged."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import count
+from typing import TYPE_CHECKING
+
+import numpy as np
+import pytest
+import scipy.stats
+
+from minrl.analysis.claims.catalogue import Claim
+from minrl.analysis.claims.decision import ClaimStatus, decide
+from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.sentences import interval, p_value, sentence
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.compare.estimator import Doubt
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.means import About, estimate
+from minrl.analysis.statistics.power import power_t, power_tost
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
+
+if TYPE_CHECKING:
+    from tests.analysis.conftest import Planted
+
+pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
+ACCURACY, ENTROPY, KL = keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1
+SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
+
+
+CATALOGUE = load_claims()
+
+
+def judged(*sources: Runs, only: int | Sequence[int] = (), about: About | None = None) -> dict[int, ClaimVerdict]:
+    """The verdicts by claim; of `only` some, in a tenth of the time, where no correction for the others matters."""
+    chosen = [only] if isinstance(only, int) else only
+    claims = tuple(claim for claim in CATALOGUE.claims if not chosen or claim.id in chosen)
+    found = judge(sources, replace(CATALOGUE, claims=claims), about=about)
+    return {verdict.claim.id: verdict for verdict in found}
+
+
+def statuses(found: dict[int, ClaimVerdict], ids: Sequence[int]) -> list[str]:
+    return [str(found[number].status) for number in ids]
+
+
+POSITIVE = {  # RAFT++ above RAFT and Reinforce, level with GRPO in score, ahead of it in reward early and late
+    "raft": {SCORE: -0.03},
+    "raftpp_no_clip": {ACCURACY: -0.03},
+    "raftpp": {ACCURACY: 0.02, ENTROPY: -0.05, KL: 0.03},
+    "raftpp_clip_higher": {ACCURACY: 0.02, ENTROPY: -0.05},
+    "grpo": {},
+    "reinforce": {SCORE: 0.05},
+}
+
+
+@pytest.fixture(scope="module")
+def positive(planted: Planted) -> dict[int, ClaimVerdict]:
+    return judged(planted(POSITIVE))
+
+
+def test_planted_effects_are_found(positive: dict[int, ClaimVerdict]) -> None:
+    assert statuses(positive, [2, 3, 4, 5, 6]) == [
+        *("supported", "supported", "contradicted", "supported", "contradicted")
+    ]
+    assert positive[4].deciding.effect == pytest.approx(0.05, abs=0.01)
+    assert positive[9].status is ClaimStatus.irrelevant
+
+
+def test_the_factorial_tells_filtering_from_normalisation(planted: Planted) -> None:
+    gain = {"reinforce_rej", "reinforce_rej_batch_mean", "reinforce_rej_std", "reinforce_remove_all_wrong", "grpo"}
+    others = {"reinforce", "reinforce_batch_mean", "reinforce_remove_all_correct", "reinforce_mean_zero"}
+    world = {label: {ACCURACY: 0.03 if label in gain else 0.0} for label in sorted(gain | others)}
+    found = judged(planted(world))
+    assert statuses(found, [11, 16]) == ["supported", "supported"]
+    assert [f.effect for f in found[16].beside[:3]] == pytest.approx([0.03, 0.0, 0.0], abs=0.005)
+    world["reinforce_rej_std"] = {ACCURACY: 0.08}
+    assert judged(planted(world), only=16)[16].status is ClaimStatus.contradicted
+
+
+def test_both_halves_are_told_where_the_picture_contradicts_the_text(planted: Planted) -> None:
+    world = {"reinforce": {KL: 0.06}, "reinforce_rej": {}, "reinforce_mean_zero": {KL: 0.03}}
+    verdict = judged(planted(world), only=13)[13]
+    assert verdict.status is ClaimStatus.supported
+    halves = {(f.comparison.endpoint, f.comparison.picture): f.status for f in verdict.beside}
+    assert halves["kl_late", True] is ClaimStatus.supported
+    assert halves["kl_late", False] is ClaimStatus.contradicted
+
+
+def test_a_difference_is_that_of_the_late_means_of_one_seed(planted: Planted) -> None:
+    runs = planted({"raft": {}, "raftpp_no_clip": {}}, seeds=[3, 4])
+    finding = judged(runs, only=5)[5].findings[0]
+    table = runs.metrics[runs.metrics["key"] == ACCURACY].groupby(["seed", "variant"])["value"].mean().unstack()
+    assert finding.pairs.seeds == (3, 4)
+    assert finding.pairs.values.tolist() == pytest.approx((table["raftpp_no_clip"] - table["raft"]).tolist())
+
+
+def test_numbers_beside_a_verdict_are_scipys(planted: Planted) -> None:
+    verdict = judged(planted({"raft": {}, "raftpp": {SCORE: 0.004}}), only=2)[2]
+    for finding in verdict.findings:
+        expected = scipy.stats.ttest_1samp(finding.pairs.values, 0, alternative="greater")
+        interval = scipy.stats.ttest_1samp(finding.pairs.values, 0).confidence_interval()
+        assert finding.p == pytest.approx(expected.pvalue)
+        assert finding.interval == pytest.approx((interval.low, interval.high))
+
+
+@pytest.mark.parametrize("gain", [0.002, -0.2])
+def test_the_opposite_of_a_claim_has_a_p_of_two_sides(gain: float, planted: Planted) -> None:
+    """Reinforce ends below RAFT++, the claim says."""
+    verdict = judged(planted({"raftpp": {}, "reinforce": {SCORE: gain}}), only=4)[4]
+    [finding] = verdict.findings
+    above = scipy.stats.ttest_1samp(finding.pairs.values, 0, alternative="greater").pvalue
+    assert verdict.p_opposite == pytest.approx(min(1.0, 2 * above))
+
+
+def test_one_test_that_fails_is_enough_for_the_opposite_and_each_counts(planted: Planted) -> None:
+    """Clip-higher keeps more entropy and earns more, the claim says: here it earns more alone."""
+    world = {"raftpp": {}, "raftpp_clip_higher": {ENTROPY: -0.003, ACCURACY: 0.05}}
+    verdict = judged(planted(world), only=9)[9]
+    below = scipy.stats.ttest_1samp(verdict.findings[0].pairs.values, 0, alternative="less").pvalue
+    assert below < 0.2
+    assert verdict.p_opposite == pytest.approx(2 * 2 * below)
+
+
+def test_the_correction_counts_all_claims_of_a_question_whether_tested_or_not(planted: Planted) -> None:
+    """One claim of the nine is tested: its p is nine times that of a two-sided test."""
+    verdict = judged(planted({"raftpp": {}, "reinforce": {SCORE: -0.02}}))[4]
+    [finding] = verdict.findings
+    expected = scipy.stats.ttest_1samp(finding.pairs.values, 0).pvalue
+    assert verdict.p == pytest.approx(9 * expected)
+
+
+def test_what_judges_simulations_judges_real_runs(positive: dict[int, ClaimVerdict]) -> None:
+    tested = [positive[number] for number in (2, 3, 4, 5, 6, 7, 9)]
+    estimates = [[(f.comparison, estimate(f.pairs.values)) for f in verdict.findings] for verdict in tested]
+    decision = decide(estimates, family=9)
+    assert [decision.status(row) for row in range(len(tested))] == [verdict.status for verdict in tested]
+
+
+def test_missing_runs_are_named_with_the_sweep_file_that_brings_them(planted: Planted) -> None:
+    found = judged(planted({"reinforce_rej": {}, "reinforce_rej_std": {}}))
+    assert found[14].status is ClaimStatus.not_tested
+    assert found[14].missing == (
+        "no finished run of reinforce_rej_std, reinforce_rej at rollout.n = 8 and at rollout.n = 16",
+    )
+    assert found[14].claim.sweep_commands == "`minrl sweep normalization`"
+    assert found[14].findings[0].n == 10
+    assert found[1].missing == ("no finished run of raft, ppo, dpo",)
+    assert "no finished run of raft, ppo, dpo. `minrl sweep table1` would test it." in sentence(found[1])
+
+
+@pytest.mark.parametrize("claim", load_claims().claims, ids=lambda claim: str(claim.id))
+def test_the_sweep_files_that_a_claim_names_bring_its_runs(claim: Claim) -> None:
+    catalogue = load_claims()
+    if not set(claim.sweeps) <= set(shipped_specs()):
+        assert claim.id in (1, 17)
+        return
+    brought = {label for sweep in claim.sweeps for label in load_spec(SPECS_DIR / f"{sweep}.yaml").variants}
+    assert {catalogue.roles[role] for test in claim.tests for role in test.roles} <= brought
+
+
+def test_bases_are_pooled_and_told_apart_where_they_differ(planted: Planted) -> None:
+    for second, differ in ((0.02, False), (-0.02, True)):
+        sources = [
+            planted({"raft": {ACCURACY: 0.02}, "raftpp_no_clip": {}}, range(5), base=0, sweep="a"),
+            planted({"raft": {ACCURACY: second}, "raftpp_no_clip": {}}, range(5), base=1, sweep="b"),
+        ]
+        verdict = judged(*sources, only=5)[5]
+        finding = verdict.findings[0]
+        assert finding.n == 10
+        assert finding.pairs.by_base == pytest.approx({"0": -0.02, "1": -second}, abs=0.005)
+        assert (finding.bases_differ is not None) is differ
+        assert " on these 2 base models: " in sentence(verdict)
+
+
+def test_seeds_on_two_bases_say_little_of_their_recipe(planted: Planted) -> None:
+    """The same runs hold for these bases, and decide nothing for others of their recipe."""
+    sources = [
+        planted({"raft": {ACCURACY: gain}, "raftpp_no_clip": {}}, range(5), base=base, sweep=str(base))
+        for base, gain in enumerate((0.03, 0.05))
+    ]
+    these, recipe = (judged(*sources, only=5, about=about) for about in (None, About.recipe))
+    assert (these[5].status, recipe[5].status) == (ClaimStatus.supported, ClaimStatus.undecided)
+    assert sentence(recipe[5]).startswith("Undecided for base models trained this way: ")
+
+
+def test_a_base_for_every_seed_speaks_of_their_recipe(planted: Planted) -> None:
+    world = {"raft": {ACCURACY: 0.03}, "raftpp_no_clip": {}}
+    verdict = judged(*(planted(world, [seed], base=seed, sweep=str(seed)) for seed in range(6)), only=5)[5]
+    assert sentence(verdict).startswith("Same direction for base models trained this way: ")
+    assert "; 6 base models)" in sentence(verdict)
+
+
+def test_a_trial_of_two_sweeps_counts_once(planted: Planted) -> None:
+    world = {"raft": {}, "raftpp_no_clip": {}}
+    found = judged(planted(world, sweep="a"), planted(world, sweep="b"), only=5)
+    assert found[5].findings[0].n == 10
+
+
+def test_a_unit_with_several_values_of_an_axis_counts_once(planted: Planted) -> None:
+    world = {"raft": {}, "raftpp_no_clip": {}}
+    several = [planted(world, range(5), axes={"optim.lr_scale": x}, sweep=str(x)) for x in (0.5, 2.0)]
+    finding = judged(*several, only=5)[5].findings[0]
+    alone = [judged(each, only=5)[5].findings[0].pairs.values for each in several]
+    assert finding.pairs.values.tolist() == pytest.approx(np.mean(alone, axis=0).tolist())
+
+
+def test_runs_at_the_reference_are_preferred(planted: Planted) -> None:
+    world = {"raft": {}, "raftpp_no_clip": {}}
+    several = [planted(world, range(5), axes={"optim.lr_scale": x}, sweep=str(x)) for x in (1.0, 3.0)]
+    values = judged(*several, only=5)[5].findings[0].pairs.values
+    assert values.tolist() == judged(several[0], only=5)[5].findings[0].pairs.values.tolist()
+
+
+def test_one_seed_decides_nothing_and_nothing_is_undefined(planted: Planted) -> None:
+    found = judged(planted(POSITIVE, seeds=[0]))
+    tested = [verdict for verdict in found.values() if verdict.status is not ClaimStatus.not_tested]
+    assert tested
+    assert {verdict.status for verdict in tested} == {ClaimStatus.undecided}
+    assert all(verdict.p == 1 for verdict in tested)
+    for verdict in tested:  # what takes a spread to be known is not told
+        assert all(math.isnan(finding.interval[0]) and interval(finding) == "-" for finding in verdict.findings)
+        assert sentence(verdict).endswith("Too few runs to estimate the spread. Add seeds for a first test.")
+        assert verdict.needed is None
+
+
+def test_what_is_undecided_is_told_how_many_units_would_decide(planted: Planted) -> None:
+    """From the difference that matters and the spread, never from the effect that was found."""
+    found = [
+        judged(planted({"raft": {}, "raftpp": {SCORE: gain}}, range(4), noise=0.02), only=2)[2] for gain in (0.0, 0.004)
+    ]
+    assert {verdict.status for verdict in found} == {ClaimStatus.undecided}
+    assert found[0].needed == found[1].needed
+    least, most = found[0].needed or (0, 0)
+    assert 4 < least < most
+    assert f"{least} to {most}" not in sentence(found[0])  # only files have it
+
+
+def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> None:
+    """At the level and the power that each test has, for the spread found and for the largest that is likely."""
+    verdict = judged(planted({"grpo": {}, "raftpp": {}}, range(4), noise=0.01), only=7)[7]
+    tests = len(verdict.findings)
+    level, power = 0.05 / 2 / tests, 1 - 0.2 / tests  # two sides of one claim
+    wider = (3 / scipy.stats.chi2.ppf(0.2, 3)) ** 0.5
+
+    def units(finding: Finding, factor: float) -> int:
+        sd, relevant = factor * finding.pairs.values.std(ddof=1), finding.comparison.relevant or 0.0
+        if not sd:  # steps, of which all runs take the same number
+            return next(n for n in count(2) if 0.5**n <= level)
+        enough = (min(power_t(relevant, sd, n, level), power_tost(0, sd, relevant, n, level)) for n in count(2))
+        return next(n for n, found in enumerate(enough, 2) if found >= power)
+
+    expected = tuple(max(units(finding, factor) for finding in verdict.findings) for factor in (1.0, wider))
+    assert verdict.needed == expected
+
+
+def test_more_than_ten_thousand_units_are_no_advice(planted: Planted) -> None:
+    noises = (0.15, 0.2)
+    found = [judged(planted({"raft": {}, "raftpp": {}}, range(4), noise=noise), only=2)[2].needed for noise in noises]
+    assert found == [(7979, 10_000), None]
+
+
+def test_a_verdict_that_stands_needs_no_seeds(positive: dict[int, ClaimVerdict]) -> None:
+    assert statuses(positive, [2, 6, 9]) == ["supported", "contradicted", "no relevant difference"]
+    assert {positive[number].needed for number in (2, 6, 9)} == {None}
+    assert [p_value(p) for p in (0.00001, 0.0061, 0.0457, 0.454)] == ["<0.0001", "0.0061", "0.046", "0.45"]
+
+
+def test_a_sentence_says_what_was_shown(planted: Planted) -> None:
+    """Not that one is above the other where the interval does not tell them apart, or they lie within what matters."""
+    world = {"raft": {}, "raftpp": {}, "reinforce": {SCORE: -0.05}, "grpo": {SCORE: -0.012}}
+    found = judged(planted(world), only=(2, 3, 4))
+    assert "RAFT++ is within 0.01 of RAFT in" in sentence(found[2])
+    assert "Reinforce is below RAFT++ in late held-out accuracy" in sentence(found[4])
+    assert ", more than the relevant 0.01" in sentence(found[4])
+    assert "; a gap above 0.01 is not shown" in sentence(found[3])
+
+
+def test_equal_runs_are_equivalent_and_nothing_else(planted: Planted) -> None:
+    found = judged(planted({label: {} for label in POSITIVE}, noise=0.0))
+    assert statuses(found, [2, 3, 4, 5, 6, 7, 9]) == [
+        "no relevant difference",
+        "supported",
+        *["no relevant difference"] * 3,
+        "undecided",  # of three tests any would do, and 10 equal pairs have a p of 2^-10 alone
+        "no relevant difference",
+    ]
+    assert all(math.isfinite(v.p) for v in found.values() if v.status is not ClaimStatus.not_tested)
+
+
+def test_a_verdict_that_rests_on_diverged_runs_says_so(planted: Planted) -> None:
+    """Reinforce stops at step 12 of 20 on three seeds, its accuracy until then as good as RAFT++'s."""
+    world = {"raftpp": {SCORE: 0.02}, "reinforce": {}, "grpo": {}}
+    stopped = {("grpo", seed): 12 for seed in range(3)}
+    found = judged(planted(world, stopped=stopped, noise=0.001), only=(3, 4))
+    assert found[3].diverged == {"RAFT++": (0, 10), "GRPO": (3, 10)}
+    assert found[4].without_carrying is None
+    level = judged(planted({"raftpp": {}, "grpo": {}}, stopped=stopped, noise=0.001), only=3)[3]
+    assert (level.status, level.doubt, level.needed) == (ClaimStatus.undecided, Doubt.failed_runs, None)
+    assert "grpo: 3 diverged" in sentence(level)
+
+
+def test_kl_and_entropy_of_a_diverged_run_are_missing(planted: Planted) -> None:
+    found = judged(planted({"raftpp": {}, "grpo": {}}, stopped={("grpo", 3): 12}), only=7)
+    assert [finding.n for finding in found[7].findings] == [9, 9, 10]  # the early KL was measured
+    assert found[7].findings[0].pairs.lost == (
+        "raftpp seed 3 (without a partner in grpo)",
+        "grpo seed 3 (diverged, last step 12)",
+    )
+
+
+def test_an_unfinished_run_is_left_out_and_named(planted: Planted) -> None:
+    runs = planted({"raft": {}, "raftpp_no_clip": {}}, range(5))
+    begun = runs.runs.assign(state=["running" if row == 0 else "done" for row in range(len(runs.runs))])
+    finding = judged(replace(runs, runs=begun), only=5)[5].findings[0]
+    assert (finding.n, finding.pairs.lost) == (
+        4,
+        ("raft seed 0 (not finished)", "raftpp_no_clip seed 0 (without a partner in raft)"),
+    )
+    none = replace(runs, runs=runs.runs.assign(state="running"))
+    assert judged(none, only=5)[5].missing == ("no finished run of raftpp_no_clip, raft",)
+
+
+def test_runs_that_differ_in_more_than_the_claim_asks_are_refused(
+    planted: Planted, caplog: pytest.LogCaptureFixture
+) -> None:
+    sources = [
+        planted({"raft": {}}, range(5), sweep="a", stopped={("raft", 0): 12}, **{"optim.lr": 1e-4}),
+        planted({"raftpp_no_clip": {}}, range(5), sweep="b", code_hash="1", **{"optim.lr": 3e-4}),
+    ]
+    with pytest.raises(ConfigError, match=r"optim\.lr: 0.0003 \| 0.0001|optim\.lr: 0.0001 \| 0.0003"):
+        judge(sources, CATALOGUE)
+    with caplog.at_level(logging.WARNING):
+        verdicts = judge(sources, CATALOGUE, accept=True)
+    assert "optim.lr" in caplog.text
+    assert "were made by different code" in caplog.text
+    assert verdicts[4].findings[0].n == 5
+
+
+def test_runs_may_differ_in_what_the_claim_is_about(planted: Planted) -> None:
+    sources = [
+        planted({variant: {}}, range(5), sweep=variant, **{"algorithm.ratio": ratio})
+        for variant, ratio in (("raft", "none"), ("raftpp_no_clip", "token"))
+    ]
+    assert judged(*sources, only=5)[5].findings[0].n == 5
+
+
+def test_one_variant_with_two_configurations_is_refused(planted: Planted) -> None:
+    world = {"raft": {}, "raftpp_no_clip": {}}
+    sources = [
+        planted(world, range(5), sweep="a", **{"algorithm.ratio": "token"}),
+        planted(world, range(5, 10), sweep="b", **{"algorithm.ratio": "none"}),
+    ]
+    with pytest.raises(ConfigError, match=r"algorithm\.ratio"):
+        judge(sources, CATALOGUE)
+
+
+@pytest.mark.parametrize("told_by", ["hardware", "model.base_weights"])
+def test_runs_on_bases_of_one_seed_and_other_weights_are_no_pairs(planted: Planted, told_by: str) -> None:
+    """A toy base that is trained again on another kind of processor has other weights under the same seed."""
+    here, there = {told_by: "this one"}, {told_by: "that one"}
+    old = planted({"raft": {}, "raftpp": {}}, seeds=range(5), **here)
+    new = planted({"grpo": {}, "reinforce": {SCORE: -0.1}}, seeds=range(5), sweep="later", **there)
+    found = judged(old, new, only=(2, 4))
+    assert found[2].status is not ClaimStatus.not_tested
+    assert found[4].status is ClaimStatus.not_tested
+    assert "raftpp seeds 0-4 of base 100 (not run); reinforce seeds 0-4 of base 0 (not run)" in str(
+        found[4].findings[0].pairs.missing
+    )
+
+
+def test_a_given_model_is_the_same_on_every_machine(planted: Planted) -> None:
+    given = {"model.path": "some/model"}
+    old = planted({"raftpp": {}}, hardware="this one", **given)
+    new = planted({"reinforce": {SCORE: -0.1}}, sweep="later", hardware="that one", **given)
+    assert judged(old, new, only=4)[4].status is ClaimStatus.supported
+
+
+def test_runs_that_chose_the_settings_give_no_verdict(planted: Planted) -> None:
+    with pytest.raises(ConfigError, match="have chosen settings, so they cannot test them"):
+        judged(planted(POSITIVE, **{"evaluation.tuning": True}))
+
+
+def test_only_undecided_claims_ask_for_more_seeds(planted: Planted, positive: dict[int, ClaimVerdict]) -> None:
+    runs = replace(planted(POSITIVE, seeds=[0, 1]), plan={"file": "ours.yaml", "variants": {}})
+    assert "--add-seeds 2-" in judged(runs, only=4)[4].more_seeds
+    assert positive[4].more_seeds is None

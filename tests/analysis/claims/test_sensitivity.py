@@ -1,0 +1,82 @@
+"""Results at each value of an axis, on runs with planted effects."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import pytest
+
+from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
+from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.sensitivity import by_value, values_tables
+from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.figures.sensitivity import no_axis, sensitivity
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.pool import pool
+from tests.analysis.conftest import SCORE
+
+if TYPE_CHECKING:
+    from tests.analysis.conftest import Planted
+
+GAINS = {0.0001: 0.05, 0.0003: 0.05, 0.001: -0.05}
+
+
+@pytest.fixture
+def sources(planted: Planted) -> list[Runs]:
+    """`mine` is better at two learning rates, and worse at the third."""
+    return [
+        planted({"grpo": {}, "mine": {SCORE: gain}}, range(5), sweep=f"at {rate}", axes={"optim.lr": rate})
+        for rate, gain in GAINS.items()
+    ]
+
+
+def test_a_comparison_shows_at_which_values_it_holds(sources: list[Runs]) -> None:
+    comparisons = Comparisons(sources)
+    [table] = by_value(comparisons, "grpo", "score")
+    [(variant, *cells, count)] = table.rows
+    assert (variant, count) == ("mine", "above at 2 and below at 1 of 3")
+    found = [comparisons.difference("mine", "grpo", "score", {"optim.lr": rate}).effect for rate in GAINS]
+    assert found == pytest.approx([*GAINS.values()], abs=0.005)
+    assert cells == [f"{effect:+.3f}*" for effect in found]
+    assert by_value(Comparisons(sources[:1]), "grpo", "score") == []
+
+
+def test_a_verdict_shows_at_which_values_the_claim_holds(sources: list[Runs]) -> None:
+    better = Request("score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
+    at_one = Request("score", ("mine",), ("grpo",), Kind.equivalence, relevant=0.01, at={"optim.lr": 0.001})
+    claims = Claim(1, "Mine is better.", (better,)), Claim(2, "They are equal at the largest.", (at_one,))
+    roles = {"mine": "mine", "grpo": "grpo"}
+    for reference, used in (({"optim.lr": 0.0003}, "0.0003"), ({}, "means")):
+        catalogue = Catalogue(roles, reference, {"": ""}, claims)
+        first, second = judge(sources, catalogue, by_value=True)
+        assert sentence(first).endswith("It holds at 2 of 3 values of optim.lr.")
+        assert not second.by_value
+        [table] = values_tables([first, second], catalogue)
+        assert table.title == f"Verdicts that change with optim.lr (above: {used}):"
+        assert table.rows == [["1", "supported", "supported", "contradicted", "2 of 3"]]
+
+
+def test_the_figure_has_a_line_for_each_variant(sources: list[Runs]) -> None:
+    runs = pool(sources)
+    drawing = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False)))
+    final = runs.metrics[(runs.metrics["key"] == SCORE) & (runs.metrics["step"] == 20)]
+    means = final.groupby(["variant", "optim.lr"], observed=True)["value"].mean()
+    assert drawing.data["mean"].tolist() == pytest.approx(means.tolist())
+    assert set(drawing.data["n"]) == {5}
+    lines = [trace for trace in drawing.figure.data if trace.error_y.array is not None]
+    assert [len(line.x) for line in lines] == [3, 3]
+    assert no_axis(runs) is None
+    assert no_axis(sources[0]) == "the sweep varies no setting besides its variants: add axes, such as optim.lr"
+
+
+@pytest.mark.parametrize(("seeds", "farthest", "said"), [(3, 0.125, "95% t intervals"), (2, 0, "too few seeds")])
+def test_points_stay_near_their_value_and_the_caption_names_only_drawn_intervals(
+    planted: Planted, seeds: int, farthest: float, said: str
+) -> None:
+    variants = {f"v{number}": {} for number in range(13)}
+    runs = pool([planted(variants, range(seeds), sweep=f"at {rate}", axes={"optim.lr": rate}) for rate in GAINS])
+    figure = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False))).figure
+    assert max(abs(trace.x[0]) for trace in figure.data if trace.error_y.array is not None) <= farthest
+    assert said in " ".join(each.text for each in figure.layout.annotations).replace("<br>", " ")

@@ -1,0 +1,181 @@
+"""A reading that is in doubt gives no test, and one command saves it for editing."""
+
+import json
+
+import pytest
+
+import minrl
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.reading import describe
+from minrl.core.errors import ConfigError
+
+
+def write(root, files):
+    for name, content in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(content if isinstance(content, str) else json.dumps(content))
+    return root
+
+
+def opened(root, **options):
+    return minrl.open_study(root, root.parent / "runs", **options)
+
+
+def seeded(level):
+    return "".join(f"{name},{seed},{at + seed**2 / 100 * at}\n" for name, at in level.items() for seed in range(3))
+
+
+TIDY = "variant,seed,accuracy\n" + seeded({"old": 0.5, "new": 0.6})
+OTHER_FILES = {"a.csv": TIDY, "b.csv": "model,eval_reward\nx,1\ny,2\n"}
+DOUBTFUL = {
+    "Which files": OTHER_FILES,
+    "seeds": {f"{a}_{n}_final.json": {"accuracy": n / 999} for a in ("de", "en") for n in (5, 31, 250)},
+    "shot": {f"{a}_{n}shot.json": {"accuracy": n / 9} for a in "xy" for n in (0, 5)},
+    "improvement": {"a.json": {name: {"accuracy": 0.5, "n": 1} for name in ("base", "tuned", "improvement")}},
+    "or a metric": {"a.csv": "step,grpo x,grpo y,dapo x,zeta x\n1,1,2,3,4\n2,2,3,4,5\n"},
+    "only 1 of 3": {
+        f"{a}/trainer_state.json": {"log_history": [{"step": 1, "loss": 1, a: 1}]} for a in ("reward", "x", "y")
+    },
+    "differ in size": {"a.csv": "method,size,accuracy\na,s,0.1\na,l,0.2\nb,m,0.3\n"},
+}
+
+
+@pytest.mark.parametrize("cause", DOUBTFUL)
+def test_a_draft_begins_with_its_question(tmp_path, cause):
+    root = write(tmp_path / "files", DOUBTFUL[cause])
+    text = str(opened(root).brief())
+    assert text.startswith("Draft: ")
+    assert cause in text.splitlines()[0]
+    assert "files: " in text
+    assert "minrl describe" in text
+    assert "Draft" not in str(opened(root, accept_draft=True).brief())
+
+
+def test_nothing_rests_on_a_draft(tmp_path):
+    root = write(tmp_path / "files", OTHER_FILES)
+    for study in (opened(root), minrl.import_runs(root, "kept", tmp_path / "runs")):
+        found = study.compare("new", "old")
+        assert found.effect == pytest.approx(0.1 + 0.1 * 5 / 300)
+        assert not found.is_tested
+        for call in (
+            lambda it=study: it.require("accuracy >= 0", against="old"),
+            lambda it=study: it.save_baseline(tmp_path / "main.json", "old"),
+            lambda it=study: it.save_figures(tmp_path / "figures", width="column"),
+            study.publication,
+            study.verdicts,
+        ):
+            with pytest.raises(ConfigError, match="draft"):
+                call()
+    assert opened(root, accept_draft=True).require("accuracy >= 0", against="old").exit_code == 0
+
+
+def test_a_doubt_about_other_variants_does_not_stop_the_gate(tmp_path):
+    rows = "".join(f"{line},s\n" for line in TIDY.splitlines()[1:])
+    root = write(tmp_path / "files", {"a.csv": f"variant,seed,accuracy,size\n{rows}x,0,0.1,s\nx,0,0.2,l\n"})
+    assert str(opened(root).brief()).startswith("Draft")
+    assert opened(root).require("accuracy >= 0", "new", "old").exit_code == 0
+
+
+CURVE = "step,eval_accuracy\n0,0.1\n10,0.{}\n"
+CLEAR = {
+    "a table": {"a.csv": TIDY},
+    "folders": {f"{a}/seed{n}/metrics.csv": CURVE.format(n + 2 + len(a)) for a in ("x", "yy") for n in range(3)},
+    "benchmarks": {f"{a}_{b}.json": {"accuracy": len(a + b) / 20} for a in ("x", "yy") for b in ("gsm8k", "mbpp")},
+    "a printed log that was resumed": {
+        f"{a}.log": "".join(f"step {n} | acc={n * len(a) / 100}\n" for n in (1, 2, 3, 4, 5, 6, 7, 8, 7, 8, 9))
+        for a in ("x", "yy")
+    },
+    "logs of training next to evaluations": {
+        f"{a}-s{n}/{split}.csv": f"step,accuracy\n0,0.1\n10,0.{n + len(a + split)}\n"
+        for a in ("x", "yy")
+        for n in range(3)
+        for split in ("train", "val")
+    },
+    "repeats with start times": {f"{a}_2026010{n}.csv": CURVE.format(n + len(a)) for a in ("x", "yy") for n in (1, 2)},
+    "seeds in settings": {
+        name: content
+        for n, run in enumerate("abcd")
+        for name, content in {
+            f"{run}-sea/config.json": {"algorithm": "xy"[n // 2], "seed": n % 2},
+            f"{run}-sea/metrics.csv": CURVE.format(n * n),
+        }.items()
+    },
+    "seeds in a column of names": {"a.csv": "model,accuracy\nx_seed0,0.1\nx_seed1,0.2\ny_seed0,0.4\ny_seed1,0.6\n"},
+    "a final checkpoint": {
+        f"{a}/{name}.json": {"acc": n * len(a) / 9} for a in ("x", "yy") for n, name in enumerate(("step_5", "final"))
+    },
+    "an untrained model": {"base.json": {"acc": 0.1}} | {f"x-s{n}/step_5.json": {"acc": n / 4} for n in (1, 2, 3)},
+    "TRL": {
+        f"{a}/checkpoint-2/trainer_state.json": {"log_history": [{"step": n, "reward": n * len(a)} for n in (1, 2)]}
+        for a in ("x", "yy")
+    },
+}
+
+
+@pytest.mark.parametrize("name", CLEAR)
+def test_a_saved_description_gives_the_same_differences(tmp_path, name):
+    root = write(tmp_path / "files", CLEAR[name])
+    before = opened(root)
+    assert "Draft" not in str(before.brief())
+    file, lines = describe([str(root)], ReadOptions())
+    assert file.name == "study.yaml"
+    assert "the same results" in lines[-1]
+    after = opened(root)
+    assert any("study.yaml" in line for line in after.reading)
+    assert after.compare_all()["effect"][0] == pytest.approx(before.compare_all()["effect"][0])
+    with pytest.raises(ConfigError, match="--force"):
+        describe([str(root)], ReadOptions())
+
+
+def test_the_choices_of_a_reading_stay_with_the_study(tmp_path):
+    root = write(tmp_path / "files", {f"{a}_{n}.csv": CURVE.format(n * len(a)) for a in ("x", "yy") for n in (1, 2, 3)})
+    minrl.import_runs(root, "kept", tmp_path / "runs")
+    kept = minrl.open_study("kept", tmp_path / "runs")
+    for study in (opened(root), kept):
+        (choice,) = study.require("accuracy >= 0", against="x").record["choices"]
+        assert choice["arguments"] == ["--pattern", "{variant}"]
+    assert choice["choice"] in kept.reading[0]
+
+
+def test_nothing_overrules_the_variant(tmp_path):
+    with pytest.raises(ConfigError, match="size"):
+        opened(write(tmp_path / "files", DOUBTFUL["differ in size"]), variant="method")
+
+
+def test_only_a_statistic_of_other_rows_is_no_variant(tmp_path):
+    named = write(tmp_path / "a", {"a.csv": "variant,seed,accuracy\n" + seeded({"mean": 0.2, "sum": 0.3, "x": 0.5})})
+    assert {*opened(named).runs["variant"]} == {"mean", "sum", "x"}
+    summed = write(tmp_path / "b", {"a.csv": "variant,accuracy\nx,0.2\ny,0.4\nmean,0.3\n"})
+    assert {*opened(summed).runs["variant"]} == {"x", "y"}
+
+
+def test_a_label_for_each_step_names_no_run(tmp_path):
+    rows = [f"{line},ckpt-{step},{step},0.{step}" for line in "xy" for step in (10, 20, 30)]
+    study = opened(write(tmp_path / "a", {"a.csv": "\n".join(["line,label,step,accuracy", *rows])}))
+    assert {*study.runs["variant"]} == {"x", "y"}
+
+
+def test_a_variant_with_seeds_is_not_called_untrained(tmp_path):
+    study = opened(write(tmp_path / "a", {"a.csv": "variant,seed,accuracy\n" + seeded({"a": 0.6, "base": 0.5})}))
+    assert "untrained" not in study.publication().methods()
+    assert "than base" in study.brief().answer
+
+
+def test_a_repeated_evaluation_does_not_cut_the_run(tmp_path):
+    curve = "step,eval_accuracy\n" + "".join(f"{step},0.{step}\n" for step in (1, 2, 3, 4, 5, 6, 3))
+    assert opened(write(tmp_path / "files", {"x.csv": curve, "y.csv": curve})).metrics["step"].max() == 6
+
+
+def test_views(tmp_path):
+    curves = {0: (0.1, 0.5, 0.3), 1: (0.2, 0.3, 0.6), 2: (0.3, 0.3, 0.6)}
+    rows = [f"x,{seed},{10 * at},{value}" for seed, own in curves.items() for at, value in enumerate(own)]
+    rows += ["z,0,0,0.1", "z,0,10,0.1"]  # a shorter variant changes nothing
+    study = opened(write(tmp_path / "a", {"a.csv": "\n".join(["variant,seed,step,accuracy", *rows])}))
+    gain, best = (study.view(name).frame.iloc[0] for name in ("gain", "best"))
+    assert [gain["start"], gain["gain"], gain["high"]] == pytest.approx([0.2, 0.3, 0.3 + 4.30265 * 0.1 / 3**0.5])
+    assert [best["best"], best["step"], best["end"]] == pytest.approx([1.7 / 3, 20, 0.5])
+    assert "same data" in str(study.view("best"))
+    with pytest.raises(ConfigError, match="condition"):
+        study.view("conditions")
+    table = opened(write(tmp_path / "b", CLEAR["benchmarks"])).view("conditions").frame.set_index("point")
+    assert table.loc["yy"].to_dict() == pytest.approx({"gsm8k": 0.35, "mbpp": 0.3, "mean": 0.325})

@@ -1,0 +1,147 @@
+"""The table of variants by benchmarks: its levels, its mean, its base model and its stars."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from scipy import stats
+
+from minrl.analysis.compare import require
+from minrl.analysis.compare.beside import beside, findings
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.ranking import ranking
+from minrl.analysis.measures.benchmarks import benchmarks
+from minrl.analysis.measures.ends import END
+from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.publication.tables.final import final_markdown
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.api.study import Study
+from minrl.core.errors import ConfigError
+from tests.analysis.single import imported
+
+A, B = "val/a/average_at_1", "val/b/average_at_1"
+PERCENT = {"GSM8K": "val/GSM8K/score", "AIME": "val/AIME/score"}
+
+
+def scores(**variants: tuple[float, float]) -> dict:
+    return {name: dict(zip(PERCENT.values(), values, strict=True)) for name, values in variants.items()}
+
+
+def levels(study: Study) -> dict[tuple[str, str], float]:
+    return study.benchmarks().set_index(["point", "set"])["mean"].to_dict()
+
+
+def test_levels_mean_and_the_untrained_variant() -> None:
+    runs = imported(scores(dapo=(80, 30), grpo=(76, 20), qwen=(60, 4)), benchmarks=PERCENT, base="qwen")
+    table = Study([runs]).benchmarks()
+    assert list(table["point"][:3]) == ["qwen", "grpo", "dapo"]
+    mean = table[table["set"] == "mean"].set_index("point")
+    assert mean["mean"].to_dict() == {"qwen": 32, "grpo": 48, "dapo": 55}
+    assert mean["effect"].dropna().to_dict() == {"qwen": -16, "dapo": 7}
+    assert "| DAPO | 80.00 | 30.00 | 55.00 | +7.00 |" in final_markdown(runs)
+    assert len(findings(beside(Comparisons([runs]), "grpo"), {name: name for name in mean.index})) == 1
+
+
+def test_pooled_studies_keep_their_benchmarks() -> None:
+    first = imported(scores(ours=(80, 30)), benchmarks=PERCENT)
+    second = replace(imported(scores(qwen=(60, 4)), benchmarks=PERCENT, base="qwen"), sweep="other")
+    table = Study([first, second]).benchmarks().set_index(["point", "set"])
+    assert (table.loc[("ours", "mean"), "against"], table.loc[("ours", "mean"), "effect"]) == ("qwen", 23)
+
+
+def test_held_out_sets_are_benchmarks_and_step_0_is_the_base_model() -> None:
+    def run(end: float) -> dict:
+        return {A: {0: 0.2, 4: end}, B: {0: 0.1, 4: end / 2}, "val/level_1/average_at_1": {0: 0.9, 4: 1.0}}
+
+    found = levels(Study([imported({"grpo": run(0.4), "dapo": run(0.8)})]))
+    assert {name for _, name in found} == {"a", "b", "mean"}
+    assert [found[point, "mean"] for point in ("", "grpo", "dapo")] == pytest.approx([0.15, 0.3, 0.6])
+
+
+def test_the_mean_is_that_of_the_columns_if_they_are_evaluated_at_other_steps() -> None:
+    runs = imported(
+        {name: {A: {7: top - 0.2, 8: top}, B: {4: 0.0, 8: 0.1}} for name, top in (("grpo", 0.4), ("dapo", 0.8))}
+    )
+    assert Comparisons([runs]).level("dapo", "mean") == pytest.approx(0.4)
+    assert levels(Study([runs]))["dapo", "mean"] == pytest.approx(0.4)
+
+
+def test_a_run_without_a_benchmark_has_no_mean_and_is_named() -> None:
+    runs = {(name, seed): {A: 0.5 + gain, B: 0.1} for name, gain in (("grpo", 0), ("dapo", 0.2)) for seed in range(4)}
+    runs["dapo", 3] = {A: 1.0}
+    found = Comparisons([imported(runs)]).difference("dapo", "grpo", "mean")
+    assert (found.n, found.effect) == (3, pytest.approx(0.1))
+    assert any("dapo seed 3" in line for line in found.notes)
+
+
+def test_the_mean_and_a_benchmark_can_be_required() -> None:
+    runs = {}
+    for seed in range(6):
+        runs["old", seed] = scores(run=(50, 20))["run"]
+        runs["new", seed] = scores(run=(56 + seed / 10, 18 + seed / 10))["run"]
+    asked = [*map(require.parse, ("mean >= 1", "aime >= -1"))]
+    found = require.judge(Comparisons([imported(runs, benchmarks=PERCENT)]), "new", "old", asked)
+    assert [each.difference.effect for each in found] == pytest.approx([2.25, -1.75])
+    assert [each.answer for each in found] == [require.Answer.shown, require.Answer.opposite]
+
+
+def test_a_sweep_keeps_its_headline_and_uses_its_final_evaluation() -> None:
+    [runs] = read_archive(BUILT_IN / "tuned.zip", "group_size_tuned")
+    assert headlines(runs) == [END]
+    table = Study([runs]).benchmarks().set_index(["point", "set"])["mean"]
+    point = runs.points[0]
+    rows = runs.metrics[runs.metrics["point"] == point]
+    parts = [rows.loc[rows["key"] == f"final/{name}/average_at_32", "value"].mean() for name in benchmarks(runs)]
+    assert table[point, "mean"] == pytest.approx(np.mean(parts))
+
+
+def test_one_set_is_no_table() -> None:
+    with pytest.raises(ConfigError):
+        Study([imported({"grpo": {A: 0.1}, "dapo": {A: 0.2}})]).benchmarks()
+
+
+def of_values(values: np.ndarray, names: list[str]) -> Runs:
+    """values: [variant, seed, metric]."""
+    return imported(
+        {
+            (variant, seed): dict(zip(names, row, strict=True))
+            for variant, rows in zip(("grpo", "dapo"), values, strict=True)
+            for seed, row in enumerate(rows)
+        }
+    )
+
+
+SIX = [f"val/{name}/average_at_1" for name in "abcdef"]
+
+
+def p_values(values: np.ndarray) -> np.ndarray:
+    """SciPy's p of each benchmark and of their mean. values: [..., variant, seed, benchmark]."""
+    gaps = values[..., 1, :, :] - values[..., 0, :, :]
+    return stats.ttest_1samp(np.concatenate([gaps, gaps.mean(axis=-1, keepdims=True)], axis=-1), 0, axis=-2).pvalue
+
+
+def test_at_most_one_of_twenty_tables_without_an_effect_has_a_star() -> None:
+    """SciPy tests 4000 tables. minrl must agree with it on tables with and without a star."""
+    values = np.random.default_rng(0).normal(0.5, 0.02, (4000, 2, 5, 6))
+    p = p_values(values)
+    before, after = p[:, :6].min(axis=1) < 0.05, 7 * p.min(axis=1) < 0.05
+    assert before.mean() == pytest.approx(1 - 0.95**6, abs=0.02)
+    assert after.mean() <= 0.05
+    for table in (*np.flatnonzero(after)[:4], *np.flatnonzero(before & ~after)[:4], *np.flatnonzero(~before)[:2]):
+        runs = of_values(values[table], SIX)
+        comparisons = Comparisons([runs])
+        ranked = [each for column in beside(comparisons, "grpo") for each in column.ranked]
+        assert min(each.p for each in ranked) == pytest.approx(min(1, 7 * p[table].min()))
+        assert Study([runs]).benchmarks()["significant"].any() == after[table]
+        assert any(ranking(comparisons, "grpo", name)[0].is_clear for name in SIX) == before[table]
+
+
+def test_headlines_of_equal_meaning_are_corrected_together() -> None:
+    values = np.random.default_rng(1).normal(0.5, 0.02, (2, 5, 6))
+    values[1, :, 4] += 0.1
+    columns = beside(Comparisons([of_values(values, [f"set{name}_acc" for name in "abcdef"])]), "grpo")
+    assert min(column.ranked[0].p for column in columns) == pytest.approx(6 * p_values(values)[:6].min())
+    assert sum(column.is_headline for column in columns) == 3
