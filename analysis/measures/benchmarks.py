@@ -33,12 +33,12 @@ def benchmarks(runs: Runs) -> dict[str, str]:
 
 def final_benchmarks(runs: Runs) -> dict[str, str]:
     """Like `benchmarks`, with the metrics of the final evaluation if all runs have one."""
-    found = benchmarks(runs)
-    if not found or not any(key.startswith("final/") for key in runs.logged):
-        return found
+    by_name = benchmarks(runs)
+    if not by_name or not any(key.startswith("final/") for key in runs.logged):
+        return by_name
     during = held_out_keys(runs)
     final = {during[name][0]: key for name, (key, _) in end_keys(runs).items()}
-    return {name: final.get(key, key) for name, key in found.items()}
+    return {name: final.get(key, key) for name, key in by_name.items()}
 
 
 def mean_name(names: Collection[str]) -> str:
@@ -53,7 +53,7 @@ def base_variant(runs: Runs) -> str | None:
 
 
 def minor_metrics(runs: Runs) -> frozenset[str]:
-    """The metrics of an imported study that are no headline, because few variants have them or they are side notes."""
+    """The metrics of an imported study that cannot be the main result: few variants have them, or they matter less."""
     return frozenset(map(str, imported_plan(runs).get("minor", ())))
 
 
@@ -70,9 +70,9 @@ def with_mean(runs: Runs) -> Runs:
     chosen = metrics[metrics["key"].isin(parts)]
     by_step = chosen.assign(is_nan=chosen["value"].isna()).groupby(["run_id", "step"], observed=True)
     value = np.where(by_step["is_nan"].transform("any"), np.nan, by_step["value"].transform("mean"))
-    is_kept = (by_step["value"].transform("size") == len(parts)) & (by_step.cumcount() == 0)
+    is_complete = (by_step["value"].transform("size") == len(parts)) & (by_step.cumcount() == 0)
     kind = pd.CategoricalDtype(sorted([*runs.logged, MEAN]))
-    means = chosen.assign(value=value, key=MEAN)[is_kept]
+    means = chosen.assign(value=value, key=MEAN)[is_complete]
     both = pd.concat([each.astype({"key": kind}) for each in (metrics, means)], ignore_index=True)
     return replace(runs, metrics=both)
 

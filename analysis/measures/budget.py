@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import compress
 
 import numpy as np
-import pandas as pd
 
 from minrl.analysis.measures.curves import by_cost
 from minrl.analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, Endpoint, area, early, endpoint_of, late
@@ -34,7 +33,7 @@ AT_THE_END = (1.0, 1.0)
 # Evaluations in a window may be this share of the window's end apart. Between more distant ones, the shape of a curve
 # is unknown, and equal curves would seem to differ (`benchmarks/interpolation.py`).
 WIDEST = 2 / 3
-_DENSE = 16  # values in a window, from which on straight lines follow any curve
+_DENSE = 16  # with this many values in a window, linear interpolation is accurate enough for any curve
 
 
 class Budget:
@@ -50,13 +49,13 @@ class Budget:
     def __init__(self, histories: Histories, x: XAxis) -> None:
         """x: any but the step. Raises `ConfigError` if no run has logged it."""
         self._histories = histories
-        if (asked := (Budget, histories.after_stop, x)) not in histories.cache:  # all budgets of these runs share this
-            histories.cache[asked] = spending(histories.runs, x).reindex(columns=histories.last.index), {}, {}, {}
-        self._spent: pd.DataFrame
-        self._curves: dict[str, dict[str, Curve]]
-        self._splines: dict[tuple[str, str], Spline]
-        self._amounts: dict[tuple[object, ...], float]
-        self._spent, self._curves, self._splines, self._amounts = histories.cache[asked]
+        self._spent = histories.cached(
+            (Budget, x), lambda: spending(histories.runs, x).reindex(columns=histories.last.index)
+        )
+        shared = histories.after_stop, x  # all budgets of these runs share their intermediate results
+        self._curves: dict[str, dict[str, Curve]] = histories.cached(("budget curves", *shared), dict)
+        self._splines: dict[tuple[str, str], Spline] = histories.cached(("budget splines", *shared), dict)
+        self._amounts: dict[tuple[object, ...], float] = histories.cached(("budget amounts", *shared), dict)
         if self._spent.empty:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._stopped, self._ended_early = (
@@ -71,12 +70,12 @@ class Budget:
         return {} if span is None else {run: _measure(curves[run], *span) for run in measured}
 
     def artefact(self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None) -> float:
-        """The mean difference that straight lines alone would cause, if all runs of a unit had the same curve.
+        """The mean difference that linear interpolation alone would cause, if all runs of a unit had the same curve.
 
         This curve is a cubic spline through the values of the run that has spent most. Each run gets its values where
         it was evaluated. window: by default the endpoint's.
         """
-        found = np.zeros(len(of))
+        errors = np.zeros(len(of))
         for unit, (first, second) in enumerate(zip(of, against, strict=True)):
             runs = [*first, *second]
             span, curves = self._span(endpoint, runs, window), [self._curve(endpoint, run) for run in runs]
@@ -85,14 +84,14 @@ class Budget:
             longest, (cost, _) = max(zip(runs, curves, strict=True), key=lambda each: each[1][0][-1])
             if len(cost) > 2 and (np.diff(cost) > 0).all() and ((cost > span[0]) & (cost < span[1])).sum() < _DENSE:
                 smooth = self._spline(endpoint, longest)
-                found[unit] = _gap([(at, smooth(np.maximum(at, cost[0]))) for at, _ in curves], len(first), *span)
-        return float(found.mean())
+                errors[unit] = _gap([(at, smooth(np.maximum(at, cost[0]))) for at, _ in curves], len(first), *span)
+        return float(errors.mean())
 
     def too_sparse(
         self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None
     ) -> dict[str, float]:
         """The runs whose values in the window are too far apart (`WIDEST`), with the step at which the window ends."""
-        found = {}
+        end_steps = {}
         for first, second in zip(of, against, strict=True):
             runs = [*first, *second]
             start, end = self._span(endpoint, runs, window) or (0.0, 0.0)
@@ -101,15 +100,15 @@ class Budget:
                 before = np.concatenate([[0.0], after])[:-1]
                 if ((after - before > WIDEST * end) & (before < end) & (after > start)).any():
                     spent = self._spent[run].dropna()
-                    found[run] = float(np.interp(end, np.append(0.0, spent), np.append(0.0, spent.index)))
-        return found
+                    end_steps[run] = float(np.interp(end, np.append(0.0, spent), np.append(0.0, spent.index)))
+        return end_steps
 
     def _span(self, endpoint: Endpoint, runs: Sequence[str], window: Window | None) -> tuple[float, float] | None:
         """The amounts at which the window of these runs starts and ends; None if one of them has no value there."""
-        asked = endpoint.key, endpoint.is_share, *runs
-        if asked not in self._amounts:
-            self._amounts[asked] = self._amount(endpoint, runs)
-        amount = self._amounts[asked]
+        cache_key = endpoint.key, endpoint.is_share, *runs
+        if cache_key not in self._amounts:
+            self._amounts[cache_key] = self._amount(endpoint, runs)
+        amount = self._amounts[cache_key]
         if not amount > 0:
             return None
         start, end = window or WINDOWS[endpoint.measure]

@@ -35,13 +35,13 @@ class Changes:
 def in_training(solved: pd.DataFrame) -> Changes:
     """The last evaluation compared with the first, for the rows of `read_solved` of one point."""
     first, last = (solved[solved["step"] == step] for step in (solved["step"].min(), solved["step"].max()))
-    return _changes(last, first.merge(last[_RUN].drop_duplicates()))  # without runs that have not come as far
+    return _changes(last, first.merge(last[_RUN].drop_duplicates()))  # only runs that have reached the last step
 
 
 def between_variants(solved: pd.DataFrame, other: pd.DataFrame) -> Changes:
     """The last evaluation of one point compared with that of another."""
-    mine, theirs = (each[each["step"] == each["step"].max()] for each in (solved, other))
-    return _changes(mine, theirs)
+    first, second = (each[each["step"] == each["step"].max()] for each in (solved, other))
+    return _changes(first, second)
 
 
 def _changes(first: pd.DataFrame, second: pd.DataFrame) -> Changes:

@@ -65,14 +65,11 @@ class Collapses:
         self._histories, self._runs = histories, histories.runs
 
     def _once(self, name: object, compute: Callable[[], T]) -> T:
-        if (asked := (Collapses, self._histories.after_stop, name)) not in self._histories.cache:
-            self._histories.cache[asked] = compute()
-        found: T = self._histories.cache[asked]
-        return found
+        return self._histories.cached((Collapses, self._histories.after_stop, name), compute)
 
     @property
     def found(self) -> dict[str, Collapse]:
-        """The collapsed runs by run_id. Runs that have failed count as that instead."""
+        """The collapsed runs by run_id. Failed runs are left out, because they are reported as failed."""
         return self._once("found", lambda: self._collapsed(self._scores, self.falls))
 
     def with_those_of(self, endpoint: Endpoint) -> dict[str, Collapse]:
@@ -103,36 +100,39 @@ class Collapses:
                 yield run, Collapse(_name(endpoint), start, end, int(steps[each.at]), 1.0)
 
     def _collapsed(self, scores: Sequence[Endpoint], falls: Mapping[str, Fall]) -> dict[str, Collapse]:
-        found = {run: collapse for endpoint in reversed(scores) for run, collapse in self._below(endpoint)}
-        found |= {
-            run: Collapse(it.metric, it.peak, it.end, it.step, it.scale) for run, it in falls.items() if it.is_far
+        collapses = {run: collapse for endpoint in reversed(scores) for run, collapse in self._below(endpoint)}
+        collapses |= {
+            run: Collapse(fall.metric, fall.peak, fall.end, fall.step, fall.scale)
+            for run, fall in falls.items()
+            if fall.is_far
         }
-        status = run_statuses(self._histories) if found else {}
-        return {run: each for run, each in found.items() if status[run] is Status.complete}
+        status = run_statuses(self._histories) if collapses else {}
+        return {run: each for run, each in collapses.items() if status[run] is Status.complete}
 
     @property
     def falls(self) -> dict[str, Fall]:
-        """Peak and end by run_id, of the first headline with a curve, or else of another accuracy or reward."""
+        """The peak and end of each run, by run_id. They come from a headline, or else another accuracy or reward."""
         return self._once("falls", self._find_falls)
 
     def _find_falls(self) -> dict[str, Fall]:
         during = [ENDPOINTS["score"] if each.key.startswith(keys.AFTER_TRAINING) else each for each in self._scores]
-        found: dict[str, Fall] = {}
+        falls: dict[str, Fall] = {}
         for endpoint in during:
-            found |= {run: each for run, each in self._falls(endpoint) if run not in found or each.is_far}
+            falls |= {run: each for run, each in self._falls(endpoint) if run not in falls or each.is_far}
         histories = self._histories
         ends = np.max(
             [histories.logged(it.each_part[0].key, whole=True).ends for it in during] or [-np.ones(1)], axis=0
         )
-        unseen = {*compress(histories.run_ids, ends < histories.last.to_numpy())}  # they go on after their last score
-        if self._runs.has_one_step or not (unseen or len(found) < len(histories.run_ids)):
-            return found
+        # These runs continue training after their last score, which therefore cannot show a late collapse.
+        unseen = {*compress(histories.run_ids, ends < histories.last.to_numpy())}
+        if self._runs.has_one_step or not (unseen or len(falls) < len(histories.run_ids)):
+            return falls
         names = self._runs.cached(columns, lambda: columns(self._runs))
         for endpoint in filter(more_is_better, map(self._endpoint, names)):
             for run, each in self._falls(endpoint):
-                if run not in found or (run in unseen and each.is_far and not found[run].is_far):
-                    found[run] = each
-        return found
+                if run not in falls or (run in unseen and each.is_far and not falls[run].is_far):
+                    falls[run] = each
+        return falls
 
     @property
     def is_checked(self) -> bool:
@@ -164,8 +164,8 @@ class Collapses:
         curves = [values for _, values in rows.values()]
         ends = [value for each in shapes(curves, Scale(0.0, np.inf)) for value in (each.peak, each.end)]
         scale, size = _scales(endpoint, ends)
-        for (run, (own, _)), each in zip(rows.items(), shapes(curves, scale), strict=True):
-            yield run, Fall(_name(endpoint), each.peak, int(own[each.at]), each.end, size, each.is_far)
+        for (run, (run_steps, _)), each in zip(rows.items(), shapes(curves, scale), strict=True):
+            yield run, Fall(_name(endpoint), each.peak, int(run_steps[each.at]), each.end, size, each.is_far)
 
     def _below(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         histories = self._histories

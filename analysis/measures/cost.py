@@ -28,23 +28,23 @@ class Cost:
 
 
 def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> Cost:
-    """At the sweep's pace: with as many trials at a time as it had, and without its pauses.
+    """The cost of one more seed if as many trials run at a time as in the sweep, without the sweep's pauses.
 
     variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
     """
     spans, busy = source.cached(_training_times, lambda: _training_times(source))
-    alone = float(spans.sum())
+    sequential = float(spans.sum())
     runs = source.runs[["run_id", "variant", "point", "seed"]]
     runs = runs if variants is None else runs[runs["variant"].isin(variants)]
     runs = chosen if len(chosen := runs[runs["run_id"].isin(among)]) else runs
     seeds = runs["seed"].nunique()
-    if not alone:  # imported runs have no timestamps, but may have logged their time
+    if not sequential:  # imported runs have no timestamps, but may have logged their time
         logged = by_step(source, keys.PERF_WALL_TIME).max().reindex(runs["run_id"]).astype(float)
         return Cost(float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0)
     by_point = spans.reindex(runs["run_id"]).groupby(runs["point"].to_numpy()).sum()
-    training = float((by_point / runs.groupby("point")["seed"].nunique()).sum()) * busy / alone
+    training = float((by_point / runs.groupby("point")["seed"].nunique()).sum()) * busy / sequential
     problems, seconds = source.cached(response_seconds, lambda: (heldout_problems(source), response_seconds(source)))
-    response = seconds * problems * len(runs) / seeds * busy / alone
+    response = seconds * problems * len(runs) / seeds * busy / sequential
     return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
 
 
@@ -68,8 +68,8 @@ def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
     if not sizes or is_custom(source):
         return None
     used = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
-    own_k, own_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
-    if pd.notna(own_k) and own_k == max(sizes) and not (pd.notna(own_problems) and used > own_problems):
+    planned_k, planned_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
+    if pd.notna(planned_k) and planned_k == max(sizes) and not (pd.notna(planned_problems) and used > planned_problems):
         return None
     return max(sizes), int(used) if used < heldout_problems(source) else problems_to_ask(source)
 

@@ -53,10 +53,10 @@ def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.D
     of_points = {point: _summary(table) for point, table in _seed_tables(runs, key, x, window)}
     if not of_points:
         return pd.DataFrame(columns=COLUMNS)
-    told = {name: np.concatenate([each[name] for each in of_points.values()]) for name in COLUMNS[2:]}
+    columns = {name: np.concatenate([each[name] for each in of_points.values()]) for name in COLUMNS[2:]}
     points = pd.array([*of_points], dtype="str").repeat([len(each["x"]) for each in of_points.values()])
     names = pd.array([key], dtype="str").repeat(len(points))
-    return pd.DataFrame({"point": points, "key": names, **told}, copy=False)
+    return pd.DataFrame({"point": points, "key": names, **columns}, copy=False)
 
 
 def run_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
@@ -101,24 +101,24 @@ def _tables(runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, w
     places = {run_id: place for place, run_id in enumerate(run_ids)}
     costs = None if spent is None else by_cost(wide, spent)
     for group in groups:
-        theirs = sorted(places[run_id] for run_id in group if run_id in places)
+        columns = sorted(places[run_id] for run_id in group if run_id in places)
         if costs is None:
-            own = values[:, theirs]
-            logged = ~np.isnan(own).all(axis=1)
-            yield _Table(steps[logged], run_ids[theirs], own[logged])
+            group_values = values[:, columns]
+            logged = ~np.isnan(group_values).all(axis=1)
+            yield _Table(steps[logged], run_ids[columns], group_values[logged])
         else:
-            yield _on_grid({run_id: costs[run_id] for run_id in run_ids[theirs]})
+            yield _on_grid({run_id: costs[run_id] for run_id in run_ids[columns]})
 
 
 def _smoothed(runs: Runs, key: str, window: int) -> pd.DataFrame:
     """`by_step` with running means. The latest result is kept, because a report needs it for each x in turn."""
     latest: dict[tuple[str, int], pd.DataFrame] = runs.cached(_smoothed, dict)
-    if (found := latest.get((key, window))) is None:
+    if (means := latest.get((key, window))) is None:
         wide = by_step(runs, key)
-        found = pd.DataFrame(_running_means(wide.to_numpy(), window), wide.index, wide.columns, copy=False)
+        means = pd.DataFrame(_running_means(wide.to_numpy(), window), wide.index, wide.columns, copy=False)
         latest.clear()
-        latest[key, window] = found
-    return found
+        latest[key, window] = means
+    return means
 
 
 def _spent(runs: Runs, x: XAxis, wide: pd.DataFrame) -> pd.DataFrame | None:
@@ -128,10 +128,10 @@ def _spent(runs: Runs, x: XAxis, wide: pd.DataFrame) -> pd.DataFrame | None:
     """
     if x.key is None:
         return None
-    found = spending(runs, x)
-    if found.empty and len(wide.columns):
+    spent = spending(runs, x)
+    if spent.empty and len(wide.columns):
         raise ConfigError(f"run {wide.columns[0]} of sweep {runs.sweep!r} has no {x.key}: draw it against --x step")
-    return found.reindex(columns=wide.columns)
+    return spent.reindex(columns=wide.columns)
 
 
 def _running_means(values: Array, window: int) -> Array:
@@ -140,10 +140,10 @@ def _running_means(values: Array, window: int) -> Array:
         return values
     logged = ~np.isnan(values.T)
     first = np.arange(len(values)) < logged.sum(axis=1, keepdims=True)
-    packed, found = np.full(logged.shape, np.nan), np.full(logged.shape, np.nan)
+    packed, means = np.full(logged.shape, np.nan), np.full(logged.shape, np.nan)
     packed[first] = values.T[logged]  # each run's values without gaps, so that one call smooths all runs
-    found[logged] = pd.DataFrame(packed.T).rolling(window, center=True, min_periods=1).mean().to_numpy().T[first]
-    return found.T
+    means[logged] = pd.DataFrame(packed.T).rolling(window, center=True, min_periods=1).mean().to_numpy().T[first]
+    return means.T
 
 
 def by_cost(wide: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, Array]]:
@@ -151,15 +151,15 @@ def by_cost(wide: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, A
 
     The cost is 0 at step 0, and linear between logged steps.
     """
-    found, at, paid_at = {}, wide.index.to_numpy(float), spent.index.to_numpy(float)
+    by_run, at, cost_steps = {}, wide.index.to_numpy(float), spent.index.to_numpy(float)
     for run_id, logged, costs in zip(wide.columns, wide.to_numpy(float).T, spent.to_numpy(float).T, strict=True):
-        paid = ~np.isnan(costs) & (paid_at > 0)
-        steps = np.concatenate([[0.0], paid_at[paid]])
+        has_cost = ~np.isnan(costs) & (cost_steps > 0)
+        steps = np.concatenate([[0.0], cost_steps[has_cost]])
         # A resumed run counts the time of repeated steps again, so seconds, unlike tokens, can decrease slightly.
-        cost = np.maximum.accumulate(np.concatenate([[0.0], costs[paid]]))
-        there = ~np.isnan(logged) & (at <= steps[-1])
-        found[str(run_id)] = np.interp(at[there], steps, cost), logged[there]
-    return found
+        cost = np.maximum.accumulate(np.concatenate([[0.0], costs[has_cost]]))
+        is_used = ~np.isnan(logged) & (at <= steps[-1])
+        by_run[str(run_id)] = np.interp(at[is_used], steps, cost), logged[is_used]
+    return by_run
 
 
 def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> _Table:
@@ -181,14 +181,14 @@ def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> _Table:
 
 def _summary(table: _Table) -> dict[str, Array]:
     values = table.values
-    there = ~np.isnan(values)
-    seeds = there.sum(axis=1)
+    has_value = ~np.isnan(values)
+    seeds = has_value.sum(axis=1)
     logged = seeds > 0
-    values, there, seeds = values[logged], there[logged], seeds[logged]
+    values, has_value, seeds = values[logged], has_value[logged], seeds[logged]
     return {
         "x": table.x.astype(float)[logged],
-        "mean": np.where(there, values, 0.0).sum(axis=1) / seeds,
-        "low": np.where(there, values, np.inf).min(axis=1),
-        "high": np.where(there, values, -np.inf).max(axis=1),
+        "mean": np.where(has_value, values, 0.0).sum(axis=1) / seeds,
+        "low": np.where(has_value, values, np.inf).min(axis=1),
+        "high": np.where(has_value, values, -np.inf).max(axis=1),
         "seeds": seeds,
     }

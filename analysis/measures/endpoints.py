@@ -29,13 +29,13 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
 WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
-WHOLE_SHARE = 0.8  # share of a window's steps; a mean over fewer steps is reported
+WHOLE_SHARE = 0.8  # a run with less than this share of a window's steps gets a note
 SMOOTHING = 5  # length of the centred running mean for comparing two single curves step by step
 
 HELD_OUT, PASS = keys.val(keys.VAL_ALL, "average_at_"), keys.val(keys.VAL_ALL, "pass_at_")
 FINAL, FINAL_PASS = keys.final(keys.VAL_ALL, "average_at_"), keys.final(keys.VAL_ALL, "pass_at_")
 AVERAGED, AVERAGED_PASS = keys.averaged(keys.VAL_ALL, "average_at_"), keys.averaged(keys.VAL_ALL, "pass_at_")
-_OF_A_SET = re.compile(r"(val|final|averaged)/[^/]+/(average|pass)_at_\d+")
+SET_ACCURACY = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
 METRIC = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
 KEY_PATTERNS = (
@@ -109,8 +109,8 @@ def area(curves: Curves) -> Array:
     logged = np.isfinite(values)
     return np.array(
         [
-            area_under_curve(curves.steps[own], row[own]) if own[0] and own[-1] else np.nan
-            for own, row in zip(logged, values, strict=True)
+            area_under_curve(curves.steps[has_value], row[has_value]) if has_value[0] and has_value[-1] else np.nan
+            for has_value, row in zip(logged, values, strict=True)
         ]
     )
 
@@ -187,6 +187,10 @@ class Endpoint:
         """The endpoints whose mean it is; without `parts`, only itself."""
         return [replace(self, key=key, parts=()) for key in self.parts] or [self]
 
+    def uses(self, metric: str) -> bool:
+        """Whether `metric` is `key`, or completes it as ``val/all/pass_at_4`` completes ``val/all/pass_at_``."""
+        return metric == self.key or (self.key.endswith("_at_") and metric.startswith(self.key))
+
 
 SHARE, NATS, STEPS, TOKENS, LOG_RATIO = "share correct", "nats", "steps", "tokens", "log ratio"
 ENDPOINTS: Mapping[str, Endpoint] = {
@@ -224,8 +228,8 @@ def endpoint_of(name: str) -> Endpoint:
         return ENDPOINTS[name]
     name = name.removeprefix(METRIC)
     plain = (each for each in ENDPOINTS.values() if each.unit != LOG_RATIO)
-    units = (each.unit for each in plain if name == each.key or _is_of_family(name, each.key))
-    return Endpoint(f"late {name}", next(units, SHARE if _OF_A_SET.fullmatch(name) else ""), name, late)
+    units = (each.unit for each in plain if each.uses(name))
+    return Endpoint(f"late {name}", next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name, late)
 
 
 def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:
@@ -234,11 +238,6 @@ def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:
     if stated is None or endpoint.unit in (STEPS, LOG_RATIO):
         return endpoint
     return replace(endpoint, unit=endpoint.unit or stated["unit"], better=stated["better"])
-
-
-def _is_of_family(name: str, key: str) -> bool:
-    """Whether a metric such as ``val/all/pass_at_4`` belongs to ``val/all/pass_at_``."""
-    return key.endswith("_at_") and name.startswith(key)
 
 
 # --- saturation -------------------------------------------------------------------------------------------------------
@@ -262,8 +261,8 @@ def fitted(cost: Array, values: Array) -> Array:
     logged = np.isfinite(values) & (cost > 0)
     return np.array(
         [
-            _fit(cost[own], row[own]) if own.sum() >= 5 else (np.nan, np.nan)
-            for own, row in zip(logged, values, strict=True)
+            _fit(cost[has_value], row[has_value]) if has_value.sum() >= 5 else (np.nan, np.nan)
+            for has_value, row in zip(logged, values, strict=True)
         ]
     ).reshape(-1, 2)
 
@@ -271,12 +270,12 @@ def fitted(cost: Array, values: Array) -> Array:
 def _fit(cost: Array, values: Array) -> tuple[float, float]:
     from scipy.optimize import least_squares  # only here, because importing it takes half a second
 
-    def residuals(given: Array) -> Array:
-        start, ceiling, middle, exponent = given
+    def residuals(params: Array) -> Array:
+        start, ceiling, middle, exponent = params
         return np.asarray(start + (ceiling - start) / (1 + (middle / cost) ** exponent) - values)
 
     low, high = np.array([0.0, 0.0, cost[0] / 2, EXPONENT[0]]), np.array([1.0, 1.0, cost[-1], EXPONENT[1]])
     quarter = -(-len(cost) // 4)
     guess = [values[0], values[-quarter:].mean(), cost[quarter - 1], 1.5]
-    found = least_squares(residuals, np.clip(guess, low + 1e-6, high - 1e-6), bounds=(low, high), x_scale=high - low).x
-    return (np.nan, np.nan) if found[2] > SEEN * cost[-1] else (float(found[1]), float(found[2]))
+    best = least_squares(residuals, np.clip(guess, low + 1e-6, high - 1e-6), bounds=(low, high), x_scale=high - low).x
+    return (np.nan, np.nan) if best[2] > SEEN * cost[-1] else (float(best[1]), float(best[2]))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -38,26 +37,22 @@ class Ends:
         """
         if name not in ENDS:
             return name
-        if not _is_common(self._problems, run_ids):
+        if not _is_common(self._setting_by_run(FINAL, keys.final(keys.VAL_ALL, keys.PROBLEMS)), run_ids):
             return "score"
-        return "averaged_score" if name == STEADY and _is_common(self._powers, run_ids) else "final_score"
+        if name == STEADY and _is_common(self._setting_by_run(AVERAGED, keys.AVERAGE_POWER), run_ids):
+            return "averaged_score"
+        return "final_score"
 
-    @cached_property
-    def _problems(self) -> dict[Any, float]:
-        return self._of(FINAL, keys.final(keys.VAL_ALL, keys.PROBLEMS))
-
-    @cached_property
-    def _powers(self) -> dict[Any, float]:
-        return self._of(AVERAGED, keys.AVERAGE_POWER)
-
-    def _of(self, accuracy: str, setting: str) -> dict[Any, float]:
+    def _setting_by_run(self, accuracy: str, setting: str) -> dict[Any, float]:
         """The metric `setting` of an evaluation, by run_id; 0 if not recorded. Only runs with `accuracy`."""
-        if (asked := (Ends, accuracy, setting)) not in self._histories.cache:
+
+        def read() -> dict[Any, float]:
             measured, value = (self._histories.logged(key) for key in (accuracy, setting))
             values = np.fmax.reduce(value.values, axis=1, initial=0.0).tolist()
             rows = zip(self._histories.run_ids, values, measured.ends, strict=True)
-            self._histories.cache[asked] = {run: value for run, value, end in rows if end >= 0}
-        return dict(self._histories.cache[asked])
+            return {run: value for run, value, end in rows if end >= 0}
+
+        return self._histories.cached((Ends, accuracy, setting), read)
 
 
 def _is_common(values: Mapping[Any, float], run_ids: Collection[str]) -> bool:

@@ -8,8 +8,8 @@ from minrl.analysis.measures.endpoints import FINAL, HELD_OUT
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 
-# An evaluation during training also computes log-probabilities, and draws fewer responses at a time than the one after
-# it, which needs this share of the time for a response. Measured at scale `tiny`: 0.85 instead of 1.81 ms.
+# The time per response in the final evaluation, as a share of that during training. The final one samples larger
+# batches and computes no log-probabilities. Measured at scale `tiny`: 0.85 instead of 1.81 ms.
 SAMPLING = 0.5
 _PROBLEMS = keys.final(keys.VAL_ALL, keys.PROBLEMS)
 
@@ -19,8 +19,8 @@ def heldout_problems(runs: Runs) -> float:
 
     Evaluations during training may use only some of them.
     """
-    known = [runs.runs[name] for name in ("heldout", "task.params.heldout_problems") if name in runs.runs]
-    return float(pd.concat([*known, _by_run(runs, _PROBLEMS)["value"]]).astype(float).max())
+    counts = [runs.runs[name] for name in ("heldout", "task.params.heldout_problems") if name in runs.runs]
+    return float(pd.concat([*counts, _by_run(runs, _PROBLEMS)["value"]]).astype(float).max())
 
 
 def problems_to_ask(runs: Runs) -> int | None:
@@ -28,12 +28,12 @@ def problems_to_ask(runs: Runs) -> int | None:
 
     A data set may have more problems than any evaluation has used. How long they would take is not known.
     """
-    known, first = heldout_problems(runs), runs.runs.iloc[0]
+    heldout, first = heldout_problems(runs), runs.runs.iloc[0]
     if pd.notna(first.get("task.params.heldout_problems")):
         return None
     final = _by_run(runs, _PROBLEMS)["value"].max()
-    most = first.get("evaluation.final_problems" if final >= known else "evaluation.problems")
-    return int(known) if pd.notna(most) and known >= most else None
+    most = first.get("evaluation.final_problems" if final >= heldout else "evaluation.problems")
+    return int(heldout) if pd.notna(most) and heldout >= most else None
 
 
 def final_seconds(runs: Runs) -> float:
@@ -66,9 +66,9 @@ def evaluation_seconds(runs: Runs) -> float:
         return float(logged.median())
     steps = runs.metrics.loc[runs.metrics["key"] == keys.PERF_WALL_TIME, ["run_id", "step", "value", "timestamp"]]
     before = steps.groupby("run_id", observed=True)[["value", "timestamp"]].shift()
-    beside = (steps["timestamp"] - before["timestamp"]).dt.total_seconds() - (steps["value"] - before["value"])
+    untimed = (steps["timestamp"] - before["timestamp"]).dt.total_seconds() - (steps["value"] - before["value"])
     evaluated = pd.MultiIndex.from_frame(_evaluations(runs)[["run_id", "step"]])
-    return float(beside[pd.MultiIndex.from_frame(steps[["run_id", "step"]]).isin(evaluated)].median())
+    return float(untimed[pd.MultiIndex.from_frame(steps[["run_id", "step"]]).isin(evaluated)].median())
 
 
 def evaluations(runs: Runs) -> int:

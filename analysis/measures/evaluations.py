@@ -58,15 +58,15 @@ class Evaluations:
         """endpoint: one of `RECORDED`."""
         self._endpoint = endpoint
         self._sources = [source for source in sources if source.source and not is_imported(source)]
-        self._found: dict[str, RecordedEvaluations] = {}
-        self._asked: set[str] = set()
+        self._by_run: dict[str, RecordedEvaluations] = {}
+        self._requested: set[str] = set()
 
     def read(self, run_ids: Collection[str]) -> None:
         """Reads the evaluations of those runs that have not been read yet, in one pass over all metrics."""
-        wanted = set(run_ids) - self._asked
-        self._asked |= wanted
-        for source in self._sources if wanted else ():
-            self._found |= _read(source, wanted, RECORDED[self._endpoint], ENDPOINTS[self._endpoint].key)
+        unread = set(run_ids) - self._requested
+        self._requested |= unread
+        for source in self._sources if unread else ():
+            self._by_run |= _read(source, unread, RECORDED[self._endpoint], ENDPOINTS[self._endpoint].key)
 
     def drawn(self, run_ids: Collection[str]) -> dict[str, RecordedEvaluations]:
         """The evaluations by run. Empty unless all runs recorded the same problems and equally many evaluations.
@@ -74,44 +74,44 @@ class Evaluations:
         The evaluations must also have the same number of responses.
         """
         self.read(run_ids)
-        found = {run: self._found[run] for run in run_ids if run in self._found}
-        alike = {(each.problems, each.k, each.logged, len(each.counts)) for each in found.values()}
-        return found if len(found) == len(run_ids) and len(alike) == 1 else {}
+        by_run = {run: self._by_run[run] for run in run_ids if run in self._by_run}
+        alike = {(each.problems, each.k, each.logged, len(each.counts)) for each in by_run.values()}
+        return by_run if len(by_run) == len(run_ids) and len(alike) == 1 else {}
 
 
-def by_problem(drawn: Sequence[RecordedEvaluations], weights: Sequence[float]) -> ProblemDifferences:
+def by_problem(recorded: Sequence[RecordedEvaluations], weights: Sequence[float]) -> ProblemDifferences:
     """The weighted sum of the runs' accuracies. For a difference the weights are 1 and -1.
 
     Variants with the same seed sample responses with the same random numbers, so part of their noise is equal and
     cancels. With recorded outcomes, this part is measured response by response. Without them, runs are treated as
     independent, which overestimates the noise.
     """
-    counts = np.array([each.counts for each in drawn])  # [runs, evaluations, problems]
-    k, weight = drawn[0].k, np.asarray(weights)
+    counts = np.array([each.counts for each in recorded])  # [runs, evaluations, problems]
+    k, weight = recorded[0].k, np.asarray(weights)
     evaluations, problems = counts.shape[1:]
-    outcomes = [each.outcomes for each in drawn if each.outcomes is not None]
-    if len(outcomes) == len(drawn):
-        each = np.tensordot(weight, np.array(outcomes), axes=1).var(axis=-1, ddof=1) / k
+    outcomes = [each.outcomes for each in recorded if each.outcomes is not None]
+    if len(outcomes) == len(recorded):
+        variances = np.tensordot(weight, np.array(outcomes), axes=1).var(axis=-1, ddof=1) / k
     else:
-        each = np.tensordot(weight**2, counts * (k - counts) / (k * (k - 1)), axes=1) / k
+        variances = np.tensordot(weight**2, counts * (k - counts) / (k * (k - 1)), axes=1) / k
     values = np.tensordot(weight, counts, axes=1).mean(axis=0) / k
-    return ProblemDifferences(values, float(each.mean()) / evaluations / problems)
+    return ProblemDifferences(values, float(variances.mean()) / evaluations / problems)
 
 
 def _read(source: Runs, run_ids: Collection[str], folder: str, metric: str) -> dict[str, RecordedEvaluations]:
-    logged = _late(source, run_ids, metric)
+    logged = _late_steps(source, run_ids, metric)
     table = recorded_since(folder, source, {run: min(steps) for run, steps in logged.items()})
     if table.empty:
         return {}
-    found = {}
+    by_run = {}
     for run, rows in table.groupby("run_id"):
-        drawn = _drawn(rows[rows["step"].isin(logged[str(run)])], len(logged[str(run)]))
-        if drawn is not None:
-            found[str(run)] = drawn
-    return found
+        recorded = _from_rows(rows[rows["step"].isin(logged[str(run)])], len(logged[str(run)]))
+        if recorded is not None:
+            by_run[str(run)] = recorded
+    return by_run
 
 
-def _late(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, set[int]]:
+def _late_steps(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, set[int]]:
     """For each run, the late steps at which a metric with this prefix was logged. Leaves out runs that ended early."""
     chosen = source.metrics["run_id"].isin(run_ids)
     rows = source.metrics.loc[
@@ -119,15 +119,15 @@ def _late(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, s
     ]
     planned = source.runs.set_index("run_id").get("trainer.steps", pd.Series(dtype=float))
     steps = {str(run): set(map(int, part)) for run, part in rows.groupby("run_id", observed=True)["step"]}
-    found = {}
+    late_steps = {}
     for run, taken in steps.items():
         last = int(planned.get(run, max(taken)))  # the planned last step, or the last one logged
         if last in taken:
-            found[run] = {step for step in taken if step > (1 - keys.LATE_SHARE) * last}
-    return found
+            late_steps[run] = {step for step in taken if step > (1 - keys.LATE_SHARE) * last}
+    return late_steps
 
 
-def _drawn(rows: pd.DataFrame, logged: int) -> RecordedEvaluations | None:
+def _from_rows(rows: pd.DataFrame, logged: int) -> RecordedEvaluations | None:
     """None if the evaluations differ, or have only one response per problem, which does not show the noise."""
     steps = rows["step"].to_numpy()
     evaluations = [np.flatnonzero(steps == step) for step in np.unique(steps)]

@@ -82,7 +82,7 @@ class Meaning(IntEnum):
     unknown = 7
 
 
-_KNOWN = {
+_BUILT_IN_MEANINGS = {
     END: Meaning.all_held_out,
     STEADY: Meaning.all_held_out,
     MEAN: Meaning.held_out_accuracy,
@@ -97,10 +97,11 @@ _KNOWN = {
 def meaning(name: str) -> Meaning:
     """The meaning of a metric by the words in its name.
 
-    An accuracy, or a score of a task such as F1, is held-out unless its name says otherwise. A reward is not.
+    An accuracy, or a score of a task such as F1, counts as held-out unless its name refers to training. A reward
+    counts as held-out only if its name says so.
     """
-    if name in _KNOWN:
-        return _KNOWN[name]
+    if name in _BUILT_IN_MEANINGS:
+        return _BUILT_IN_MEANINGS[name]
     words = words_of(name)
     if words & _OTHER or is_time(name) or keys.is_machine_metric(name):
         return Meaning.unknown
@@ -155,8 +156,8 @@ def leading(runs: Runs) -> list[str]:
         return [runs.main_metrics[0]]
     if (main := imported_plan(runs).get("main")) in runs.logged:
         return [main_end(runs.logged) if is_logged(END, [main]) else METRIC * (main in ENDPOINTS) + main]
-    if (is_imported(runs) or not {*ENDS} & {*_own(runs)}) and (found := benchmarks(runs)):
-        return [MEAN, *found.values()]
+    if (is_imported(runs) or not {*ENDS} & {*_built_in_columns(runs)}) and (sets := benchmarks(runs)):
+        return [MEAN, *sets.values()]
     minor = minor_metrics(runs)
     possible = [name for name in _possible(runs) if not any(is_logged(name, [key]) for key in minor)] or _possible(runs)
     if (end := main_end(runs.logged)) in possible:
@@ -172,34 +173,34 @@ def candidates(word: str, runs: Runs) -> list[str]:
         if headlines(runs) == [MEAN]:
             return [MEAN]
         return _best({name: it for name, it in _meanings(runs, _possible(runs)).items() if is_accuracy(it)})
-    if (known := endpoint_named(word, runs.logged, {})) != word:
-        return [known]
+    if (endpoint := endpoint_named(word, runs.logged, {})) != word:
+        return [endpoint]
     if word == "reward":
-        found = _meanings(runs, _possible(runs))
-        rewards = {name: it for name, it in found.items() if words_of(name) & _REWARD and not is_accuracy(it)}
+        meanings = _meanings(runs, _possible(runs))
+        rewards = {name: it for name, it in meanings.items() if words_of(name) & _REWARD and not is_accuracy(it)}
         return _best({name: it for name, it in rewards.items() if words_of(name) & {"reward", "rewards"}} or rewards)
     return named_like(word, runs.logged)
 
 
-def is_accuracy(found: Meaning) -> bool:
-    return found not in (Meaning.held_out_reward, Meaning.mean_reward, Meaning.other_reward, Meaning.unknown)
+def is_accuracy(kind: Meaning) -> bool:
+    return kind not in (Meaning.held_out_reward, Meaning.mean_reward, Meaning.other_reward, Meaning.unknown)
 
 
 def columns(runs: Runs) -> list[str]:
     """The endpoints of a table of all variants, with those of `leading` first."""
     if runs.main_metrics:
         return [*dict.fromkeys([*runs.main_metrics, *columns(replace(runs, main_metrics=()))])]
-    own = _own(runs)
-    if own and not (is_imported(runs) or is_custom(runs)):
-        return own
+    built_in = _built_in_columns(runs)
+    if built_in and not (is_imported(runs) or is_custom(runs)):
+        return built_in
     possible, first = _possible(runs), leading(runs)
-    means = _meanings(runs, possible)
-    known = [found[0] for word in WORDS if len(found := candidates(word, runs)) == 1 and found[0] in possible]
-    of_training = [name for name in possible if Meaning.training_accuracy <= means[name] < Meaning.unknown]
-    others = sorted([*own, *known, *sorted(of_training, key=means.__getitem__)[:1]], key=means.__getitem__)
+    meanings = _meanings(runs, possible)
+    common = [fitting[0] for word in WORDS if len(fitting := candidates(word, runs)) == 1 and fitting[0] in possible]
+    of_training = [name for name in possible if Meaning.training_accuracy <= meanings[name] < Meaning.unknown]
+    others = sorted([*built_in, *common, *sorted(of_training, key=meanings.__getitem__)[:1]], key=meanings.__getitem__)
     chosen = dict.fromkeys([*first, *others])
     if len(possible) <= MOST or not chosen:
-        chosen |= dict.fromkeys(sorted(possible, key=means.__getitem__)[:MOST])
+        chosen |= dict.fromkeys(sorted(possible, key=meanings.__getitem__)[:MOST])
     return [name for name in chosen if name in first or not _is_copy(runs, name, first)]
 
 
@@ -212,19 +213,19 @@ def _is_copy(runs: Runs, name: str, first: Sequence[str]) -> bool:
         rows = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_logged(endpoint, [key])])]
         return {*zip(rows["run_id"], rows["step"], rows["value"], strict=True)}
 
-    own = points(name)
-    return bool(own) and any(own <= points(each) for each in first)
+    metric_points = points(name)
+    return bool(metric_points) and any(metric_points <= points(each) for each in first)
 
 
 def _meanings(runs: Runs, names: Sequence[str]) -> dict[str, Meaning]:
     """`meaning`, except that a metric such as ``correct`` is a count next to an accuracy, or with values above 100."""
-    found = {name: meaning(name) for name in names}
-    doubtful = [name for name in names if is_accuracy(found[name]) and _may_be_count(name)]
-    has_other = any(is_accuracy(found[name]) for name in names if name not in doubtful)
+    meanings = {name: meaning(name) for name in names}
+    doubtful = [name for name in names if is_accuracy(meanings[name]) and _may_be_count(name)]
+    has_other = any(is_accuracy(meanings[name]) for name in names if name not in doubtful)
     for name in doubtful:
         if has_other or runs.metrics["value"][runs.metrics["key"] == name].max() > 100:
-            found[name] = Meaning.unknown
-    return found
+            meanings[name] = Meaning.unknown
+    return meanings
 
 
 def _may_be_count(name: str) -> bool:
@@ -235,7 +236,7 @@ def _may_be_count(name: str) -> bool:
 
 def _best(meanings: Mapping[str, Meaning]) -> list[str]:
     """The metrics that say most about the result. Several remain only if they are about different problems."""
-    names = [name for name, found in meanings.items() if found is not Meaning.unknown]
+    names = [name for name, kind in meanings.items() if kind is not Meaning.unknown]
     names = _least(names, lambda name: bool(words_of(name) & _DERIVED))
     if any(is_accuracy(meanings[name]) and not words_of(name) & _SELECTED for name in names):
         names = [name for name in names if not words_of(name) & _SELECTED]
@@ -255,8 +256,8 @@ def _least(names: Sequence[str], key: Callable[[str], Any]) -> list[str]:
 
 def _tries(name: str) -> int:
     """The k of pass@k. A mean over k responses measures one try."""
-    found = _K.search(name.lower())
-    return int(found[2]) if found and found[1] in ("pass", "maj", "best") else 1
+    match = _K.search(name.lower())
+    return int(match[2]) if match and match[1] in ("pass", "maj", "best") else 1
 
 
 def _part(name: str) -> frozenset[str]:
@@ -265,23 +266,24 @@ def _part(name: str) -> frozenset[str]:
     return frozenset(re.findall(r"[a-z]+|\d+", plain)) - _PLAIN
 
 
-def _own(runs: Runs) -> list[str]:
+def _built_in_columns(runs: Runs) -> list[str]:
     """Those of `LATE` that any run has logged, with `main_end` in the place of `END`."""
     logged = [name for name in LATE if is_logged(name, runs.logged)]
-    found = dict.fromkeys([END, *logged]) if "final_score" in logged else logged
-    return [main_end(runs.logged) if name == END else name for name in found]
+    names = dict.fromkeys([END, *logged]) if "final_score" in logged else logged
+    return [main_end(runs.logged) if name == END else name for name in names]
 
 
 def _possible(runs: Runs) -> list[str]:
-    """Every metric once, as its endpoint if it has one, except those that are no results."""
-    own = _own(runs)
-    logged = [key for key in runs.logged if key != MEAN and not is_shown_by(key, own)]
+    """Every metric once, as its endpoint if it has one, without times, counts, settings and ids."""
+    built_in = _built_in_columns(runs)
+    logged = [key for key in runs.logged if key != MEAN and not is_shown_by(key, built_in)]
     others = [METRIC + key if key in ENDPOINTS else key for key in logged]
     timeless = [key for key in others if not keys.is_machine_metric(key) and not is_time(key)]
-    meanings, filtered = _meanings(runs, [*own, *timeless]), filtered_metrics(runs)
+    meanings, filtered = _meanings(runs, [*built_in, *timeless]), filtered_metrics(runs)
     has_accuracy = any(map(is_accuracy, meanings.values()))
     no_results = {key for key in timeless if meanings[key] is Meaning.unknown and _is_no_result(key, has_accuracy)}
-    return [*own, *(key for key in timeless if key not in no_results and key not in filtered)] or timeless or others
+    results = [key for key in timeless if key not in no_results and key not in filtered]
+    return [*built_in, *results] or timeless or others
 
 
 def _is_no_result(name: str, has_accuracy: bool) -> bool:

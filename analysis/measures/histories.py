@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
-from typing import Any, Literal, NamedTuple
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
+from functools import partial
+from typing import Any, Literal, NamedTuple, TypeVar
 
 import numpy as np
 import numpy.typing as npt
@@ -15,6 +16,7 @@ from minrl.analysis.runs.untrained import is_untrained
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
+T = TypeVar("T")
 AfterStop = Literal["carry", "zero"]
 NEARLY = 0.9  # an imported run with this share of the steps that it should have is complete
 CLOSE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
@@ -48,8 +50,8 @@ class Histories:
     ended_early (it diverged or was stopped), on_target (a rule of `stop_at` ended it), stopped (its accuracy keeps the
     last value), is_custom, is_imported. In the same order: run_ids, states, points.
 
-    Nobody has planned the lengths of imported runs. With them, curves are compared up to the last step that all
-    complete runs have. A single value at the end of a run is its final result, and counts wherever the run has ended.
+    Imported runs have no planned length. If there are any, curves are compared up to the last step that all
+    complete runs have. A single value at the end of a run is its final result, and is compared even at a later step.
     """
 
     def __init__(self, runs: Runs, after_stop: AfterStop = "carry", only: frozenset[str] | None = None) -> None:
@@ -65,34 +67,41 @@ class Histories:
 
     def _shared(self) -> dict[str, Any]:
         """Sets and returns the attributes that depend only on the runs."""
-        index, facts = self.runs.cached(_facts, lambda: _facts(self.runs))
+        index, all_facts = self.runs.cached(_facts, lambda: _facts(self.runs))
         self._rows = np.arange(len(index)) if self._only is None else np.sort([*map(index.get_loc, self._only)])
         self._rows = self._rows.astype(np.intp)
-        own = {name: column[self._rows] for name, column in facts.items()}
-        self._index, self.states, self.points = index[self._rows], own["state"], own["point"]
+        facts = {name: column[self._rows] for name, column in all_facts.items()}
+        self._index, self.states, self.points = index[self._rows], facts["state"], facts["point"]
         self.run_ids: list[str] = self._index.tolist()
-        self.cache: dict[Any, Any] = {}
-        last, is_done = own["last"], self.states == "done"
-        length = np.nan_to_num(np.where(own["planned"] > 0, own["planned"], np.nanmax(own["max"], initial=0)))
-        self._is_base = own["is_imported"] & own["is_untrained"]  # it has no length: its values apply to every step
-        is_whole = is_done & ~np.isnan(own["max"]) & ~self._is_base
-        self._length: Ints = np.where(is_whole & own["is_imported"], own["max"], length).astype(np.int64)
-        self._is_score = is_whole & own["is_imported"] & (own["min"] == own["max"])
-        self._has_curves = is_whole & ~self._is_score & own["is_imported"].any()
+        self._cache: dict[Hashable, Any] = {}
+        last, is_done = facts["last"], self.states == "done"
+        length = np.nan_to_num(np.where(facts["planned"] > 0, facts["planned"], np.nanmax(facts["max"], initial=0)))
+        self._is_base = facts["is_imported"] & facts["is_untrained"]  # it has no length: its values apply to every step
+        is_complete = is_done & ~np.isnan(facts["max"]) & ~self._is_base
+        self._length: Ints = np.where(is_complete & facts["is_imported"], facts["max"], length).astype(np.int64)
+        self._is_score = is_complete & facts["is_imported"] & (facts["min"] == facts["max"])
+        self._has_curves = is_complete & ~self._is_score & facts["is_imported"].any()
         self._horizon = self._shortest(self._has_curves)
         self._last = np.where(self._is_base, self._length, last)
         self._ended_early = np.isin(self.states, keys.ENDED_EARLY)
         # Of the `done` runs that lack steps, only those that reached a target have a finish reason of their own.
         short = (self._last < self._horizon) & is_done
-        on_target = short & own["has_reason"]
-        self._stopped = self._ended_early | on_target | (short & own["is_custom"])
+        on_target = short & facts["has_reason"]
+        self._stopped = self._ended_early | on_target | (short & facts["is_custom"])
         self.last, self.length, self.horizon = map(self._series, (self._last, self._length, self._horizon))
         self.ended_early, self.on_target, self.stopped = map(
             self._series, (self._ended_early, on_target, self._stopped)
         )
-        self.is_custom, self.is_imported = self._series(own["is_custom"]), self._series(own["is_imported"])
-        self._are_imported, self._is_untrained = own["is_imported"], own["is_untrained"]
+        self.is_custom, self.is_imported = self._series(facts["is_custom"]), self._series(facts["is_imported"])
+        self._are_imported, self._is_untrained = facts["is_imported"], facts["is_untrained"]
         return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
+
+    def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
+        """Like `Runs.cached`, for these runs. If the result depends on `after_stop`, `key` must include it."""
+        if key not in self._cache:
+            self._cache[key] = compute()
+        value: T = self._cache[key]
+        return value
 
     def _series(self, values: npt.NDArray[Any]) -> pd.Series[Any]:
         return pd.Series(values, self._index)
@@ -103,20 +112,20 @@ class Histories:
         return np.where(self._is_score | is_close, self._length, shortest)
 
     def logged(self, key: str, whole: bool = False) -> Logged:
-        """The values of a metric up to each run's horizon, with final results at it. whole: all, at their own steps."""
-        if (Logged, key, whole) not in self.cache:
-            self.cache[Logged, key, whole] = self._whole(key) if whole else self._until_horizon(key)
-        found: Logged = self.cache[Logged, key, whole]
-        return found
+        """The values of a metric up to each run's horizon. A final result from a later step is moved to the horizon.
+
+        whole: returns all values at the steps at which they were logged.
+        """
+        return self.cached((Logged, key, whole), lambda: self._whole(key) if whole else self._until_horizon(key))
 
     def _whole(self, key: str) -> Logged:
         """For a prefix such as ``val/all/pass_at_``, the metric with the largest k that these runs have."""
         names = [name for name in self.runs.logged if name.startswith(key)] if key.endswith("_at_") else []
         for name in sorted(names, key=lambda name: -int(name.removeprefix(key))) or [key]:
-            found = self.runs.cached((Logged, name), lambda name=name: _read(self.runs, name)).of(self._rows)  # type: ignore[misc]
-            if len(found.steps):
+            metric = self.runs.cached((Logged, name), partial(_read, self.runs, name)).of(self._rows)
+            if len(metric.steps):
                 break
-        return found
+        return metric
 
     def _cut_at(self, key: str) -> Ints:
         """The horizon among the runs that have this metric."""
@@ -133,9 +142,8 @@ class Histories:
         values[:, np.searchsorted(steps, whole.steps)] = np.where(whole.steps > horizon[:, None], np.nan, whole.values)
         for row in np.flatnonzero(is_final):
             values[row, np.searchsorted(steps, horizon[row])] = np.nanmax(whole.values[row])
-        return Logged(steps, values, np.where(whole.not_finite > horizon, np.nan, whole.not_finite)).of(
-            np.arange(len(horizon))
-        )
+        not_finite = np.where(whole.not_finite > horizon, np.nan, whole.not_finite)
+        return Logged(steps, values, not_finite).of(np.arange(len(horizon)))
 
     def _are_finals(self, key: str) -> Mask:
         """Which runs have only one value of this metric, late in the run and after their horizon."""
@@ -173,34 +181,36 @@ class Histories:
 
     def values(self, endpoint: Endpoint) -> Array:
         """The same as an array [runs]. An endpoint with parts is their mean."""
-        asked = "values", self.after_stop, endpoint.key, endpoint.measure, endpoint.is_share, endpoint.parts
-        if asked not in self.cache and endpoint.parts:
-            self.cache[asked] = np.mean([self.values(part) for part in endpoint.each_part], axis=0)
-        if asked not in self.cache:
-            found = np.full(len(self.run_ids), np.nan)
-            for rows, curves in self.curves(endpoint):
-                found[rows] = endpoint.measure(curves)
-            self.cache[asked] = found
-        return np.array(self.cache[asked])
+        cache_key = "values", self.after_stop, endpoint.key, endpoint.measure, endpoint.is_share, endpoint.parts
+        return np.array(self.cached(cache_key, lambda: self._values(endpoint)))
+
+    def _values(self, endpoint: Endpoint) -> Array:
+        if endpoint.parts:
+            return np.asarray(np.mean([self.values(part) for part in endpoint.each_part], axis=0))
+        values = np.full(len(self.run_ids), np.nan)
+        for rows, curves in self.curves(endpoint):
+            values[rows] = endpoint.measure(curves)
+        return values
 
     def thin(self, endpoint: Endpoint) -> frozenset[str]:
-        """The run_ids of runs that lack so many steps of the endpoint's window, compared with their variant's other
-        runs, that it is reported."""
-        found: set[str] = set()
+        """The ids of runs with far fewer values in the endpoint's window than the other runs of their point."""
+        thin_runs: set[str] = set()
         for rows, curves in self.curves(endpoint):
             for point in {*self.points[rows]} if np.isnan(curves.values).any() else ():
-                own = self.points[rows] == point
-                found.update(self.run_ids[row] for row in rows[own][thin(endpoint.measure, curves.of(own))])
-        return frozenset(found)
+                in_point = self.points[rows] == point
+                thin_rows = rows[in_point][thin(endpoint.measure, curves.of(in_point))]
+                thin_runs.update(self.run_ids[row] for row in thin_rows)
+        return frozenset(thin_runs)
 
     def curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
-        """The runs with one horizon, and their curves. The accuracy of a stopped run continues."""
-        asked = Curves, self.after_stop, endpoint.key, endpoint.is_share
-        if asked not in self.cache:
-            horizons = self.horizon_of(endpoint.key) if len(self.logged(endpoint.key).steps) else np.empty(0)
-            groups = {int(horizon): np.flatnonzero(horizons == horizon) for horizon in np.unique(horizons)}
-            self.cache[asked] = [(rows, self._continued(endpoint, rows, horizon)) for horizon, rows in groups.items()]
-        return list(self.cache[asked])
+        """For each horizon, the rows of its runs and their curves. A stopped run keeps its last accuracy."""
+        cache_key = Curves, self.after_stop, endpoint.key, endpoint.is_share
+        return list(self.cached(cache_key, lambda: self._curves(endpoint)))
+
+    def _curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
+        horizons = self.horizon_of(endpoint.key) if len(self.logged(endpoint.key).steps) else np.empty(0)
+        groups = {int(horizon): np.flatnonzero(horizons == horizon) for horizon in np.unique(horizons)}
+        return [(rows, self._continued(endpoint, rows, horizon)) for horizon, rows in groups.items()]
 
     def _continued(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
         (steps, values, _), last, stopped = self.logged(endpoint.key).of(rows), self._last[rows], self._stopped[rows]
@@ -218,25 +228,25 @@ class Histories:
 def _read(runs: Runs, key: str) -> Logged:
     """The values of one metric, for all rows of the run table."""
     run, step, value = runs.values_of(key)
-    finite, known = np.isfinite(value), runs.logged_runs
+    finite, run_ids = np.isfinite(value), runs.logged_runs
     steps, column = np.unique(step[finite], return_inverse=True)
     # The last row is for the runs that have logged nothing, whose place is -1.
-    wide, broken = np.full((len(known) + 1, len(steps)), np.nan), np.full(len(known) + 1, np.nan)
+    wide, broken = np.full((len(run_ids) + 1, len(steps)), np.nan), np.full(len(run_ids) + 1, np.nan)
     wide[run[finite], column] = value[finite]
     np.fmax.at(broken, run[~finite], step[~finite])
-    places = known.get_indexer(pd.Index(runs.runs["run_id"]))
+    places = run_ids.get_indexer(pd.Index(runs.runs["run_id"]))
     return Logged(steps, wide[places], broken[places])
 
 
 def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
-    """The run ids, and arrays with what is known about each run without other variants."""
+    """The run ids, and arrays with the properties of each run that do not depend on other variants."""
     names = ["trial_id", "point", "state", "finish_reason", "trainer.steps", "program.command"]
     table = runs.runs.filter(["run_id", *names]).set_index("run_id")
     is_imported = table["trial_id"].isna() if "trial_id" in table else pd.Series(False, table.index)
     table = table.reindex(columns=names)
     is_custom, last = table["program.command"].notna() & ~is_imported, runs.last_steps.reindex(table.index)
     state, planned = table["state"].astype(object).fillna(""), table["trainer.steps"].astype(float)
-    if is_custom.any():  # a custom trainer may give each variant another length, which a run that is done shows
+    if is_custom.any():  # a custom trainer's variants may differ in length, so finished runs define it
         has_done = (state == "done").groupby(table["point"]).transform("any")
         longest = last.groupby(table["point"]).transform("max")
         planned = planned.mask(is_custom & has_done & longest.notna(), longest)

@@ -23,22 +23,22 @@ def look_up(name: str, runs: Runs, names: Mapping[str, str]) -> str:
     `ConfigError` if such a word fits no metric, or several.
     """
     word = name.lower()
-    found = former.metric(endpoint_named(name, runs.logged, names))
-    is_open = word in WORDS and name not in {*runs.logged, *names} and (is_imported(runs) or is_custom(runs))
-    if not is_open and (found in ENDPOINTS or is_logged(found, runs.logged)):
-        return found
+    exact = former.metric(endpoint_named(name, runs.logged, names))
+    is_common_word = word in WORDS and name not in {*runs.logged, *names} and (is_imported(runs) or is_custom(runs))
+    if not is_common_word and (exact in ENDPOINTS or is_logged(exact, runs.logged)):
+        return exact
     sets = benchmarks(runs)
-    known = {**({MEAN_NAME: MEAN} if sets else {}), **sets, **{key: key for key in runs.logged}, **names}
-    alike = {key for each, key in known.items() if each.lower() == word and key in runs.logged}
+    by_name = {**({MEAN_NAME: MEAN} if sets else {}), **sets, **{key: key for key in runs.logged}, **names}
+    alike = {key for each, key in by_name.items() if each.lower() == word and key in runs.logged}
     if len(alike) == 1:
         return endpoint_named(alike.pop(), runs.logged, {})
     if word not in WORDS:
-        return found
+        return exact
     fitting = candidates(word, runs)
     if len(fitting) == 1:
         return fitting[0]
-    theirs = {ours: each for each, ours in names.items()}
-    listed = few([theirs.get(key, key).removeprefix(METRIC) for key in fitting or runs.logged], _LISTED)
+    original_names = {ours: each for each, ours in names.items()}
+    listed = few([original_names.get(key, key).removeprefix(METRIC) for key in fitting or runs.logged], _LISTED)
     raise ConfigError(
         f"{name!r} fits {'several metrics' if fitting else 'no metric'} of these runs: name one of {listed}"
     )

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC
 from minrl.analysis.measures.ends import END, main_end
-from minrl.analysis.runs import IMPORTED, Runs
+from minrl.analysis.runs import Runs, imported_plan
 from minrl.core import keys
 
 # For each word, the first endpoint or metric that the runs have logged is used.
@@ -39,7 +39,7 @@ _HEADLINES = ("score", "accuracy_late", "entropy_late")
 
 def imported_names(sources: Sequence[Runs]) -> dict[str, str]:
     """minrl's name for each metric of imported runs, by the name that their trainer used."""
-    plans = [(source.plan or {}).get(IMPORTED, {}) for source in sources]
+    plans = map(imported_plan, sources)
     return {str(name): str(ours) for plan in plans for name, ours in plan.get("names", {}).items()}
 
 
@@ -50,9 +50,9 @@ def endpoint_named(name: str, logged: Collection[str], names: Mapping[str, str])
     if name in ENDPOINTS or name in logged:
         return name
     if (ours := names.get(name)) in logged:
-        return next((each for each in _HEADLINES if _key_is(each, str(ours))), str(ours))
-    found = next((each for each in WORDS.get(name, ()) if is_logged(each, logged)), name)
-    return main_end(logged) if found == END else found
+        return next((each for each in _HEADLINES if ENDPOINTS[each].uses(str(ours))), str(ours))
+    endpoint = next((each for each in WORDS.get(name, ()) if is_logged(each, logged)), name)
+    return main_end(logged) if endpoint == END else endpoint
 
 
 def words_of(name: str) -> set[str]:
@@ -66,22 +66,17 @@ def is_time(name: str) -> bool:
 
 
 def named_like(word: str, logged: Collection[str]) -> list[str]:
-    """The metrics whose names mean entropy, kl or length. If some say nothing else, the others are left out."""
-    found = [key for key in logged if words_of(key) & _NAMED[word] and not words_of(key) & _OTHER]
-    if word == "length" and not found:  # a mean number of tokens
-        found = [
+    """The metrics whose names mean entropy, kl or length. Names without further qualifiers are preferred."""
+    matching = [key for key in logged if words_of(key) & _NAMED[word] and not words_of(key) & _OTHER]
+    if word == "length" and not matching:  # a mean number of tokens
+        matching = [
             key for key in logged if words_of(key) <= _PLAIN and "tokens" in words_of(key) and words_of(key) & _MEAN
         ]
-    return [key for key in found if words_of(key) <= _NAMED[word] | _PLAIN] or found
+    return [key for key in matching if words_of(key) <= _NAMED[word] | _PLAIN] or matching
 
 
 def is_logged(endpoint: str, logged: Collection[str]) -> bool:
     """Whether any run has logged this metric, or the metric of this endpoint."""
     if endpoint in ENDPOINTS:
-        return any(_key_is(endpoint, key) for key in logged)
+        return any(map(ENDPOINTS[endpoint].uses, logged))
     return endpoint.removeprefix(METRIC) in logged
-
-
-def _key_is(endpoint: str, key: str) -> bool:
-    wanted = ENDPOINTS[endpoint].key
-    return key == wanted or (wanted.endswith("_at_") and key.startswith(wanted))

@@ -33,9 +33,6 @@ def late_by_run(runs: Runs, key: str, histories: Histories | None = None) -> pd.
     return values.where(runs.runs["state"].isin(keys.ENDED).to_numpy(dtype=bool))
 
 
-final_by_run = late_by_run  # its former name for evaluations
-
-
 def end_key(runs: Runs, key: str, end: str = STEADY) -> str:
     """The metric that compares final accuracies, for the held-out accuracy `key` over all problems.
 
@@ -46,9 +43,8 @@ def end_key(runs: Runs, key: str, end: str = STEADY) -> str:
 
 def end_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     """Like `end_key`, for every held-out set: the metric with its k."""
-    return held_out_keys(runs) | {
-        name: found for name, found in _evaluated_after(runs).items() if name in held_out_keys(runs)
-    }
+    after = _evaluated_after(runs)
+    return {name: after.get(name, during) for name, during in held_out_keys(runs).items()}
 
 
 def _evaluated_after(runs: Runs, end: str = STEADY) -> dict[str, tuple[str, int]]:
@@ -72,7 +68,7 @@ def evaluation_of(key: str) -> str:
 
 
 def at_end(key: str, what: str) -> str:
-    """`what`, with the end at which this metric of `end_keys` measures it: ``final math500``."""
+    """`what` with the time at which this metric of `end_keys` is measured: ``final math500`` or ``late math500``."""
     if is_averaged(key):
         return f"{what} of averaged weights"
     return f"{'final' if key.startswith(keys.AFTER_TRAINING) else 'late'} {what}"
@@ -95,7 +91,8 @@ def base_values(runs: Runs, key: str) -> pd.Series[Any]:
     measurement.
     """
     chosen = runs.metrics[(runs.metrics["key"] == key) & (runs.metrics["step"] == 0)]
-    table = runs.runs[["seed"]].assign(base=runs.runs.get(BASE_SEED, 0), value=_by_run(chosen, runs).to_numpy())
+    by_run = chosen.groupby("run_id", observed=True)["value"].mean().reindex(runs.runs["run_id"])
+    table = runs.runs[["seed"]].assign(base=runs.runs.get(BASE_SEED, 0), value=by_run.to_numpy(dtype="float64"))
     values: pd.Series[Any] = table.groupby(["base", "seed"])["value"].mean()
     return values
 
@@ -106,12 +103,12 @@ def held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     "all" comes first, levels of difficulty last. A set that contains all problems is left out, because it would repeat
     "all".
     """
-    found: dict[str, tuple[str, int]] = {}
+    by_set: dict[str, tuple[str, int]] = {}
     for key in runs.logged:
-        if (match := _AVERAGE.fullmatch(key)) and int(match["k"]) > found.get(match["set"], ("", 0))[1]:
-            found[match["set"]] = (key, int(match["k"]))
-    told = {name: each for name, each in found.items() if not is_all(runs, name, {*found})}
-    return dict(sorted(told.items(), key=lambda item: (item[0] != keys.VAL_ALL, _is_level(item[0]), item[0])))
+        if (match := _AVERAGE.fullmatch(key)) and int(match["k"]) > by_set.get(match["set"], ("", 0))[1]:
+            by_set[match["set"]] = (key, int(match["k"]))
+    distinct = {name: each for name, each in by_set.items() if not is_all(runs, name, {*by_set})}
+    return dict(sorted(distinct.items(), key=lambda item: (item[0] != keys.VAL_ALL, _is_level(item[0]), item[0])))
 
 
 def is_all(runs: Runs, name: str, names: Collection[str]) -> bool:
@@ -127,18 +124,13 @@ def is_all(runs: Runs, name: str, names: Collection[str]) -> bool:
 
 
 def _equals_all(runs: Runs, name: str) -> bool:
-    found = []
+    tables = []
     for each in (name, keys.VAL_ALL):
-        mine = [key for key in runs.logged if (m := _AVERAGE.fullmatch(key)) and m["set"] == each]
-        rows = runs.metrics.loc[runs.metrics["key"].isin(mine), ["run_id", "step", "value"]]
-        found.append(rows.sort_values(["run_id", "step", "value"], ignore_index=True))
-    return found[0].equals(found[1])
+        set_keys = [key for key in runs.logged if (m := _AVERAGE.fullmatch(key)) and m["set"] == each]
+        rows = runs.metrics.loc[runs.metrics["key"].isin(set_keys), ["run_id", "step", "value"]]
+        tables.append(rows.sort_values(["run_id", "step", "value"], ignore_index=True))
+    return tables[0].equals(tables[1])
 
 
 def _is_level(name: str) -> bool:
     return name.startswith(keys.LEVEL)
-
-
-def _by_run(chosen: pd.DataFrame, runs: Runs) -> pd.Series[Any]:
-    values: pd.Series[Any] = chosen.groupby("run_id", observed=True)["value"].mean()
-    return values.reindex(runs.runs["run_id"]).astype("float64")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from functools import cache
 
@@ -10,6 +9,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.endpoints import SET_ACCURACY
 from minrl.analysis.measures.histories import full_key
 from minrl.analysis.runs import MARK, Runs
 from minrl.analysis.runs.problems import PROBLEMS, MatchedBy, matched_by, reproduces
@@ -18,7 +18,6 @@ from minrl.analysis.runs.samples import AVERAGED, FINAL, SOLVED
 from minrl.core import keys
 
 _FOLDERS = {"val": SOLVED, "final": FINAL, "averaged": AVERAGED}  # by the section of a metric
-_OWN = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
 
 
 class ProblemResults:
@@ -54,34 +53,34 @@ class ProblemResults:
         if run_id == original:
             return self._checked(source, run_id, key)
         # The untrained model has one result. An import has stored it; otherwise it is step 0 of another run.
-        own = self._checked(source, run_id, key) or self._checked(source, original, key, only=0)
+        by_step = self._checked(source, run_id, key) or self._checked(source, original, key, only=0)
         logged = self._logged(source, key)
         steps = logged.loc[logged["run_id"] == run_id, "step"].tolist() or logged["step"].tolist()
-        return dict.fromkeys(sorted({*steps}), own[min(own)]) if own else {}
+        return dict.fromkeys(sorted({*steps}), by_step[min(by_step)]) if by_step else {}
 
     def matched_by(self, run_id: str, key: str) -> MatchedBy | None:
         """What identifies the problems in `of`: "id", "text" or "position". None if nothing is recorded.
 
         Positions match only between files with equally many rows. Nothing shows that these have the same order.
         """
-        found = self.of(run_id, key)
-        return matched_by(name for each in found.values() for name in each.index) if found else None
+        by_step = self.of(run_id, key)
+        return matched_by(name for each in by_step.values() for name in each.index) if by_step else None
 
     def _checked(self, source: int, run_id: str, key: str, only: int | None = None) -> dict[int, pd.Series[float]]:
         logged = self._logged(source, key)
         logged = logged[(logged["run_id"] == run_id) & (only is None or logged["step"] == only)]
-        found = {}
+        by_step = {}
         for step, value in zip(logged["step"].tolist(), logged["value"].tolist(), strict=True):
             results = self._at(source, run_id, key, step)
             if results is not None and len(results) and reproduces(float(results.mean()), value):
-                found[step] = results
-        return dict(sorted(found.items()))
+                by_step[step] = results
+        return dict(sorted(by_step.items()))
 
     def _at(self, source: int, run_id: str, key: str, step: int) -> pd.Series[float] | None:
         if read := self._tables(source, run_id, PROBLEMS).get(step):
             rows = read()[read()["key"] == key]
             return _series(rows, rows["value"])
-        named = _OWN.fullmatch(key)
+        named = SET_ACCURACY.fullmatch(key)
         if named and (read := self._tables(source, run_id, _FOLDERS[named["when"]]).get(step)):
             return _accuracies(_in_set(read(), named["set"]), int(named["k"]) if named["kind"] == "pass" else 1)
         return None
@@ -114,15 +113,15 @@ def _accuracies(rows: pd.DataFrame, k: int) -> pd.Series[float]:
 
 
 def _series(rows: pd.DataFrame, values: object) -> pd.Series[float]:
-    found = pd.Series(np.asarray(values, np.float64), index=pd.Index(rows["problem_id"], dtype="str"))
-    return found if found.index.is_unique else found.groupby(level=0, sort=False).mean()
+    results = pd.Series(np.asarray(values, np.float64), index=pd.Index(rows["problem_id"], dtype="str"))
+    return results if results.index.is_unique else results.groupby(level=0, sort=False).mean()
 
 
 def _weighted(parts: dict[str, dict[int, pd.Series[float]]]) -> dict[int, pd.Series[float]]:
     """The problems of all benchmarks, weighted so that each benchmark has the same share of their mean."""
-    found = {}
+    by_step = {}
     for step in sorted(set.intersection(*map(set, parts.values()))):
         size = sum(len(each[step]) for each in parts.values()) / len(parts)
         weighted = [(each[step] * size / len(each[step])).add_prefix(f"{name}/") for name, each in parts.items()]
-        found[step] = pd.concat(weighted)
-    return found
+        by_step[step] = pd.concat(weighted)
+    return by_step

@@ -51,27 +51,29 @@ def at_shared_steps(
 
 
 def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequence[str]]) -> dict[str, Measurement]:
-    own, curves = _own(histories, endpoint)
-    has_own_lengths = not histories.is_imported.to_numpy().any()
-    found: dict[str, Measurement] = {}
+    separate, curves = _measured_separately(histories, endpoint)
+    has_planned_lengths = not histories.is_imported.to_numpy().any()
+    measured: dict[str, Measurement] = {}
     for group in groups:
-        found |= {run: own[run] for run in group if run in own}
-        trained = [run for run in group if run in own and not run.endswith(MARK)]
-        if len({own[run].steps.tobytes() for run in trained}) < 2:
+        measured |= {run: separate[run] for run in group if run in separate}
+        trained = [run for run in group if run in separate and not run.endswith(MARK)]
+        if len({separate[run].steps.tobytes() for run in trained}) < 2:
             continue
-        if has_own_lengths and len({curves[run][0].horizon for run in trained}) > 1:
+        if has_planned_lengths and len({curves[run][0].horizon for run in trained}) > 1:
             continue  # their sweep has planned different lengths, so each run counts at its end
-        shared = reduce(np.intersect1d, (own[run].steps for run in trained))
+        shared = reduce(np.intersect1d, (separate[run].steps for run in trained))
         if len(shared) >= (1 if endpoint.measure in WINDOWS else 2):
             for run in trained:
-                if omitted := len(own[run].steps) - len(shared):
+                if omitted := len(separate[run].steps) - len(shared):
                     value, last = _measured_at(endpoint, *curves[run], shared)
-                    found[run] = Measurement(value, shared, omitted, last)
-    return {run: each for run, each in found.items() if not np.isnan(each.value)}
+                    measured[run] = Measurement(value, shared, omitted, last)
+    return {run: each for run, each in measured.items() if not np.isnan(each.value)}
 
 
-def _own(histories: Histories, endpoint: Endpoint) -> tuple[dict[str, Measurement], dict[str, tuple[Curves, int]]]:
-    """Each run at its own steps, and where its curve is."""
+def _measured_separately(
+    histories: Histories, endpoint: Endpoint
+) -> tuple[dict[str, Measurement], dict[str, tuple[Curves, int]]]:
+    """The measurement of each run at all of its steps, and its curves with its row in them."""
     values, whole = histories.values(endpoint), histories.logged(endpoint.key, whole=True)
     is_single, ends = ((~np.isnan(whole.values)).sum(axis=1) == 1) & ~histories.stopped.to_numpy(), whole.ends
     measured, places = {}, {}

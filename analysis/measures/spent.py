@@ -22,18 +22,18 @@ def spending(runs: Runs, x: XAxis) -> pd.DataFrame:
 
     x: any but the step.
     """
-    found = runs.cached((spending, x), lambda: _samples(runs) if x is XAxis.samples else by_step(runs, str(x.key)))
-    return found.copy(deep=False)
+    spent = runs.cached((spending, x), lambda: _samples(runs) if x is XAxis.samples else by_step(runs, str(x.key)))
+    return spent.copy(deep=False)
 
 
 def by_step(runs: Runs, key: str) -> pd.DataFrame:
     """One row per step, one column per run. Plain arrays take half the time of a pivot."""
     run, step, value = runs.values_of(key)
     row, steps = pd.factorize(step, sort=True)
-    column, there = pd.factorize(run, sort=True)
-    values = np.full((len(steps), len(there)), np.nan)
+    column, run_codes = pd.factorize(run, sort=True)
+    values = np.full((len(steps), len(run_codes)), np.nan)
     values[row, column] = value
-    return pd.DataFrame(values, pd.Index(steps, name="step"), runs.logged_runs[there])
+    return pd.DataFrame(values, pd.Index(steps, name="step"), runs.logged_runs[run_codes])
 
 
 def _samples(runs: Runs) -> pd.DataFrame:
@@ -43,17 +43,17 @@ def _samples(runs: Runs) -> pd.DataFrame:
     if not {*_SETTINGS} <= {*table}:
         return steps.iloc[:0, :0]
     prompts, responses = (table[name].reindex(steps.columns).to_numpy(dtype=float) for name in _SETTINGS)
-    own = prompts * responses * steps.index.to_numpy(dtype=float)[:, None]
+    regular = prompts * responses * steps.index.to_numpy(dtype=float)[:, None]
     resampled, extra = (
         by_step(runs, key).reindex(index=steps.index, columns=steps.columns)
         for key in (keys.BATCH_FURTHER_PROMPTS, keys.BATCH_EXTRA_RESPONSES)
     )
-    total = own + extra.fillna(resampled * responses).fillna(0.0).cumsum().to_numpy()
+    total = regular + extra.fillna(resampled * responses).fillna(0.0).cumsum().to_numpy()
     if "trainer.trunks" in table:  # the first steps of a fork may have had other sizes
         trunks = table["trainer.trunks"].reindex(steps.columns).astype(str)
         total[:, trunks.str.contains('"(?:n|prompts_per_step)":', na=False).to_numpy(dtype=bool)] = np.nan
     if "algorithm.rejected" in table:  # without its count, dynamic sampling would look free
         resamples = (table["algorithm.rejected"].reindex(steps.columns) == "resample").to_numpy(dtype=bool)
         total[:, resamples & resampled.isna().all().to_numpy()] = np.nan
-    found = pd.DataFrame(total, steps.index, steps.columns).where(steps.notna())
-    return found.dropna(axis=1, how="all")
+    samples = pd.DataFrame(total, steps.index, steps.columns).where(steps.notna())
+    return samples.dropna(axis=1, how="all")

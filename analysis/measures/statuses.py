@@ -8,17 +8,14 @@ from enum import StrEnum
 from typing import NamedTuple
 
 import numpy as np
-import numpy.typing as npt
 
 from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint, early
-from minrl.analysis.measures.histories import NEARLY, Histories
+from minrl.analysis.measures.histories import NEARLY, Histories, Ints, Mask
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import point_name
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
-
-Mask = npt.NDArray[np.bool_]
 
 
 class Status(StrEnum):
@@ -70,8 +67,8 @@ def run_statuses(histories: Histories) -> dict[str, Status]:
         Status.no_value: np.isnan(last),
         Status.ended_early: (state != "done") | (last < histories.horizon.to_numpy()),
     }
-    found = np.select([np.asarray(rule, dtype=bool) for rule in rules.values()], [*rules], Status.complete)
-    return dict(zip(histories.run_ids, map(Status, found), strict=True))
+    by_row = np.select([np.asarray(rule, dtype=bool) for rule in rules.values()], [*rules], Status.complete)
+    return dict(zip(histories.run_ids, map(Status, by_row), strict=True))
 
 
 def statuses(histories: Histories, endpoint: Endpoint) -> dict[str, Status]:
@@ -80,11 +77,9 @@ def statuses(histories: Histories, endpoint: Endpoint) -> dict[str, Status]:
 
 
 def endings(histories: Histories, endpoint: Endpoint, everywhere: bool = False) -> dict[str, Ending]:
-    """By run_id. everywhere: all steps count, and not only those of the endpoint's window."""
-    asked = Ending, endpoint.key, endpoint.measure, endpoint.is_share, everywhere
-    if asked not in histories.cache:
-        histories.cache[asked] = _endings(histories, endpoint, everywhere)
-    return dict(histories.cache[asked])
+    """The `Ending` of each run, by run_id. everywhere: checks all steps, not only the endpoint's window."""
+    cache_key = Ending, endpoint.key, endpoint.measure, endpoint.is_share, everywhere
+    return dict(histories.cached(cache_key, lambda: _endings(histories, endpoint, everywhere)))
 
 
 def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict[str, Ending]:
@@ -94,13 +89,13 @@ def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict
     lacking = _lacking(histories, horizon, steps, ~np.isnan(metric.values))
     window = _windows(endpoint, steps, horizon, everywhere)
     is_imported = histories.is_imported.to_numpy()
-    complete, is_own = status == Status.complete, ~(histories.is_custom.to_numpy() | is_imported)
+    complete, is_minrl = status == Status.complete, ~(histories.is_custom.to_numpy() | is_imported)
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
-    is_cut = (lacking & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_own)
+    is_cut = (lacking & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_minrl)
     if is_imported.any() and len({*histories.length}) > 1:
         # The horizon is the end of one run. Others may evaluate at other steps, or count from another one.
         is_cut &= histories.logged(endpoint.key, whole=True).ends < NEARLY * horizon
-    is_optional = is_own & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(metric.not_finite)
+    is_optional = is_minrl & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(metric.not_finite)
     changes = {
         Status.ended_early: is_cut,
         Status.diverged: metric.not_finite > last,
@@ -119,22 +114,22 @@ def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict
     }
 
 
-def _windows(endpoint: Endpoint, steps: Array, horizon: npt.NDArray[np.int64], everywhere: bool) -> Mask:
+def _windows(endpoint: Endpoint, steps: Array, horizon: Ints, everywhere: bool) -> Mask:
     """The steps that the endpoint uses [runs, steps]."""
-    found = np.ones((len(horizon), len(steps)), dtype=bool)
+    mask = np.ones((len(horizon), len(steps)), dtype=bool)
     if endpoint.measure in WINDOWS and not everywhere:
         for length in np.unique(horizon):
-            found[horizon == length] = WINDOWS[endpoint.measure](Curves(steps, np.empty(0), np.empty(0), int(length)))
-    return found
+            mask[horizon == length] = WINDOWS[endpoint.measure](Curves(steps, np.empty(0), np.empty(0), int(length)))
+    return mask
 
 
-def _lacking(histories: Histories, horizon: npt.NDArray[np.int64], steps: Array, logged: Mask) -> Mask:
+def _lacking(histories: Histories, horizon: Ints, steps: Array, logged: Mask) -> Mask:
     """Where a run should have logged a value, and has not [runs, steps].
 
     Variants may be evaluated at different intervals. So a value is due only if half of the point's runs have it, if one
     of them has it at the last step, or if any run has it at a step that continues this run's own interval.
     """
-    found = np.zeros_like(logged)
+    lacking = np.zeros_like(logged)
     points = histories.points
     anywhere = {length: logged[horizon == length].any(axis=0) for length in np.unique(horizon)}
     shares: dict[object, Array] = {}
@@ -144,32 +139,32 @@ def _lacking(histories: Histories, horizon: npt.NDArray[np.int64], steps: Array,
         share = shares[points[run]]
         usual = (share >= 0.5) | ((share > 0) & (steps == horizon[run]))
         due = usual | (anywhere[horizon[run]] & _continuing(steps, steps[logged[run]]))
-        found[run] = due & ~logged[run] & (steps <= horizon[run])
-    return found
+        lacking[run] = due & ~logged[run] & (steps <= horizon[run])
+    return lacking
 
 
-def _continuing(steps: Array, own: Array) -> Mask:
-    """Which of `steps` fit the most frequent interval of the steps `own`, from the first of them on."""
-    if len(own) < 2:
+def _continuing(steps: Array, logged: Array) -> Mask:
+    """Which of `steps` fit the most frequent interval of the steps `logged`, from the first of them on."""
+    if len(logged) < 2:
         return np.zeros(len(steps), dtype=bool)
-    gaps = np.diff(own)
+    gaps = np.diff(logged)
     sizes, counts = np.unique(gaps, return_counts=True)
     interval = sizes[counts == counts.max()][-1]
-    return np.asarray(((steps - own[(gaps == interval).argmax()]) % interval == 0) & (steps > own[0]))
+    return np.asarray(((steps - logged[(gaps == interval).argmax()]) % interval == 0) & (steps > logged[0]))
 
 
-def counted(found: Iterable[str]) -> str:
+def counted(statuses: Iterable[str]) -> str:
     """``2 diverged, 1 missing`` for these statuses; "" if all are complete."""
-    counts = Counter(found)
+    counts = Counter(statuses)
     return ", ".join(f"{counts[each]} {each}" for each in Status if counts[each] and each is not Status.complete)
 
 
 def marks(runs: Runs, endpoint: Endpoint | None = None) -> dict[str, str]:
     """`counted` for each point that has a run which is not complete, or a missing trial."""
     histories = Histories(runs)
-    found = run_statuses(histories) if endpoint is None else statuses(histories, endpoint)
+    by_run = run_statuses(histories) if endpoint is None else statuses(histories, endpoint)
     by_point: dict[str, list[str]] = {}
-    for point, status in zip(runs.runs["point"], found.values(), strict=True):
+    for point, status in zip(runs.runs["point"], by_run.values(), strict=True):
         by_point.setdefault(str(point), []).append(status)
     for trial in runs.missing:
         by_point.setdefault(planned_point(runs, trial["variant"], trial["axes"]), []).append(Status.missing)

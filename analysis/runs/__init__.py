@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     import pyarrow as pa
 
-# A run table has a column for each setting, more than 100. pandas takes that for the result of many inserts.
+# A run table has a column for each setting, more than 100. pandas mistakes that for many inserts, and warns.
 warnings.filterwarnings("ignore", "DataFrame is highly fragmented", pd.errors.PerformanceWarning, r"minrl\.")
 
 T = TypeVar("T")
@@ -28,7 +28,7 @@ T = TypeVar("T")
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
 WITHOUT_SEED = "without_seed"  # in the plan of imported runs
-MARK = "@0"  # ends the id of a copy of the untrained model; in minrl's runs, after the id of the run whose step 0 it is
+MARK = "@0"  # suffix of run ids that stand for the untrained model: in minrl's runs, "abc@0" is step 0 of run "abc"
 
 
 @dataclass(frozen=True)
@@ -113,23 +113,23 @@ class Runs:
 
     def check(self, variants: Collection[str]) -> None:
         """Raises `ConfigError` for a variant that the sweep does not have."""
-        known = self.variants
+        existing = self.variants
         for variant in variants:
-            if variant not in known:
-                near = nearest(variant, known, most=3)
+            if variant not in existing:
+                near = nearest(variant, existing, most=3)
                 pooled = " + " in self.sweep
-                who, they = ("the sweeps have", "they have") if pooled else (f"sweep {self.sweep!r} has", "it has")
-                raise ConfigError(f"{who} no variant {variant!r}{near}; {they} {', '.join(known)}")
+                owner, pronoun = ("the sweeps have", "they have") if pooled else (f"sweep {self.sweep!r} has", "it has")
+                raise ConfigError(f"{owner} no variant {variant!r}{near}; {pronoun} {', '.join(existing)}")
 
     def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
         """The result of `compute`, which is called once for each `key`. Callers share the result.
 
-        It must not refer to these runs: a cycle would keep the old readings of a running sweep in memory.
+        The result must not refer to these runs: the cycle would keep outdated copies of a running sweep in memory.
         """
         if key not in self._cache:
             self._cache[key] = compute()
-        found: T = self._cache[key]
-        return found
+        value: T = self._cache[key]
+        return value
 
     @cached_property
     def _cache(self) -> dict[Hashable, Any]:
@@ -148,8 +148,8 @@ class Runs:
     @cached_property
     def logged_runs(self) -> pd.Index[Any]:
         """The run ids that `values_of` refers to."""
-        found: pd.Index[Any] = pd.Index(self._run_ids.categories.tolist(), dtype="object", name="run_id")
-        return found
+        run_ids: pd.Index[Any] = pd.Index(self._run_ids.categories.tolist(), dtype="object", name="run_id")
+        return run_ids
 
     @cached_property
     def _run_ids(self) -> pd.Categorical:
@@ -171,8 +171,8 @@ class Runs:
         if self.known_missing is not None:
             return self.known_missing
         planned = (self.plan or {}).get("trials", ())
-        there = set(self.runs["trial_id"].dropna()) if planned else set()
-        return tuple(trial for trial in planned if trial["trial_id"] not in there)
+        started = set(self.runs["trial_id"].dropna()) if planned else set()
+        return tuple(trial for trial in planned if trial["trial_id"] not in started)
 
     @cached_property
     def last_steps(self) -> pd.Series[float]:
@@ -184,15 +184,15 @@ class Runs:
     @cached_property
     def step_ranges(self) -> pd.DataFrame:
         """The first (min) and last (max) step at which each run has logged anything, by run_id."""
-        found = self.metrics.groupby("run_id", observed=True)["step"].agg(["min", "max"])
-        return found.set_axis(found.index.astype(str))
+        ranges = self.metrics.groupby("run_id", observed=True)["step"].agg(["min", "max"])
+        return ranges.set_axis(ranges.index.astype(str))
 
     @cached_property
     def final_problems(self) -> pd.Series[float]:
         """The number of problems in the final evaluation, by run_id. Runs that have not logged it are left out."""
         rows = self.metrics[self.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS)]
-        found: pd.Series[float] = rows["value"].groupby(rows["run_id"].astype(str)).last()
-        return found
+        counts: pd.Series[float] = rows["value"].groupby(rows["run_id"].astype(str)).last()
+        return counts
 
     @cached_property
     def has_one_step(self) -> bool:
@@ -233,10 +233,10 @@ def imported_plan(runs: Runs) -> Mapping[str, Any]:
 
 
 def without_seed(runs: Runs) -> set[str]:
-    """The ids of the runs whose seed minrl has made up. Such a seed only numbers the run, and is no reason to pair it.
+    """The ids of the runs whose seed minrl has made up. Equal made-up seeds do not make two runs a pair.
 
     Copies of the untrained model are never among them, because its one result applies to every seed.
     """
-    plan = (runs.plan or {}).get(IMPORTED) or {}
-    there = {run_id for run_id in map(str, runs.runs["run_id"]) if not run_id.endswith(MARK)}
-    return there & set(plan.get(WITHOUT_SEED, ())) if plan.get("has_seeds", True) else there
+    plan = imported_plan(runs)
+    run_ids = {run_id for run_id in map(str, runs.runs["run_id"]) if not run_id.endswith(MARK)}
+    return run_ids & set(plan.get(WITHOUT_SEED, ())) if plan.get("has_seeds", True) else run_ids

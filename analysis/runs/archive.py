@@ -73,15 +73,15 @@ def read_beside(source: str, sweep: str, kind: str) -> pa.Table | None:
     path = Path(source)
     with _opened(path) as archive:
         manifest = read_manifest(path, archive)
-        beside = next((each.get("beside") for each in manifest["sweeps"] if each["name"] == sweep), None)
-        name = beside.get(kind) if isinstance(beside, dict) else None
+        extra_tables = next((each.get("beside") for each in manifest["sweeps"] if each["name"] == sweep), None)
+        name = extra_tables.get(kind) if isinstance(extra_tables, dict) else None
         return None if name is None else next(_tables(path, archive, [str(name)], manifest["members"]))
 
 
 def _opened(path: Path) -> zipfile.ZipFile:
     if not path.is_file():
-        known = {found.name for folder in (path.parent, BUILT_IN) for found in folder.glob(f"*{ENDING}")}
-        near = nearest(path.name, sorted(known), most=3)
+        archives = {file.name for folder in (path.parent, BUILT_IN) for file in folder.glob(f"*{ENDING}")}
+        near = nearest(path.name, sorted(archives), most=3)
         raise ConfigError(f"archive {path} not found{near}: give one that `minrl export` wrote")
     try:
         return zipfile.ZipFile(path)
@@ -96,15 +96,15 @@ def _read_sweep(
         runs = _runs(entry, table, metrics, patterns, str(path))
         completeness(runs)  # all commands need this first, and it checks the plan and the states of the runs
     except Exception as error:  # corrupted or fake tables can fail in many ways
-        said = f"{type(error).__name__}: {' '.join(str(error).split())[:200]}"
-        raise ConfigError(f"{path} is damaged: sweep {entry['name']!r} is inconsistent ({said})") from error
+        reason = f"{type(error).__name__}: {' '.join(str(error).split())[:200]}"
+        raise ConfigError(f"{path} is damaged: sweep {entry['name']!r} is inconsistent ({reason})") from error
     return runs
 
 
 def _tables(
     path: Path, archive: zipfile.ZipFile, names: Sequence[str], hashes: Mapping[str, str]
 ) -> Iterator[pa.Table]:
-    """These tables, one at a time. Raises `LimitError` before it unpacks what would be beyond a limit in total."""
+    """These tables, one at a time. Raises `LimitError` before unpacking if together they exceed a size limit."""
     sizes = {member.filename: member.file_size for member in archive.infolist()}
     with _reading(path, "it"):
         check_unpacked(sum(sizes.get(name, 0) for name in names))
@@ -153,10 +153,9 @@ def _member(path: Path, archive: zipfile.ZipFile, name: str, hashes: Mapping[str
         content = read_member(archive, name)
     except _BROKEN as error:
         raise ConfigError(f"{path} is damaged: {name} cannot be read ({error}); get the archive again") from error
-    found = hashlib.sha256(content).hexdigest()
-    if found != hashes.get(name):
-        told = str(hashes.get(name))[:12]
-        raise ConfigError(f"{path} is damaged: {name} has SHA-256 {found[:12]}..., its manifest says {told}...")
+    digest, stated = hashlib.sha256(content).hexdigest(), str(hashes.get(name))
+    if digest != stated:
+        raise ConfigError(f"{path} is damaged: {name} has SHA-256 {digest[:12]}..., its manifest says {stated[:12]}...")
     return content
 
 
@@ -166,8 +165,8 @@ def _runs_frame(table: pa.Table, axes: tuple[str, ...]) -> pd.DataFrame:
     )
     frame = frame.astype(dict.fromkeys(TEXT, "string") | {"seed": "int64", "started": "datetime64[ms, UTC]"})
     values = pd.DataFrame([read_axes(row) for row in frame.pop(AXES)], index=frame.index)
-    place = len(TEXT) + 3  # same order as in `run_table`: before the configuration
+    position = len(TEXT) + 3  # same order as in `run_table`: before the configuration
     for offset, name in enumerate(axes):
-        frame.insert(place + offset, name, values[name])
+        frame.insert(position + offset, name, values[name])
     frame["point"] = point_names(frame, axes)  # earlier versions may have used other names
     return with_names(frame)

@@ -10,6 +10,7 @@ import platform
 import time
 import zipfile
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from itertools import islice
@@ -24,6 +25,7 @@ import pyarrow.parquet as pq
 
 from minrl.analysis.runs import ALL_KEYS, Runs, is_custom
 from minrl.analysis.runs.archive import AXES
+from minrl.analysis.runs.frames import plain_value
 from minrl.analysis.runs.manifest import FORMAT, MANIFEST
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.recorded import recorded_table
@@ -39,7 +41,7 @@ from minrl.core.terminal import followed
 
 PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
 _LEVEL = 19  # zstd level: slow, but an archive is written only once
-_FAST = 3  # for studies that are written run by run: they are large
+_FAST_LEVEL = 3  # for studies that are written run by run: they are large
 _RUNS_AT_ONCE = 50
 _FOLDER = "program.folder"
 _EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest date that a zip file can hold
@@ -56,7 +58,7 @@ def write_archive(
 
     metric_keys: shell patterns of the metrics to keep; by default all except ``timing_s/*``.
     samples: also includes the responses of the models.
-    replace: otherwise a file at `path` is an error, even one that appears while this one is written.
+    replace: if False, a file at `path` is an error, even one that appears during writing.
 
     Raises `ConfigError` if two sweeps have the same name, or if the patterns match no metric of a sweep.
     """
@@ -67,7 +69,7 @@ def write_archive(
     members: dict[str, bytes] = {}
     entries = []
     for runs in sources:
-        entry, files = _entry(runs, metric_keys, (SOLVED, FINAL, AVERAGED, PROBLEMS, *[SAMPLES] * samples))
+        entry, files = _entry_and_files(runs, metric_keys, (SOLVED, FINAL, AVERAGED, PROBLEMS, *[SAMPLES] * samples))
         members |= files
         entries.append(entry)
     return _write_all(path, entries, members, replace)
@@ -82,8 +84,8 @@ def write_study(path: Path, runs: Runs, parts: Iterator[Points], replace: bool =
     metrics, points = _streamed(parts)
     members = {f"{folder}/runs.parquet": _parquet(_runs_table(runs)), f"{folder}/metrics.parquet": metrics}
     problems = runs.problems() if runs.problems else None
-    recorded = {} if problems is None else {f"{folder}/{PROBLEMS}.parquet": _lists(problems)}
-    return _write_all(path, [_described(runs, points, recorded)], members | recorded, replace)
+    recorded = {} if problems is None else {f"{folder}/{PROBLEMS}.parquet": _parquet_with_lists(problems)}
+    return _write_all(path, [_manifest_entry(runs, points, recorded)], members | recorded, replace)
 
 
 def _write_all(
@@ -96,20 +98,20 @@ def _write_all(
         "members": {name: hashlib.sha256(content).hexdigest() for name, content in members.items()},
         "sweeps": entries,
     }
-    _write(path, {MANIFEST: json.dumps(manifest, indent=1).encode()} | members, replace)
+    _write_zip(path, {MANIFEST: json.dumps(manifest, indent=1).encode()} | members, replace)
     return manifest
 
 
-def _entry(
-    runs: Runs, metric_keys: Sequence[str] | None, beside: Sequence[str]
+def _entry_and_files(
+    runs: Runs, metric_keys: Sequence[str] | None, kinds: Sequence[str]
 ) -> tuple[dict[str, Any], dict[str, bytes]]:
     metrics = _points(runs, metric_keys)
     folder = _folder(runs)
     files = {f"{folder}/runs.parquet": _runs_table(runs), f"{folder}/metrics.parquet": metrics.to_arrow()}
-    recorded = {f"{folder}/{kind}.parquet": found for kind in beside if (found := recorded_table(kind, runs))}
+    recorded = {f"{folder}/{kind}.parquet": table for kind in kinds if (table := recorded_table(kind, runs))}
     members = {name: _parquet(content) for name, content in followed(files.items(), f"compressing {runs.sweep}")}
-    entry = _described(runs, len(metrics), recorded)
-    return entry, members | {name: _lists(content) for name, content in recorded.items()}
+    entry = _manifest_entry(runs, len(metrics), recorded)
+    return entry, members | {name: _parquet_with_lists(content) for name, content in recorded.items()}
 
 
 def _folder(runs: Runs) -> str:
@@ -117,7 +119,7 @@ def _folder(runs: Runs) -> str:
     return quote(runs.sweep, safe=" +")
 
 
-def _described(runs: Runs, points: int, recorded: Collection[str]) -> dict[str, Any]:
+def _manifest_entry(runs: Runs, points: int, recorded: Collection[str]) -> dict[str, Any]:
     """The sweep's entry in the manifest."""
     table, folder = runs.runs, _folder(runs)
     return {
@@ -144,11 +146,11 @@ def _without_folders(content: Any) -> Any:
         return content
     shorter = {key: _without_folders(value) for key, value in content.items()}
     if isinstance(program := shorter.get("program"), dict) and program.get("folder"):
-        program["folder"] = _last_part(program["folder"])
+        program["folder"] = _base_name(program["folder"])
     return shorter
 
 
-def _last_part(path: str) -> str:
+def _base_name(path: str) -> str:
     return Path(path).name
 
 
@@ -159,7 +161,7 @@ def _streamed(parts: Iterator[Points]) -> tuple[bytes, int]:
         table = join(batch).to_arrow()
         points += len(table)
         if writer is None:
-            writer = pq.ParquetWriter(buffer, table.schema, **parquet_options(table.schema, _FAST))
+            writer = pq.ParquetWriter(buffer, table.schema, **parquet_options(table.schema, _FAST_LEVEL))
         writer.write_table(table)
     assert writer is not None, "a study has runs"
     writer.close()
@@ -169,8 +171,8 @@ def _streamed(parts: Iterator[Points]) -> tuple[bytes, int]:
 def _points(runs: Runs, metric_keys: Sequence[str] | None) -> Points:
     metrics = runs.metrics
     names = list(metrics["key"].cat.categories)
-    kept = [name for name in names if _is_kept(name, metric_keys)]
-    metrics = metrics[metrics["key"].isin(kept)]
+    selected = [name for name in names if _is_selected(name, metric_keys)]
+    metrics = metrics[metrics["key"].isin(selected)]
     if metrics.empty:
         raise ConfigError(f"sweep {runs.sweep!r} has no metric that matches {', '.join(metric_keys or ALL_KEYS)}")
     run, key = (metrics[name].cat.remove_unused_categories().cat for name in ("run_id", "key"))
@@ -185,7 +187,7 @@ def _points(runs: Runs, metric_keys: Sequence[str] | None) -> Points:
     )
 
 
-def _is_kept(name: str, metric_keys: Sequence[str] | None) -> bool:
+def _is_selected(name: str, metric_keys: Sequence[str] | None) -> bool:
     if metric_keys is None:
         return not name.startswith(f"{keys.TIMING}/")
     return matches(name, metric_keys) or any(
@@ -195,15 +197,11 @@ def _is_kept(name: str, metric_keys: Sequence[str] | None) -> bool:
 
 def _runs_table(runs: Runs) -> pa.Table:
     values = runs.runs[list(runs.axes)].to_dict("records") if runs.axes else [{}] * len(runs.runs)
-    written = [json.dumps({name: _plain(value) for name, value in row.items()}) for row in values]
+    written = [json.dumps({name: plain_value(value) for name, value in row.items()}) for row in values]
     table = runs.runs.drop(columns=list(runs.axes)).assign(**{AXES: pd.array(written, dtype="string")})
     if is_custom(runs) and _FOLDER in table:
-        table[_FOLDER] = table[_FOLDER].map(_last_part, na_action="ignore").astype("string")
+        table[_FOLDER] = table[_FOLDER].map(_base_name, na_action="ignore").astype("string")
     return pa.Table.from_pandas(table, preserve_index=False).replace_schema_metadata(None)
-
-
-def _plain(value: Any) -> Any:
-    return None if pd.isna(value) else value
 
 
 def _parquet(table: pa.Table) -> bytes:
@@ -212,14 +210,14 @@ def _parquet(table: pa.Table) -> bytes:
     return buffer.getvalue()
 
 
-def _lists(table: pa.Table) -> bytes:
+def _parquet_with_lists(table: pa.Table) -> bytes:
     """Parquet for tables with list columns."""
     buffer = io.BytesIO()
     pq.write_table(table, buffer, compression="zstd", write_page_checksum=True, write_statistics=False)
     return buffer.getvalue()
 
 
-def _write(path: Path, members: Mapping[str, bytes], replace: bool) -> None:
+def _write_zip(path: Path, members: Mapping[str, bytes], replace: bool) -> None:
     if not path.parent.is_dir():
         raise ConfigError(f"no folder {path.parent}: create it, or write elsewhere")
     try:
@@ -240,10 +238,8 @@ def _now() -> datetime:
 
 
 def _versions() -> dict[str, str]:
-    found = {"minrl": own} if (own := installed_version()) else {}
+    versions = {"minrl": installed} if (installed := installed_version()) else {}
     for name in PACKAGES:
-        try:
-            found[name] = version(name)
-        except PackageNotFoundError:  # the small installation has no MLflow
-            continue
-    return found
+        with suppress(PackageNotFoundError):  # the small installation has no MLflow
+            versions[name] = version(name)
+    return versions

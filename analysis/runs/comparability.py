@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -64,12 +65,13 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
     only cause a warning. Returns the differences, which are empty if there are none.
     """
     _warn_of_code(runs)
-    found = differences(runs, allowed)
-    if found is None:
+    mismatch = differences(runs, allowed)
+    if mismatch is None:
         return []
-    first, second, differing = found
+    first, second, differing = mismatch
+    varied = ", ".join(allowed) or "their seeds"
     lines = [
-        f"{first} and {second} differ in more than {_told(allowed)}: compare runs that differ in nothing else, "
+        f"{first} and {second} differ in more than {varied}: compare runs that differ in nothing else, "
         "or accept the difference"
     ]
     lines += [f"  {each.key}: {each.first} | {each.second}" for each in differing[:MOST_LINES]]
@@ -100,16 +102,20 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
         return None
     first, other = text.iloc[0], differing.argmax()
     second = text.iloc[other]
-    found = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
-    two = [table.iloc[0], table.iloc[other]]
-    of = [model_and_task(row) for row in two]
-    names = [_name(row) + (f" ({told})" if told and of[0] != of[1] else "") for row, told in zip(two, of, strict=True)]
-    return names[0], names[1], known_differences(found)
+    unequal = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
+    rows = [table.iloc[0], table.iloc[other]]
+    labels = [model_and_task(row) for row in rows]
+    names = [
+        _name(row) + (f" ({label})" if label and labels[0] != labels[1] else "")
+        for row, label in zip(rows, labels, strict=True)
+    ]
+    return names[0], names[1], known_differences(unequal)
 
 
-def known_differences(found: list[Difference]) -> list[Difference]:
-    """Between minrl's trainer and a custom one, only the command: the custom trainer's settings are unknown."""
-    return [each for each in found if each.key == _COMMAND and as_written(None) in (each.first, each.second)] or found
+def known_differences(unequal: list[Difference]) -> list[Difference]:
+    """If only one side has a custom trainer, keeps only the command, because that trainer's settings are unknown."""
+    commands = [each for each in unequal if each.key == _COMMAND and as_written(None) in (each.first, each.second)]
+    return commands or unequal
 
 
 def settings_as_written(settings: pd.DataFrame) -> pd.DataFrame:
@@ -120,11 +126,11 @@ def settings_as_written(settings: pd.DataFrame) -> pd.DataFrame:
 
 def _as_written(column: pd.Series[Any]) -> npt.NDArray[Any]:
     """Converts each distinct value only once, because thousands of runs share most of them."""
-    told = _model_name if column.name == _MODEL else as_written
+    to_text = _model_name if column.name == _MODEL else as_written
     if column.dtype == object:  # here True equals 1, although they are written differently
-        return np.array([*map(told, column)], dtype=object)
+        return np.array([*map(to_text, column)], dtype=object)
     codes, distinct = pd.factorize(column, use_na_sentinel=False)
-    return np.array([*map(told, distinct)], dtype=object)[codes]
+    return np.array([*map(to_text, distinct)], dtype=object)[codes]
 
 
 def studied(sources: Sequence[Runs]) -> tuple[str, ...]:
@@ -139,13 +145,13 @@ def studied(sources: Sequence[Runs]) -> tuple[str, ...]:
 def _studied(source: Runs) -> Sequence[str]:
     if is_imported(source):  # the import has already warned about differences
         return ("*",)
-    given = [override for overrides in (source.plan or {}).get("variants", {}).values() for override in overrides]
-    names = dict.fromkeys(override.lstrip("+~").partition("=")[0].partition("@")[0] for override in given)
+    overrides = chain.from_iterable((source.plan or {}).get("variants", {}).values())
+    names = dict.fromkeys(override.lstrip("+~").partition("=")[0].partition("@")[0] for override in overrides)
     if "scale" in names:
         return ("*",)
     patterns = [name if "." in name else f"{name}.*" for name in names] or ["algorithm.*"]
-    found = (*patterns, *source.axes)
-    return (*found, *(FOLLOWING[name] for name in found if name in FOLLOWING))
+    varied = (*patterns, *source.axes)
+    return (*varied, *(FOLLOWING[name] for name in varied if name in FOLLOWING))
 
 
 def has_mixed_code(runs: Runs) -> bool:
@@ -161,10 +167,10 @@ def has_mixed_code(runs: Runs) -> bool:
 def _warn_of_code(runs: Runs) -> None:
     if has_mixed_code(runs):
         hashes = sorted(set(runs.runs["code_hash"].dropna()))
-        counted = runs.runs["code_hash"].value_counts()
-        told = ", ".join(f"{counted[each]} of {each[:7]}" for each in hashes)
+        counts = runs.runs["code_hash"].value_counts()
+        versions = ", ".join(f"{counts[each]} of {each[:7]}" for each in hashes)
         log.warning(
-            "the runs of %s were made by different code (%s): a difference may come from the code", runs.sweep, told
+            "the runs of %s were made by different code (%s): a difference may come from the code", runs.sweep, versions
         )
 
 
@@ -175,7 +181,3 @@ def _name(row: pd.Series[Any]) -> str:
 def _model_name(value: Any) -> str:
     """The model's name, because a model at another path is the same. Trained models, all in policy/, stay different."""
     return model_name(as_written(value))
-
-
-def _told(allowed: Collection[str]) -> str:
-    return ", ".join(allowed) or "their seeds"

@@ -49,8 +49,8 @@ def completeness(runs: Runs) -> pd.DataFrame:
 def _trials(runs: Runs) -> pd.DataFrame:
     plan = runs.plan or {}
     rows = _run_rows(runs)
-    found = {row["trial_id"]: row for row in rows}
-    planned = [_planned(entry, found.get(entry["trial_id"])) for entry in plan.get("trials", ())]
+    by_trial = {row["trial_id"]: row for row in rows}
+    planned = [_planned(entry, by_trial.get(entry["trial_id"])) for entry in plan.get("trials", ())]
     ids = {row["trial_id"] for row in planned}
     others = [row for row in rows if row["trial_id"] not in ids]
     unplanned = [{**row, "standing": RunState(row["state"]), "steps": pd.NA} for row in others]
@@ -80,20 +80,20 @@ def incomplete(runs: Runs) -> str | None:
     return f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
 
 
-def _points_and_seeds(chosen: pd.DataFrame, most: int = 4) -> str:
-    """``grpo seeds 0-2, raft seed 1``, with at most `most` points."""
-    told = []
-    for point, part in chosen.groupby("point", sort=False):
+def _points_and_seeds(trials: pd.DataFrame) -> str:
+    """``grpo seeds 0-2, raft seed 1``, with at most four points."""
+    labels = []
+    for point, part in trials.groupby("point", sort=False):
         seeds = sorted(part["seed"])
-        told.append(f"{point} seed{'s' if len(seeds) > 1 else ''} {seed_range(seeds)}")
-    return few(told, most, "; ")
+        labels.append(f"{point} seed{'s' if len(seeds) > 1 else ''} {seed_range(seeds)}")
+    return few(labels, 4, "; ")
 
 
 def _run_rows(runs: Runs) -> list[dict[str, Any]]:
     logged = runs.metrics.groupby("run_id", observed=True).agg(step=("step", "max"), last_point=("timestamp", "max"))
     # Only these, because the table has hundreds of columns.
-    told = ["run_id", "trial_id", "variant", "point", "seed", "state", *runs.axes]
-    table = runs.runs[[*dict.fromkeys(told)]].assign(reason=runs.runs["finish_reason"]).set_index("run_id")
+    columns = ["run_id", "trial_id", "variant", "point", "seed", "state", *runs.axes]
+    table = runs.runs[[*dict.fromkeys(columns)]].assign(reason=runs.runs["finish_reason"]).set_index("run_id")
     table["step"] = logged["step"].reindex(table.index).fillna(0)
     table["last_point"] = logged["last_point"].reindex(table.index)
     return [{str(name): value for name, value in row.items()} for row in table.to_dict("records")]
@@ -111,5 +111,5 @@ def _planned(entry: Mapping[str, Any], row: Mapping[str, Any] | None) -> dict[st
     }
     if row is None:
         return {**trial, "standing": RunState.missing, "step": 0, "last_point": pd.NaT, "reason": pd.NA}
-    found = {name: row[name] for name in ("step", "last_point", "reason")}
-    return {**trial, **found, "standing": RunState(row["state"])}
+    progress = {name: row[name] for name in ("step", "last_point", "reason")}
+    return {**trial, **progress, "standing": RunState(row["state"])}

@@ -1,4 +1,7 @@
-"""A reading of files that allows another one is a draft. No test, verdict or text for a paper rests on a draft."""
+"""Handles drafts: imported studies whose files could also be interpreted in another way.
+
+minrl gives no test, verdict or text for a paper from a draft, because the interpretation may be wrong.
+"""
 
 from __future__ import annotations
 
@@ -22,25 +25,26 @@ def _drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
 
 
 def questions(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[str]:
-    """What is in doubt. variants: only what can change their results."""
+    """The open questions of the drafts. variants: only the questions that can change their results."""
     doubts = [each for draft in _drafts(sources) for each in draft["doubts"]]
-    own = [it for it in doubts if variants is None or not it["variants"] or {*variants} & {*it["variants"]}]
-    return [*dict.fromkeys(each["question"] for each in own)]
+    if variants is not None:
+        doubts = [doubt for doubt in doubts if not doubt["variants"] or {*variants} & {*doubt["variants"]}]
+    return [*dict.fromkeys(doubt["question"] for doubt in doubts)]
 
 
 def choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
-    """What the detection has decided, each with the arguments for another reading if there is one."""
+    """The choices that the import made automatically, each with the arguments that select an alternative, if any."""
     return [dict(choice) for plan in _plans(sources) for choice in plan.get("choices", ())]
 
 
 def heading(sources: Sequence[Runs]) -> list[str]:
     """The first lines of a draft; none for other runs."""
-    asked = questions(sources)
-    return [f"{'Also' if at else 'Draft'}: {question}" for at, question in enumerate(asked[:_MOST])]
+    unanswered = questions(sources)
+    return [f"{'Also' if at else 'Draft'}: {question}" for at, question in enumerate(unanswered[:_MOST])]
 
 
 def descriptions(sources: Sequence[Runs]) -> list[str]:
-    """The lines of the study files that would describe these readings."""
+    """The lines of study files that state how the drafts were interpreted, for the user to edit."""
     lines = [f"  {line}" for draft in _drafts(sources) for line in draft["description"].splitlines()]
     return ["A description to start from:", *lines] if lines else []
 
@@ -51,9 +55,9 @@ def advice(sources: Sequence[Runs]) -> str:
 
 
 def settled(sources: Sequence[Runs], what: str, variants: Collection[str] | None = None) -> list[Runs]:
-    """The same runs, which are no draft for these variants. Raises `ConfigError` if a doubt can change `what`."""
-    if asked := questions(sources, variants):
-        raise ConfigError(f"{what} cannot rest on a draft: {asked[0]} To settle this, {advice(sources)}")
+    """The runs without their draft status. Raises `ConfigError` about `what` if a question concerns `variants`."""
+    if unanswered := questions(sources, variants):
+        raise ConfigError(f"{what} cannot rest on a draft: {unanswered[0]} To settle this, {advice(sources)}")
     return [_without_draft(each) if _drafts([each]) else each for each in sources]
 
 

@@ -1,4 +1,4 @@
-"""The result of `minrl explain`: how the updates of variants differ at one checkpoint. Its file, and its text."""
+"""Stores and prints the result of `minrl explain`: how the updates of variants differ at one checkpoint."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ KINDS = ("all wrong", "wrong in a mixed group", "correct in a mixed group", "all
 GRADED_KINDS = ("equal and low", "below its group's mean", "above its group's mean", "equal and high")
 ALL = "all"  # the kind of the whole update
 COSINE, SIZE, SIGNAL, SHARE, LENGTH, ENTROPY = "cosine", "size", "signal", "share", "length", "entropy"
-GAP = " minus baseline"  # after a push
-_CLEAR = 1.5  # half widths; more than 1, because the clearest of several pushes is named
+GAP = " minus baseline"  # suffix of a quantity that is a difference from the baseline
+_CLEAR = 1.5  # in half widths of the interval; above 1, because the largest of several differences is reported
 
 
 class Likeness(StrEnum):
@@ -44,7 +44,8 @@ class Explanation:
 
     source, step: the checkpoint. responses: their number by kind. levels: the mean length and entropy.
     variants: for each, `likeness`, the `p` of a difference, and what is `not_shown`. left_out: why others are missing.
-    table: variant, kind, quantity, value, and the half width of a 95% interval. Pushes are shares of `levels` per step.
+    table: variant, kind, quantity, value, and the half width of a 95% interval. A push is the estimated change in
+    length or entropy per step, as a share of `levels`.
     files: what was written.
     """
 
@@ -84,7 +85,7 @@ class Explanation:
 
     @property
     def sentence(self) -> str:
-        """What was found, in one sentence."""
+        """The main result, in one sentence."""
         if math.isnan(self.value(self.baseline, COSINE)[0]):
             kind = max(self.responses, key=self.responses.__getitem__)
             return f"{self.baseline} makes no update on these responses, most of which are {kind}."

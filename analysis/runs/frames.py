@@ -26,14 +26,14 @@ SYSTEM_TEXT = "system_text"  # only in trials that recorded it
 NOT_CONFIGURATION = (*TEXT, "seed", "git_dirty", "started", *NAMES, SYSTEM_TEXT)
 
 
-def run_table(found: Sequence[StoredRun]) -> tuple[pd.DataFrame, tuple[str, ...]]:
+def run_table(runs: Sequence[StoredRun]) -> tuple[pd.DataFrame, tuple[str, ...]]:
     """The data frame `Runs.runs`, and the sweep's axes."""
-    axes_of = {run.run_id: read_axes(run.tags.get(keys.TAG_AXES)) for run in found}
+    axes_of = {run.run_id: read_axes(run.tags.get(keys.TAG_AXES)) for run in runs}
     axes = tuple(dict.fromkeys(name for values in axes_of.values() for name in values))
-    rows = pd.DataFrame([_run_row(run, axes_of[run.run_id]) for run in found])
-    names = sorted({name for run in found for name in run.params} - set(rows.columns))
+    rows = pd.DataFrame([_run_row(run, axes_of[run.run_id]) for run in runs])
+    names = sorted({name for run in runs for name in run.params} - set(rows.columns))
     default = defaults()  # for settings that were added after a run was made
-    params = {name: _column([run.params for run in found], name, _written(default.get(name))) for name in names}
+    params = {name: _column(runs, name, default.get(name)) for name in names}
     table = pd.concat([rows, pd.DataFrame(params, index=rows.index)], axis=1)
     table["started"] = pd.to_datetime(table["started"], unit="ms", utc=True).astype("datetime64[ms, UTC]")
     table = with_names(table.astype(dict.fromkeys(TEXT, "string")))
@@ -100,12 +100,12 @@ def read_axes(text: str | None) -> dict[str, Any]:
 
 def point_name(variant: str, axes: Mapping[str, Any]) -> str:
     """``grpo, n=8``: the variant, then the value of each axis."""
-    return ", ".join([variant, *settings({name: _plain(value) for name, value in axes.items()})])
+    return ", ".join([variant, *settings({name: plain_value(value) for name, value in axes.items()})])
 
 
 def as_written(value: Any) -> str:
     """A value as a sweep file would contain it: ``4`` for 4.0, ``null`` for a missing one."""
-    return written(_plain(value))
+    return written(plain_value(value))
 
 
 def means(column: pd.Series[Any], value: Any) -> pd.Series[bool]:
@@ -118,13 +118,9 @@ def as_recorded(column: pd.Series[Any], value: Any) -> Any:
     return text if isinstance(value, str) and means(column, text := kept_as_text(value)).any() else value
 
 
-def _plain(value: Any) -> Any:
+def plain_value(value: Any) -> Any:
     """Converts values of pandas and numpy to plain Python."""
     return None if pd.isna(value) else value.item() if isinstance(value, np.generic) else value
-
-
-def _column(params: Sequence[Mapping[str, str]], name: str, missing: str | None) -> Any:
-    return _parse([each.get(name, missing) for each in params])
 
 
 def point_names(table: pd.DataFrame, axes: Sequence[str]) -> pd.Series[Any]:
@@ -134,20 +130,18 @@ def point_names(table: pd.DataFrame, axes: Sequence[str]) -> pd.Series[Any]:
     return pd.Series(names, index=table.index, dtype="string")
 
 
-def _written(value: Any) -> str | None:
-    return None if value is None else str(value)
-
-
-def _parse(written: Sequence[str | None]) -> Any:
+def _column(runs: Sequence[StoredRun], name: str, default: Any) -> Any:
     """A column of numbers if all values are numbers, of booleans if all are booleans, otherwise of text.
 
     Most parameters are equal in all runs, so only distinct values are parsed.
     """
-    distinct = list(dict.fromkeys(written))
-    place = {text: index for index, text in enumerate(distinct)}
-    apart = kept_apart(list(filter(None, distinct)))
-    distinct = [apart.get(text or "", text) for text in distinct]
-    return _parse_distinct(distinct).take(np.array([place[text] for text in written]))
+    missing = None if default is None else str(default)
+    texts = [run.params.get(name, missing) for run in runs]
+    distinct = list(dict.fromkeys(texts))
+    index_of = {text: index for index, text in enumerate(distinct)}
+    quoted = kept_apart(list(filter(None, distinct)))
+    distinct = [quoted.get(text or "", text) for text in distinct]
+    return _parse_distinct(distinct).take(np.array([index_of[text] for text in texts]))
 
 
 def _parse_distinct(written: Sequence[str | None]) -> Any:

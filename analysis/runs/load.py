@@ -7,8 +7,6 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import pandas as pd
-
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.frames import metric_table, run_table
 from minrl.analysis.runs.stores import Store, StoredRun
@@ -48,53 +46,49 @@ def load(
     """
     with readable(uri):
         store = open_store(uri) if runs_dir is None else open_sweep(sweep, runs_dir, uri)
-        kept = Cache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
-        found = [run for run in store.runs(sweep, "trial") if run.counts]
-        if not found:
+        point_cache = Cache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
+        trials = [run for run in store.runs(sweep, "trial") if run.counts]
+        if not trials:
             raise unknown_sweep(sweep, store.sweeps(), public(uri))
-        table, axes = run_table(found)
-        points = _points(store, _ordered(found, table), metric_keys, kept, progress)
+        table, axes = run_table(trials)
+        by_id = {run.run_id: run for run in trials}
+        points = _points(store, [by_id[run_id] for run_id in table["run_id"]], metric_keys, point_cache, progress)
         unread, points = points.other_than(metric_keys), points.matching(metric_keys)
         plans = (json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.counts)
         plan = next((plan for plan in plans if plan is not None), None)
-        found_environments = _environments(store, found) if environments else ()
+        recorded = _environments(store, trials) if environments else ()
     if not len(points):
-        status = _status(sweep, store.identity if isinstance(store, CombinedStore) else uri)
+        status = _status_hint(sweep, store.identity if isinstance(store, CombinedStore) else uri)
         raise ConfigError(f"sweep {sweep!r} has {plural(len(table), 'trial')} but no metric yet: see {status}")
     names = tuple(dict.fromkeys(table["point"]))
     metrics = metric_table(points, table, axes)
     folders = store.local if isinstance(store, CombinedStore) else {}
-    source = uri if len(folders) < len(found) else str(Path(store.identity, sweep))
-    return Runs(sweep, table, metrics, axes, names, plan, found_environments, source, unread=unread, folders=folders)
+    source = uri if len(folders) < len(trials) else str(Path(store.identity, sweep))
+    return Runs(sweep, table, metrics, axes, names, plan, recorded, source, unread=unread, folders=folders)
 
 
 def load_trials(folders: Sequence[Path], metric_keys: Sequence[str]) -> Runs | None:
     """The trials in these folders of one sweep, without its plan. None if none of them has such a metric."""
-    found, sweep_dir = read_trials(folders), folders[0].parent
-    points = _points(FolderStore(sweep_dir.parent), found, metric_keys, None, None)
+    trials, sweep_dir = read_trials(folders), folders[0].parent
+    points = _points(FolderStore(sweep_dir.parent), trials, metric_keys, None, None)
     if not len(points):
         return None
-    table, axes = run_table(found)
+    table, axes = run_table(trials)
     return Runs(sweep_dir.name, table, metric_table(points, table, axes), axes, tuple(dict.fromkeys(table["point"])))
 
 
-def _status(sweep: str, where: str) -> str:
+def _status_hint(sweep: str, where: str) -> str:
     """The command that shows the sweep. where: its runs folder, or the address of a store in it."""
     folder = file.parent if (file := sqlite_file(where)) is not None else Path(where)
     has_folder = os.path.isdir(folder / sweep)
     return f"`{command(f'status {sweep}', folder) if has_folder else f'minrl status {sweep}'}`"
 
 
-def unknown_sweep(sweep: str, known: Sequence[str], where: str) -> ConfigError:
-    if sweep in known:  # its trials are being repeated with other code or another sweep file
-        return ConfigError(f"sweep {sweep!r} has no metric of its newest trials yet: see {_status(sweep, where)}")
-    near = nearest(sweep, known, most=3)
-    return ConfigError(f"no sweep {sweep!r} in {public(where)}{near}; it has {', '.join(known) or 'none'}")
-
-
-def _ordered(found: Sequence[StoredRun], table: pd.DataFrame) -> list[StoredRun]:
-    by_id = {run.run_id: run for run in found}
-    return [by_id[run_id] for run_id in table["run_id"]]
+def unknown_sweep(sweep: str, sweeps: Sequence[str], where: str) -> ConfigError:
+    if sweep in sweeps:  # its trials are being repeated with other code or another sweep file
+        return ConfigError(f"sweep {sweep!r} has no metric of its newest trials yet: see {_status_hint(sweep, where)}")
+    near = nearest(sweep, sweeps, most=3)
+    return ConfigError(f"no sweep {sweep!r} in {public(where)}{near}; it has {', '.join(sweeps) or 'none'}")
 
 
 def _points(
@@ -119,11 +113,11 @@ def _points(
     return cache.points(runs, read).renamed()
 
 
-def _environments(store: Store, found: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:
+def _environments(store: Store, trials: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:
     """environment.json of one run for each combination of commit, code and hardware, without the host's name."""
     distinct = {
         tuple(run.tags.get(tag) for tag in (keys.TAG_GIT_COMMIT, keys.TAG_CODE_HASH, keys.TAG_HARDWARE)): run
-        for run in found
+        for run in trials
     }
-    read = [json_artifact(store, run, "environment.json") for run in distinct.values()]
-    return tuple({name: value for name, value in each.items() if name != "host"} for each in read if each is not None)
+    files = [json_artifact(store, run, "environment.json") for run in distinct.values()]
+    return tuple({name: value for name, value in each.items() if name != "host"} for each in files if each is not None)

@@ -37,7 +37,7 @@ def read_manifest(path: Path, archive: zipfile.ZipFile) -> dict[str, Any]:
         if archive.getinfo(MANIFEST).file_size > LARGEST:
             raise LimitError(f"it unpacks to more than the limit of {LARGEST // 2**20} MiB: export fewer sweeps")
         manifest: dict[str, Any] = parsed_json(read_member(archive, MANIFEST))
-        form = int(manifest["format"])
+        version = int(manifest["format"])
     except LimitError as error:
         raise LimitError(f"{path}: {MANIFEST}: {error}") from error
     except UNREADABLE as error:
@@ -45,10 +45,10 @@ def read_manifest(path: Path, archive: zipfile.ZipFile) -> dict[str, Any]:
             f"{path} is not an archive of runs: it has no {MANIFEST} that can be read. "
             "If it has logs of another tool, unpack it and give the folder"
         ) from error
-    if form > FORMAT:
-        raise ConfigError(f"{path} has format {form}, newer than {FORMAT}: update minrl to read it")
+    if version > FORMAT:
+        raise ConfigError(f"{path} has format {version}, newer than {FORMAT}: update minrl to read it")
     sweeps = manifest.get("sweeps")
-    if not (isinstance(manifest.get("members"), dict) and isinstance(sweeps, list) and all(map(_is_whole, sweeps))):
+    if not (isinstance(manifest.get("members"), dict) and isinstance(sweeps, list) and all(map(_is_complete, sweeps))):
         raise ConfigError(f"{path} is damaged: its {MANIFEST} is incomplete; get the archive again")
     names = [entry["name"] for entry in sweeps]
     for name in names:
@@ -66,7 +66,7 @@ def read_member(archive: zipfile.ZipFile, name: str) -> bytes:
         return file.read(member.file_size)
 
 
-def _is_whole(entry: object) -> bool:
+def _is_complete(entry: object) -> bool:
     return (
         isinstance(entry, dict)
         and all(name in entry and isinstance(entry[name], kind) for name, kind in ENTRY.items())

@@ -12,22 +12,10 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.trainer.config.names import Names, names_of, told
 
-__all__ = [
-    "NAMES",
-    "Names",
-    "columns_of",
-    "describe",
-    "described",
-    "kinds",
-    "kinds_of",
-    "model_and_task",
-    "name_columns",
-    "told",
-    "with_names",
-]
+__all__ = ["Names", "told"]  # imported from here by other modules
 
 NAMES = ("model", "task", "heldout")
-SAYING = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task
+_DESCRIBING = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task
 
 
 def with_names(table: pd.DataFrame) -> pd.DataFrame:
@@ -36,13 +24,13 @@ def with_names(table: pd.DataFrame) -> pd.DataFrame:
     model, task: string, NA if unknown. heldout: float64, the number of held-out problems that a run recorded, or the
     one in its configuration, or NaN.
     """
-    settings = table[[name for name in table if str(name).startswith(SAYING)]]
+    settings = table[[name for name in table if str(name).startswith(_DESCRIBING)]]
     recorded = table["heldout"] if "heldout" in table else [None] * len(table)
-    found = [_names(row, count) for row, count in zip(settings.to_dict("records"), recorded, strict=True)]
+    by_run = [_names(row, count) for row, count in zip(settings.to_dict("records"), recorded, strict=True)]
     columns: dict[str, Any] = {
-        "model": pd.array([names.model for names in found], dtype="string"),
-        "task": pd.array([names.task for names in found], dtype="string"),
-        "heldout": [float("nan") if names.heldout is None else float(names.heldout) for names in found],
+        "model": pd.array([names.model for names in by_run], dtype="string"),
+        "task": pd.array([names.task for names in by_run], dtype="string"),
+        "heldout": [float("nan") if names.heldout is None else float(names.heldout) for names in by_run],
     }
     return table.drop(columns=list(NAMES), errors="ignore").assign(**columns)
 
@@ -53,14 +41,14 @@ def described(table: pd.DataFrame) -> str:
 
 
 def describe(runs: Runs) -> str:
-    """Like `described`, with the number of problems in the final evaluation if it is another."""
+    """Like `described`, with the number of problems in the final evaluation if that differs."""
     return told(kinds_of(runs))
 
 
 def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[Names]:
     """`kinds` of these variants, by default all, with the sizes of their final evaluations."""
-    asked = kinds_of, None if variants is None else frozenset(variants)
-    return [*runs.cached(asked, lambda: _kinds_of(runs, variants))]
+    cache_key = kinds_of, None if variants is None else frozenset(variants)
+    return [*runs.cached(cache_key, lambda: _kinds_of(runs, variants))]
 
 
 def _kinds_of(runs: Runs, variants: Collection[str] | None) -> list[Names]:
@@ -81,9 +69,9 @@ def kinds(table: pd.DataFrame) -> list[Names]:
         return []
     models, tasks = ([*map(_text, table[name].tolist())] for name in ("model", "task"))
     sizes = [*map(_number, table["heldout"].tolist())]
-    counted = not table["heldout"].isna().to_numpy()[table["state"].isin(keys.ENDED).to_numpy(dtype=bool)].any()
+    has_sizes = not table["heldout"].isna().to_numpy()[table["state"].isin(keys.ENDED).to_numpy(dtype=bool)].any()
     rows = dict.fromkeys(zip(models, tasks, sizes, strict=True))
-    return [Names(model, task, size if counted else None) for model, task, size in rows]
+    return [Names(model, task, size if has_sizes else None) for model, task, size in rows]
 
 
 def name_columns(table: pd.DataFrame) -> dict[str, str]:
@@ -91,12 +79,12 @@ def name_columns(table: pd.DataFrame) -> dict[str, str]:
     return columns_of(kinds(table))
 
 
-def columns_of(found: Sequence[Names], final: bool = False) -> dict[str, str]:
-    """`name_columns` for runs with these descriptions. final: the numbers next to them are of the final evaluation."""
-    counts = sorted({count for names in found if (count := names.final if final else names.heldout) is not None})
+def columns_of(descriptions: Sequence[Names], final: bool = False) -> dict[str, str]:
+    """`name_columns` for runs with these descriptions. final: counts the problems of the final evaluation."""
+    counts = sorted({count for names in descriptions if (count := names.final if final else names.heldout) is not None})
     return {
-        "model": told(Names(model=names.model) for names in found),
-        "task": told(Names(task=names.task) for names in found),
+        "model": told(Names(model=names.model) for names in descriptions),
+        "task": told(Names(task=names.task) for names in descriptions),
         "heldout_problems": " or ".join(map(str, counts)),
     }
 

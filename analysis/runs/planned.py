@@ -7,12 +7,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-import numpy as np
-
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import metric_table, run_table
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import Points
+from minrl.analysis.runs.stores.points import join
 from minrl.core import keys
 from minrl.core.values import written
 from minrl.trainer.config import TrialConfig
@@ -33,10 +31,8 @@ class Planned:
 def planned_runs(sweep: str, plan: Mapping[str, Any], trials: Sequence[Planned]) -> Runs:
     """The runs as they will be read when all trials are done. The run ids are the trial ids."""
     table, axes = run_table([_as_stored(sweep, trial) for trial in trials])
-    codes, whole = np.empty(0, np.int32), np.empty(0, np.int64)
-    nothing = Points((), (), codes, codes, whole, np.empty(0), whole)
     points = tuple(dict.fromkeys(table["point"]))
-    return Runs(sweep, table, metric_table(nothing, table, axes), axes, points, plan, source="planned")
+    return Runs(sweep, table, metric_table(join([]), table, axes), axes, points, plan, source="planned")
 
 
 def _as_stored(sweep: str, trial: Planned) -> StoredRun:

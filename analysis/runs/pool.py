@@ -18,9 +18,9 @@ import numpy.typing as npt
 import pandas as pd
 from pandas.api.types import union_categoricals
 
-from minrl.analysis.runs import IMPORTED, WITHOUT_SEED, Runs, is_custom, is_imported, without_seed
+from minrl.analysis.runs import IMPORTED, WITHOUT_SEED, Runs, imported_plan, is_custom, is_imported, without_seed
 from minrl.analysis.runs.frames import as_written, metric_table, point_names
-from minrl.analysis.runs.replicates import BASE_SEED, numbered_apart
+from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
 from minrl.analysis.runs.stores.points import Points
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -40,7 +40,7 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
 
     The seed of the base model is no longer an axis. If only some sweeps have an axis, the others get it from their
     configuration, so that a curve never mixes its values. If a trial id occurs twice on one base model, the first
-    finished run counts. Base models with the same seed but different weights get different numbers (`numbered_apart`).
+    finished run counts. Base models with the same seed but different weights get different numbers (`renumber_bases`).
 
     Raises `ConfigError` if the scales differ, and if different trials have the same variant, seed, base model and
     values of the axes: their configurations differ, so a mean would make no sense. It also raises `ConfigError` if two
@@ -48,32 +48,32 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
     """
     if not sources:
         raise ValueError("nothing to pool")
-    sources = numbered_apart(sources)
+    sources = renumber_bases(sources)
     if len(sources) == 1 and BASE_SEED not in sources[0].axes:
         return with_one_seed(sources[0])
     sources = [_bases_as_replicates(source) for source in sources]
     _check_scales(sources)
     axes = tuple(dict.fromkeys(axis for source in sources for axis in source.axes))
-    sources = _with_keys_of_all(sources, axes)
+    sources = _with_all_settings(sources, axes)
     sources = [_on_axes(source, axes, sources) for source in sources]
-    kept = _first_of_each_trial(sources)
-    tables = [source.runs[chosen] for source, chosen in zip(sources, kept, strict=True)]
+    masks = _first_of_each_trial(sources)
+    tables = [source.runs[mask] for source, mask in zip(sources, masks, strict=True)]
     for what in ("model", "task"):
         _check_names(what, tables, axes, accept)
     table = _concatenate(tables)
-    _check_cells(table, axes)
+    _check_unique(table)
     order = [axis for axis in axes if pd.api.types.is_numeric_dtype(table[axis])]
     by = ["variant", *order, "point", *[name for name in (BASE_SEED,) if name in table], "seed"]
     table = table.sort_values(by, ignore_index=True, kind="stable")
     points = dict.fromkeys([*table["point"], *(point for source in sources for point in source.points)])
     name = " + ".join(dict.fromkeys(source.sweep for source in sources))
-    found = Runs(
+    pooled = Runs(
         name,
         table,
         metrics_of(sources, tables, table, axes),
         axes,
         tuple(map(str, points)),
-        plan=sources[0].plan if len(sources) == 1 else _of_imported(sources),
+        plan=sources[0].plan if len(sources) == 1 else _merged_plan(sources),
         environments=tuple(each for source in sources for each in source.environments),
         source=" and ".join(dict.fromkeys(source.source for source in sources if source.source)),
         pooled_looks=max((source.looks for source in sources), key=len),
@@ -83,11 +83,11 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
         accepts_differences=any(source.accepts_differences for source in sources),
         unread=tuple(dict.fromkeys(key for source in sources for key in source.unread)),
         pooled_from=tuple(
-            replace(source, runs=own, metrics=source.metrics[:0].copy())
-            for source, own in zip(sources, tables, strict=True)
+            replace(source, runs=rows, metrics=source.metrics[:0].copy())
+            for source, rows in zip(sources, tables, strict=True)
         ),
     )
-    return with_one_seed(found)
+    return with_one_seed(pooled)
 
 
 def with_one_seed(runs: Runs) -> Runs:
@@ -97,36 +97,36 @@ def with_one_seed(runs: Runs) -> Runs:
         return runs
     table, plan = runs.runs, dict(runs.plan or {})
     changed = without_seed(runs) | {*table.loc[seeds != seeds.min(), "run_id"]}
-    plan[IMPORTED] = {**(plan[IMPORTED] or {}), WITHOUT_SEED: sorted(changed)}
+    plan[IMPORTED] = {**imported_plan(runs), WITHOUT_SEED: sorted(changed)}
     return replace(runs, runs=table.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()), plan=plan)
 
 
 def _missing(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[Mapping[str, Any], ...]:
     """The planned trials that none of the sweeps has, each once."""
-    there = set(table["trial_id"].dropna())
+    started = set(table["trial_id"].dropna())
     planned = {trial["trial_id"]: trial for source in sources for trial in source.missing}
-    return tuple(trial for trial_id, trial in planned.items() if trial_id not in there)
+    return tuple(trial for trial_id, trial in planned.items() if trial_id not in started)
 
 
-def _of_imported(sources: Sequence[Runs]) -> dict[str, Any] | None:
-    """Several sweeps have no common plan, but their plan must still mark imported runs and keep what it says."""
-    plans = [(source.plan or {})[IMPORTED] or {} for source in sources if is_imported(source)]
-    names = {theirs: ours for plan in plans for theirs, ours in plan.get("names", {}).items()}
+def _merged_plan(sources: Sequence[Runs]) -> dict[str, Any] | None:
+    """The plan of pooled sweeps. It lists no trials, and only merges what the imports have recorded."""
+    plans = [imported_plan(source) for source in sources if is_imported(source)]
+    names = {logged_as: our_name for plan in plans for logged_as, our_name in plan.get("names", {}).items()}
     warnings = [line for plan in plans for line in plan.get("warnings", ())]
     benchmarks = {name: key for plan in plans for name, key in plan.get("benchmarks", {}).items()}
     minor = [key for plan in plans for key in plan.get("minor", ())]
-    found: dict[str, Any] = {"names": names, "warnings": warnings, "benchmarks": benchmarks, "minor": minor}
-    found |= {key: next((it[key] for it in plans if it.get(key)), None) for key in ("base", "baseline", "main")}
-    found["stated"] = {key: each for plan in plans for key, each in plan.get("stated", {}).items()}
-    found["study_files"] = [each for plan in plans for each in plan.get("study_files", ())]
-    found[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in without_seed(source)})
-    return {IMPORTED: found} if plans else None
+    merged: dict[str, Any] = {"names": names, "warnings": warnings, "benchmarks": benchmarks, "minor": minor}
+    merged |= {key: next((plan[key] for plan in plans if plan.get(key)), None) for key in ("base", "baseline", "main")}
+    merged["stated"] = {key: each for plan in plans for key, each in plan.get("stated", {}).items()}
+    merged["study_files"] = [each for plan in plans for each in plan.get("study_files", ())]
+    merged[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in without_seed(source)})
+    return {IMPORTED: merged} if plans else None
 
 
 def _bases_as_replicates(source: Runs) -> Runs:
     if BASE_SEED not in source.axes:
         return source
-    return _named(source, tuple(axis for axis in source.axes if axis != BASE_SEED))
+    return _with_point_names(source, tuple(axis for axis in source.axes if axis != BASE_SEED))
 
 
 def _check_scales(sources: Sequence[Runs]) -> None:
@@ -134,46 +134,46 @@ def _check_scales(sources: Sequence[Runs]) -> None:
     scaled = [source for source in sources if not is_custom(source) and not is_imported(source)]
     scale_of = {source.sweep: " and ".join(sorted(set(source.runs["scale"].dropna()))) for source in scaled}
     if len(set(scale_of.values())) > 1:
-        told = ", ".join(f"{sweep} is {scale or 'of no recorded scale'}" for sweep, scale in scale_of.items())
-        raise ConfigError(f"sweeps of different scales cannot be pooled ({told}): give sweeps of one scale")
+        scales = ", ".join(f"{sweep} is {scale or 'of no recorded scale'}" for sweep, scale in scale_of.items())
+        raise ConfigError(f"sweeps of different scales cannot be pooled ({scales}): give sweeps of one scale")
 
 
 def _check_names(what: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...], accept: bool) -> None:
     """Raises `ConfigError` for sweeps of different models or tasks, unless a sweep varies the model or task itself."""
-    known = [named for table in tables if what in table and len(named := table.dropna(subset=[what]))]
+    with_column = [named for table in tables if what in table and len(named := table.dropna(subset=[what]))]
     varied = any(axis.startswith(f"{what}.") for axis in axes)
-    for first, second in itertools.combinations(known, 2):
+    for first, second in itertools.combinations(with_column, 2):
         mixed = [
             point
             for point in set(first["point"]) & set(second["point"])
             if set(first.loc[first["point"] == point, what]) != set(second.loc[second["point"] == point, what])
         ]
-        apart = not set(first[what]) & set(second[what])
-        if not mixed and (varied or not apart):
+        is_disjoint = not set(first[what]) & set(second[what])
+        if not mixed and (varied or not is_disjoint):
             continue
-        told = [f"{each['sweep'].iloc[0]} is of {' and '.join(sorted(set(each[what])))}" for each in (first, second)]
-        text = f"sweeps of different {what}s are not pooled ({'; '.join(told)}): give sweeps of one {what}"
+        details = [f"{each['sweep'].iloc[0]} is of {' and '.join(sorted(set(each[what])))}" for each in (first, second)]
+        text = f"sweeps of different {what}s are not pooled ({'; '.join(details)}): give sweeps of one {what}"
         if not accept:
             raise ConfigError(f"{text}, or accept the difference with --accept-differences")
         log.warning(text.replace("are not pooled", "are pooled").partition("): ")[0] + ")")
 
 
-def _with_keys_of_all(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:
+def _with_all_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:
     """Adds the default of settings that did not exist yet when the runs were made."""
     default = defaults()
-    known = {name for source in sources for name in source.runs.columns} & default.keys()
+    settings = {name for source in sources for name in source.runs.columns} & default.keys()
     filled = []
     for source in sources:
-        added = {name: default[name] for name in sorted(known - set(source.runs.columns))}
+        added = {name: default[name] for name in sorted(settings - set(source.runs.columns))}
         if is_custom(source) or is_imported(source):
-            added = _of_other_trainer(source, added, axes)
+            added = _defaults_for_other_trainer(source, added, axes)
         if is_imported(source) and BASE_SEED in added:
             added[BASE_SEED] = _bases_by_seed(source, sources, added[BASE_SEED])
         filled.append(replace(source, runs=source.runs.assign(**added)) if added else source)
     return filled
 
 
-def _of_other_trainer(source: Runs, default: Mapping[str, Any], axes: tuple[str, ...]) -> dict[str, Any]:
+def _defaults_for_other_trainer(source: Runs, default: Mapping[str, Any], axes: tuple[str, ...]) -> dict[str, Any]:
     """minrl's defaults say nothing about another trainer, so its runs only get those that pairing needs.
 
     Their number of steps decides which steps are early and late. It is that of the longest run, as without pooling.
@@ -189,10 +189,10 @@ def _of_other_trainer(source: Runs, default: Mapping[str, Any], axes: tuple[str,
 
 def _bases_by_seed(source: Runs, sources: Sequence[Runs], default: int) -> pd.Series[Any]:
     """A base model for runs that record none: the first that other runs of their seed have, so that they form pairs."""
-    known = pd.concat([each.runs[["seed", BASE_SEED]] for each in sources if BASE_SEED in each.runs]).dropna()
-    if known[BASE_SEED].nunique() > 1:
+    recorded = pd.concat([each.runs[["seed", BASE_SEED]] for each in sources if BASE_SEED in each.runs]).dropna()
+    if recorded[BASE_SEED].nunique() > 1:
         log.warning("%s records no base model: each run is paired with the first base model of its seed", source.sweep)
-    first = known.groupby("seed")[BASE_SEED].min()
+    first = recorded.groupby("seed")[BASE_SEED].min()
     return source.runs["seed"].map(first).fillna(first.min() if len(first) else default).astype("int64")
 
 
@@ -206,10 +206,10 @@ def _on_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]) -> Ru
             raise ConfigError(
                 f"sweep {source.sweep!r} does not record its {axis}, an axis of sweep {other!r}: pool others"
             )
-    return _named(source, axes)
+    return _with_point_names(source, axes)
 
 
-def _named(source: Runs, axes: tuple[str, ...]) -> Runs:
+def _with_point_names(source: Runs, axes: tuple[str, ...]) -> Runs:
     """`source` with points named by these axes."""
     runs = source.runs.assign(point=point_names(source.runs, axes))
     return replace(source, runs=runs, axes=axes, points=tuple(dict.fromkeys(runs["point"])))
@@ -217,27 +217,14 @@ def _named(source: Runs, axes: tuple[str, ...]) -> Runs:
 
 def _first_of_each_trial(sources: Sequence[Runs]) -> list[npt.NDArray[np.bool_]]:
     """For each source, a mask of the runs to keep. Runs without a trial id are always kept."""
-    ids = pd.concat(
-        [
-            pd.DataFrame(
-                {
-                    "source": number,
-                    "row": range(len(source.runs)),
-                    "trial": source.runs["trial_id"].to_numpy(),
-                    "base": source.runs[BASE_SEED].to_numpy() if BASE_SEED in source.runs else 0,
-                    "open": ~source.runs["state"].isin(keys.ENDED).to_numpy(dtype=bool),
-                }
-            )
-            for number, source in enumerate(sources)
-        ],
-        ignore_index=True,
-    )
-    ids = ids.sort_values(["open", "source", "row"], kind="stable")
-    kept = ids[ids["trial"].isna() | ~ids.duplicated(["trial", "base"])]
-    masks = [np.zeros(len(source.runs), dtype=bool) for source in sources]
-    for number, row in kept[["source", "row"]].itertuples(index=False):
-        masks[number][row] = True
-    return masks
+    tables = [
+        pd.DataFrame({"trial": runs["trial_id"], "base": runs.get(BASE_SEED, 0), "state": runs["state"]})
+        for runs in (source.runs for source in sources)
+    ]
+    trials = pd.concat(tables, ignore_index=True)
+    ended_first = trials.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
+    is_first = ended_first["trial"].isna() | ~ended_first.duplicated(["trial", "base"])
+    return np.split(is_first.sort_index().to_numpy(dtype=bool), np.cumsum([*map(len, tables)])[:-1])
 
 
 def _concatenate(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
@@ -250,7 +237,7 @@ def _concatenate(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
     return table
 
 
-def _check_cells(table: pd.DataFrame, axes: tuple[str, ...]) -> None:
+def _check_unique(table: pd.DataFrame) -> None:
     cell = ["point", "seed", *[name for name in (BASE_SEED,) if name in table]]
     twice = table[table.duplicated(cell, keep=False)]
     if twice.empty:
@@ -269,20 +256,20 @@ def _check_cells(table: pd.DataFrame, axes: tuple[str, ...]) -> None:
 def metrics_of(
     sources: Sequence[Runs], tables: Sequence[pd.DataFrame], table: pd.DataFrame, axes: tuple[str, ...]
 ) -> pd.DataFrame:
-    """The metrics of the kept runs, in the order of the pooled run table."""
+    """The metrics of the runs in `tables`, which has one run table for each source, in the order of `table`."""
     parts = [
         source.metrics.loc[
-            source.metrics["run_id"].isin(kept["run_id"]), ["run_id", "step", "key", "value", "timestamp"]
+            source.metrics["run_id"].isin(rows["run_id"]), ["run_id", "step", "key", "value", "timestamp"]
         ]
-        for source, kept in zip(sources, tables, strict=True)
+        for source, rows in zip(sources, tables, strict=True)
     ]
     key = union_categoricals([pd.Categorical(part["key"].astype("category")) for part in parts], sort_categories=True)
-    place = pd.Index(table["run_id"])
-    run = np.concatenate([_codes(part["run_id"].astype("category"), place) for part in parts])
+    run_index = pd.Index(table["run_id"])
+    run = np.concatenate([_codes(part["run_id"].astype("category"), run_index) for part in parts])
     order = np.argsort(run, kind="stable")
     values = pd.concat([part[["step", "value", "timestamp"]] for part in parts], ignore_index=True).iloc[order]
     points = Points(
-        run_ids=tuple(map(str, place)),
+        run_ids=tuple(map(str, run_index)),
         keys=tuple(map(str, key.categories)),
         run=run[order].astype(np.int32),
         key=key.codes[order].astype(np.int32),
@@ -293,7 +280,7 @@ def metrics_of(
     return metric_table(points, table, axes)
 
 
-def _codes(run_ids: pd.Series[Any], place: pd.Index[Any]) -> npt.NDArray[np.intp]:
+def _codes(run_ids: pd.Series[Any], run_index: pd.Index[Any]) -> npt.NDArray[np.intp]:
     """The row in the run table for each value of a categorical column of run ids."""
-    codes: npt.NDArray[np.intp] = place.get_indexer(run_ids.cat.categories)[run_ids.cat.codes]
+    codes: npt.NDArray[np.intp] = run_index.get_indexer(run_ids.cat.categories)[run_ids.cat.codes]
     return codes

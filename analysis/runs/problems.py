@@ -1,4 +1,4 @@
-"""The form in which imported runs keep their result on each problem.
+"""Defines the table in which imported runs store their result on each problem.
 
 The table has a row for each run, metric, step and problem. Its columns are key, problem_id, value, step and run_id. A
 copy of the untrained model has one step, which applies to all. An id shows what it was made from (`matched_by`).

@@ -51,9 +51,9 @@ def read_recorded(
     for runs in sources:
         read: list[tuple[pa.Table, Row]] = []
         with readable(runs.source):
-            for row, found in _recorded(folder, runs, seeds):
-                recorded |= found.keys()
-                read += [(_numbered(found[each](), each), row) for each in _wanted(found, step)]
+            for row, readers in _recorded(folder, runs, seeds):
+                recorded |= readers.keys()
+                read += [(_with_step(readers[each](), each), row) for each in _selected_steps([*readers], step)]
         if read:
             tables.append(_joined(read, runs.axes))
     if tables:
@@ -74,9 +74,9 @@ def recorded_since(folder: str, runs: Runs, first: Mapping[str, float]) -> pd.Da
     chosen = replace(runs, runs=runs.runs[runs.runs["run_id"].isin(first)])
     with readable(runs.source):
         tables = [
-            _of_run(_numbered(read(), step), row["run_id"]).to_pandas()
-            for row, found in _recorded(folder, chosen, None)
-            for step, read in found.items()
+            _with_run_id(_with_step(read(), step), row["run_id"]).to_pandas()
+            for row, readers in _recorded(folder, chosen, None)
+            for step, read in readers.items()
             if step >= first[row["run_id"]]
         ]
     return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame()
@@ -87,19 +87,19 @@ def recorded_of(folder: str, runs: Runs, run_id: str) -> dict[int, Callable[[], 
 
     def frame(read: Callable[[], pa.Table]) -> pd.DataFrame:
         with readable(runs.source):
-            found: pd.DataFrame = read().to_pandas()
-        return found
+            rows: pd.DataFrame = read().to_pandas()
+        return rows
 
     chosen = replace(runs, runs=runs.runs[runs.runs["run_id"] == run_id])
     with readable(runs.source):
         recorded = _recorded(folder, chosen, None) if runs.source else ()
-        return {step: partial(frame, read) for _, found in recorded for step, read in found.items()}
+        return {step: partial(frame, read) for _, readers in recorded for step, read in readers.items()}
 
 
 def recorded_steps(folder: str, runs: Runs) -> list[int]:
     """All steps at which a run of the sweep recorded such a table, in order."""
     with readable(runs.source):
-        return sorted({step for _, found in _recorded(folder, runs, None) for step in found})
+        return sorted({step for _, readers in _recorded(folder, runs, None) for step in readers})
 
 
 def recorded_table(folder: str, runs: Runs) -> pa.Table | None:
@@ -110,26 +110,27 @@ def recorded_table(folder: str, runs: Runs) -> pa.Table | None:
     with readable(runs.source):
         recorded = followed(_recorded(folder, runs, None), f"reading {folder} of {runs.sweep}", len(runs.runs))
         tables = [
-            _of_run(_numbered(read(), step), row["run_id"]) for row, found in recorded for step, read in found.items()
+            _with_run_id(_with_step(read(), step), row["run_id"])
+            for row, readers in recorded
+            for step, read in readers.items()
         ]
     return pa.concat_tables(tables, promote_options="default") if tables else None
 
 
 def _recorded(folder: str, runs: Runs, seeds: Collection[int] | None) -> Iterator[tuple[Row, Recorded]]:
-    """What identifies each run, optionally only those of `seeds`, with its recorded tables."""
+    """The identifying columns and the recorded tables of each run. seeds: only these; None for all."""
     if runs.pooled_from:
         for part in runs.pooled_from:
-            own = part.runs[part.runs["run_id"].isin(runs.runs["run_id"])]
-            yield from _recorded(folder, replace(part, runs=own), seeds) if len(own) else ()
+            part_runs = part.runs[part.runs["run_id"].isin(runs.runs["run_id"])]
+            yield from _recorded(folder, replace(part, runs=part_runs), seeds) if len(part_runs) else ()
         return
     chosen = runs.runs if seeds is None else runs.runs[runs.runs["seed"].isin(list(seeds))]
     naming = dict.fromkeys(["run_id", "sweep", "variant", "seed", *runs.axes, BASE_SEED])
     rows = chosen[[name for name in naming if name in chosen]].to_dict("records")
     if runs.source.endswith(ENDING):
         file = Path(runs.source)
-        yield from _by_run(
-            *_beside(runs.source, file.stat().st_mtime_ns if file.is_file() else 0, runs.sweep, folder), rows
-        )
+        modified_ns = file.stat().st_mtime_ns if file.is_file() else 0
+        yield from _by_run(*_of_archive(runs.source, modified_ns, runs.sweep, folder), rows)
     elif is_imported(runs):  # its source is a file or a server of another tool
         yield from _by_run(*_of_files(runs.problems), rows) if folder == PROBLEMS and runs.problems else ()
     elif folder != PROBLEMS:
@@ -141,31 +142,31 @@ def _stored(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Row,
     places: dict[str, tuple[Store, StoredRun]] = {}
     if remote := [row["run_id"] for row in rows if row["run_id"] not in runs.folders]:
         store = open_store(runs.source)
-        places = {run_id: (store, run) for run_id, run in _places(store, runs.sweep, remote).items()}
+        places = {run_id: (store, run) for run_id, run in _stored_runs(store, runs.sweep, remote).items()}
     for row in rows:
         run_id = row["run_id"]
         store, run = _in_folder(run_id, runs.folders[run_id]) if run_id in runs.folders else places[run_id]
-        found = {int(match[1]): path for path in store.files(run, folder) if (match := _STEP.fullmatch(path))}
-        yield row, {step: partial(_read, store, run, path) for step, path in sorted(found.items())}
+        paths = {int(match[1]): path for path in store.files(run, folder) if (match := _STEP.fullmatch(path))}
+        yield row, {step: partial(_read, store, run, path) for step, path in sorted(paths.items())}
 
 
 def _in_folder(run_id: str, folder: Path) -> tuple[Store, StoredRun]:
     return FolderStore(folder.parents[1]), StoredRun(run_id, {}, {}, None, str(folder))
 
 
-_KNOWN: dict[tuple[str, str], dict[str, StoredRun]] = {}  # by store and sweep, oldest first
-_KEPT = 8  # maximum number of sweeps in `_KNOWN`
+_STORED_RUNS: dict[tuple[str, str], dict[str, StoredRun]] = {}  # by store and sweep, oldest first
+_MOST_SWEEPS = 8  # maximum number of sweeps in `_STORED_RUNS`
 
 
-def _places(store: Store, sweep: str, wanted: Sequence[str]) -> Mapping[str, StoredRun]:
+def _stored_runs(store: Store, sweep: str, run_ids: Sequence[str]) -> Mapping[str, StoredRun]:
     """The stored runs by id. Cached, because the dashboard requests one variant at a time."""
-    known = _KNOWN.get((store.identity, sweep), {})
-    if not known.keys() >= set(wanted):
-        known = {run.run_id: replace(run, tags={}, params={}) for run in store.runs(sweep, "trial")}
-        while len(_KNOWN) >= _KEPT:
-            _KNOWN.pop(next(iter(_KNOWN)), None)
-        _KNOWN[store.identity, sweep] = known
-    return known
+    by_id = _STORED_RUNS.get((store.identity, sweep), {})
+    if not by_id.keys() >= set(run_ids):
+        by_id = {run.run_id: replace(run, tags={}, params={}) for run in store.runs(sweep, "trial")}
+        while len(_STORED_RUNS) >= _MOST_SWEEPS:
+            _STORED_RUNS.pop(next(iter(_STORED_RUNS)), None)
+        _STORED_RUNS[store.identity, sweep] = by_id
+    return by_id
 
 
 def _by_run(columns: pa.Table | None, places: Places, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
@@ -177,7 +178,8 @@ def _by_run(columns: pa.Table | None, places: Places, rows: Sequence[Row]) -> It
 
 
 @lru_cache(maxsize=4)  # the dashboard requests one variant at a time
-def _beside(source: str, _written: int, sweep: str, folder: str) -> tuple[pa.Table | None, Places]:
+def _of_archive(source: str, _modified_ns: int, sweep: str, folder: str) -> tuple[pa.Table | None, Places]:
+    """`_modified_ns` is only part of the cache key, so that a replaced archive is read again."""
     return _indexed(read_beside(source, sweep, folder))
 
 
@@ -190,14 +192,13 @@ def _indexed(table: pa.Table | None) -> tuple[pa.Table | None, Places]:
     """A table of several runs without its column run_id, and the positions of their rows."""
     if table is None:
         return None, {}
-    found: dict[str, dict[int, npt.NDArray[np.intp]]] = {}
+    places: dict[str, dict[int, npt.NDArray[np.intp]]] = {}
     for (run_id, step), at in table.select(["run_id", "step"]).to_pandas().groupby(["run_id", "step"]).indices.items():
-        found.setdefault(str(run_id), {})[int(step)] = at
-    return table.drop_columns(["run_id"]), found
+        places.setdefault(str(run_id), {})[int(step)] = at
+    return table.drop_columns(["run_id"]), places
 
 
-def _wanted(found: Collection[int], step: Step) -> list[int]:
-    steps = list(found)
+def _selected_steps(steps: list[int], step: Step) -> list[int]:
     return steps if step == "all" else steps[-1:] if step == "last" else [each for each in steps if each == step]
 
 
@@ -215,13 +216,13 @@ def _read(store: Store, run: StoredRun, path: str) -> pa.Table:
         ) from error
 
 
-def _numbered(table: pa.Table, step: int) -> pa.Table:
+def _with_step(table: pa.Table, step: int) -> pa.Table:
     if "step" in table.column_names:
         return table
     return table.append_column("step", pa.array([step] * table.num_rows, pa.int32()))
 
 
-def _of_run(table: pa.Table, run_id: str) -> pa.Table:
+def _with_run_id(table: pa.Table, run_id: str) -> pa.Table:
     return table.append_column("run_id", pa.array([run_id] * table.num_rows, pa.string()))
 
 
@@ -230,10 +231,9 @@ def _joined(read: Sequence[tuple[pa.Table, Row]], axes: Sequence[str]) -> pd.Dat
     tables, rows = [table for table, _ in read], [row for _, row in read]
     table: pd.DataFrame = pa.concat_tables(tables, promote_options="default").to_pandas()
     counts = [each.num_rows for each in tables]
-    told = {name: [row[name] for row in rows] for name in ("sweep", "variant", *(a for a in axes if a != BASE_SEED))}
-    told |= {
-        "base": [row.get(BASE_SEED, pd.NA) for row in rows],
-        **{n: [row[n] for row in rows] for n in ("seed", "run_id")},
-    }
-    runs = pd.DataFrame(told).loc[np.repeat(np.arange(len(rows)), counts)].reset_index(drop=True)
+    names = ["sweep", "variant", *(axis for axis in axes if axis != BASE_SEED)]
+    columns = {name: [row[name] for row in rows] for name in names}
+    columns["base"] = [row.get(BASE_SEED, pd.NA) for row in rows]
+    columns |= {name: [row[name] for row in rows] for name in ("seed", "run_id")}
+    runs = pd.DataFrame(columns).loc[np.repeat(np.arange(len(rows)), counts)].reset_index(drop=True)
     return pd.concat([runs, table], axis=1)

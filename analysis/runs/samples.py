@@ -20,14 +20,9 @@ def read_samples(sources: Sequence[Runs], seeds: Collection[int] | None = None, 
     return read_recorded(SAMPLES, "samples", sources, seeds, step)
 
 
-def read_solved(sources: Sequence[Runs], seeds: Collection[int] | None = None, step: Step = "last") -> pd.DataFrame:
+def read_solved(sources: Sequence[Runs], step: Step = "last") -> pd.DataFrame:
     """One row per held-out problem of a run: problem_id, split_set, difficulty, correct and responses (their numbers).
 
     The rest is as in `read_recorded`. Runs of earlier versions have no such rows.
     """
-    return read_recorded(SOLVED, "record of the problems that it solved", sources, seeds, step)
-
-
-def read_final(sources: Sequence[Runs], seeds: Collection[int] | None = None) -> pd.DataFrame:
-    """Like `read_solved`, for the final evaluation. Raises `ConfigError` if no run has one."""
-    return read_recorded(FINAL, "final evaluation", sources, seeds)
+    return read_recorded(SOLVED, "record of the problems that it solved", sources, step=step)

@@ -13,7 +13,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import IGNORED, Difference, known_differences, settings_as_written
 from minrl.analysis.runs.frames import NOT_CONFIGURATION
 from minrl.analysis.runs.stores.points import matches
-from minrl.analysis.runs.tuning import in_question
+from minrl.analysis.runs.tuning import without_tuned
 from minrl.core.values import few
 from minrl.trainer.config import defaults
 
@@ -45,8 +45,8 @@ def _by_variant(runs: Runs) -> pd.DataFrame:
     places = runs.runs.groupby("variant", sort=False).indices
     columns = text.to_numpy().T
     cells = {
-        str(variant): [", ".join(sorted(set(column[there]), key=_order)) for column in columns]
-        for variant, there in places.items()
+        str(variant): [", ".join(sorted(set(column[rows]), key=_order)) for column in columns]
+        for variant, rows in places.items()
     }
     return pd.DataFrame(cells, index=text.columns)
 
@@ -69,19 +69,19 @@ def switches(runs: Runs) -> list[Switch]:
     `usual` is the default if one of the two variants has it, otherwise the smaller number or the first word. If more
     than `ALL_PAIRED` variants differ in the same setting, each is paired only with the one that has the usual value.
     """
-    settings = in_question(studied_settings(runs), runs)
+    settings = without_tuned(studied_settings(runs), runs)
     default = _written_defaults()
     places = {str(variant): place for place, variant in enumerate(settings)}
-    found = []
-    for key, members in _alike(settings):
+    changes = []
+    for key, members in _groups_by_setting(settings):
         usual_first = sorted(members, key=lambda each: (each[1] != default.get(key), _order(each[1])))
         pairs = (
             combinations(usual_first, 2)
             if len(members) <= ALL_PAIRED
             else ((usual_first[0], each) for each in usual_first[1:])
         )
-        found += [Switch(key, of, against, value, usual) for (against, usual), (of, value) in pairs if value != usual]
-    return sorted(found, key=lambda each: sorted((places[each.of], places[each.against])))
+        changes += [Switch(key, of, against, value, usual) for (against, usual), (of, value) in pairs if value != usual]
+    return sorted(changes, key=lambda each: sorted((places[each.of], places[each.against])))
 
 
 @cache
@@ -89,7 +89,7 @@ def _written_defaults() -> pd.Series[str]:
     return settings_as_written(pd.DataFrame([defaults()])).iloc[0]
 
 
-def _alike(settings: pd.DataFrame) -> Iterator[tuple[str, list[tuple[str, str]]]]:
+def _groups_by_setting(settings: pd.DataFrame) -> Iterator[tuple[str, list[tuple[str, str]]]]:
     """Each setting with groups of variants that agree in all others, and their values of this setting."""
     cells = settings.to_numpy(dtype=object)
     varying = settings[(cells != cells[:, :1]).any(axis=1)]
@@ -111,14 +111,14 @@ def _order(value: str) -> tuple[float, str]:
 
 def no_switch(runs: Runs) -> str | None:
     """One line about why `switches` finds nothing; None if it finds a pair."""
-    settings = in_question(studied_settings(runs), runs)
+    settings = without_tuned(studied_settings(runs), runs)
     if settings.shape[1] < 2:
         return f"it takes two variants, and all runs are of {settings.columns[0]}"
-    if any(len({value for _, value in members}) > 1 for _, members in _alike(settings)):
+    if any(len({value for _, value in members}) > 1 for _, members in _groups_by_setting(settings)):
         return None
     first, *others = map(str, settings)
     pairs = combinations((first, *others), 2) if len(others) < ALL_PAIRED else ((first, other) for other in others)
     differ = {pair: [each.key for each in differing(settings, *pair)] for pair in pairs}
     (first, second), keys = min(differ.items(), key=lambda item: len(item[1]) or len(settings))
-    told = few(keys, MOST_NAMED) or "none"
-    return f"no two variants differ in one setting alone: {first} and {second} differ in {told}"
+    names = few(keys, MOST_NAMED) or "none"
+    return f"no two variants differ in one setting alone: {first} and {second} differ in {names}"

@@ -1,4 +1,4 @@
-"""Restricts runs to one value of an axis, which then is no axis any more."""
+"""Restricts runs to one value of an axis, and removes this axis."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ def at(runs: Runs, values: Mapping[str, Any]) -> Runs:
     table = runs.runs
     values = {key: as_recorded(table[key], value) if key in table else value for key, value in values.items()}
     for key, value in values.items():
-        table, there = table[means(table[key], value)], table[key]
+        table, column = table[means(table[key], value)], table[key]
         if table.empty:
-            found = ", ".join(dict.fromkeys(map(as_written, there)))
-            raise ConfigError(f"no run has {key}={as_written(value)}: there are {found}")
+            available = ", ".join(dict.fromkeys(map(as_written, column)))
+            raise ConfigError(f"no run has {key}={as_written(value)}: there are {available}")
     axes = tuple(axis for axis in runs.axes if axis not in values)
     table = table.reset_index(drop=True)
     table["point"] = point_names(table, axes)
@@ -58,25 +58,25 @@ def check_settings(runs: Runs, names: Collection[str]) -> None:
 
 
 def varying(runs: Runs, values: Mapping[str, Any]) -> dict[str, Any]:
-    """Those of `values` whose settings are axes or differ between the runs. Warns if another does not apply to them."""
+    """The `values` whose settings are axes or differ between runs. Warns about any other value that no run has."""
     table = runs.runs
-    found = {
+    selecting = {
         key: value
         for key, value in values.items()
         if key in runs.axes or (key in table and table[key].nunique(dropna=False) > 1)
     }
-    for key in values.keys() - found.keys():
+    for key in values.keys() - selecting.keys():
         if key not in table or not means(table[key], values[key]).all():
             log.warning("no run has %s=%s, and it is no axis, so all runs are used", key, as_written(values[key]))
-    return found
+    return selecting
 
 
 def would_be_at(trial: Mapping[str, Any], values: Mapping[str, Any], table: pd.DataFrame) -> bool:
-    """Whether a missing trial has these settings. Its variant's runs in `table` show those that are no axes."""
-    own, others = {"seed": trial["seed"], **trial["axes"]}, table[table["variant"] == trial["variant"]]
+    """Whether a missing trial has these settings. Settings other than axes come from its variant's runs in `table`."""
+    planned, others = {"seed": trial["seed"], **trial["axes"]}, table[table["variant"] == trial["variant"]]
     return all(
-        as_written(own[key]) == as_written(value)
-        if key in own
+        as_written(planned[key]) == as_written(value)
+        if key in planned
         else key in table and bool(means(others[key], value).all())
         for key, value in values.items()
     )
@@ -94,12 +94,12 @@ def averaged_axes(runs: Runs) -> dict[str, list[Any]]:
 
 def averaged(runs: Runs) -> str | None:
     """Which axes a comparison of variants averages over, and how to choose a value; None if there is none."""
-    values = {axis: list(map(as_written, found)) for axis, found in averaged_axes(runs).items()}
+    values = {axis: list(map(as_written, levels)) for axis, levels in averaged_axes(runs).items()}
     if not values:
         return None
-    told = "; ".join(f"{axis} = {', '.join(found)}" for axis, found in values.items())
+    listed = "; ".join(f"{axis} = {', '.join(levels)}" for axis, levels in values.items())
     first = next(iter(values))
-    return f"Differences are means over {told}. To choose a value, add --at {first}={values[first][0]}."
+    return f"Differences are means over {listed}. To choose a value, add --at {first}={values[first][0]}."
 
 
 def of_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
@@ -116,7 +116,7 @@ def of_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
     table = runs.runs[chosen].reset_index(drop=True)
     looked = sorted(map(int, runs.runs["seed"].unique()))[: max(runs.looks, default=0)]
     plan = runs.plan if runs.plan is None or set(looked) & set(seeds) else {**runs.plan, "looks": []}
-    if plan is not None and "trials" in plan:  # or those of other seeds would count as missing
+    if plan is not None and "trials" in plan:  # otherwise the trials of other seeds would count as missing
         plan = {**plan, "trials": [trial for trial in plan["trials"] if trial["seed"] in seeds]}
     metrics = metrics_of([runs], [table], table, runs.axes)
     missing = tuple(trial for trial in runs.missing if trial["seed"] in seeds)
@@ -127,10 +127,10 @@ def _few(seeds: Collection[int]) -> str:
     return seed_range(seeds) if len(seeds) < 1000 else f"{min(seeds)}-{max(seeds)}"
 
 
-def read_values(given: Sequence[str]) -> dict[str, Any]:
+def read_values(assignments: Sequence[str]) -> dict[str, Any]:
     """Converts ``["rollout.n=4"]`` to ``{"rollout.n": 4}``. Raises `ConfigError` for another format."""
     values: dict[str, Any] = {}
-    for each in given:
+    for each in assignments:
         key, mark, value = each.partition("=")
         if not key or not mark or not value:
             raise ConfigError(f"{each!r} is not KEY=VALUE: write it like rollout.n=4")
@@ -150,6 +150,6 @@ def where_most_are(runs: Runs, variants: Sequence[str]) -> Runs:
     Returns `runs` unchanged if several combinations have the most: a figure must not choose between them.
     """
     present = runs.runs[runs.runs["variant"].isin(variants)]
-    counted = present.groupby(list(runs.axes), sort=False, dropna=False)["variant"].nunique()
-    best = counted[counted == counted.max()].index.to_frame(index=False).to_dict("records")
+    counts = present.groupby(list(runs.axes), sort=False, dropna=False)["variant"].nunique()
+    best = counts[counts == counts.max()].index.to_frame(index=False).to_dict("records")
     return at(runs, {str(axis): value for axis, value in best[0].items()}) if len(best) == 1 else runs

@@ -20,22 +20,18 @@ from minrl.core.values import read_yaml
 
 
 def open_source(
-    given: str,
-    runs_dir: Path,
-    tracking_uri: str | None = None,
-    metric_keys: Sequence[str] = ALL_KEYS,
-    progress: OnRead | None = None,
+    source: str, runs_dir: Path, tracking_uri: str | None = None, metric_keys: Sequence[str] = ALL_KEYS
 ) -> Runs:
-    """The one sweep that `given` names. Raises `ConfigError` for an archive with several sweeps."""
-    found = open_sources([given], runs_dir, tracking_uri, metric_keys, progress)
-    if len(found) > 1:
-        names = ", ".join(f"{given}:{runs.sweep}" for runs in found)
-        raise ConfigError(f"{given} holds {len(found)} sweeps: name one of {names}")
-    return found[0]
+    """The one sweep that `source` names. Raises `ConfigError` for an archive with several sweeps."""
+    sweeps = open_sources([source], runs_dir, tracking_uri, metric_keys)
+    if len(sweeps) > 1:
+        names = ", ".join(f"{source}:{runs.sweep}" for runs in sweeps)
+        raise ConfigError(f"{source} holds {len(sweeps)} sweeps: name one of {names}")
+    return sweeps[0]
 
 
 def open_sources(
-    given: Sequence[str],
+    sources: Sequence[str],
     runs_dir: Path,
     tracking_uri: str | None = None,
     metric_keys: Sequence[str] = ALL_KEYS,
@@ -58,28 +54,28 @@ def open_sources(
             return read_archive(archive, sweep, patterns)
         return [load(uri, sweep_name(name), patterns, runs_dir, progress, environments, runs_dir)]
 
-    found: list[Runs] = []
-    for each in given:
-        some = read(each, ALL_KEYS if imported_study(runs_dir, each) else metric_keys)
-        is_foreign = any(runs.unread and (is_imported(runs) or is_custom(runs)) for runs in some)
-        found += read(each, ALL_KEYS) if is_foreign else some
-    names = [(runs.source, runs.sweep) for runs in found]
+    sweeps: list[Runs] = []
+    for each in sources:
+        opened = read(each, ALL_KEYS if imported_study(runs_dir, each) else metric_keys)
+        is_foreign = any(runs.unread and (is_imported(runs) or is_custom(runs)) for runs in opened)
+        sweeps += read(each, ALL_KEYS) if is_foreign else opened
+    names = [(runs.source, runs.sweep) for runs in sweeps]
     for name in names:
         if names.count(name) > 1:
             raise ConfigError(f"sweep {name[1]!r} of {public(name[0])} is named twice: name it once")
-    return found
+    return sweeps
 
 
-def split_archive(given: str, runs_dir: Path | None = None) -> tuple[Path | None, str | None]:
+def split_archive(source: str, runs_dir: Path | None = None) -> tuple[Path | None, str | None]:
     """Splits ``toy.zip:name`` into path and sweep. For ``toy.zip`` the sweep is None, and for other names both are.
 
     With `runs_dir`, the names of studies that were imported into it also count as archives.
     """
-    if runs_dir is not None and (study := imported_study(runs_dir, given)) is not None:
+    if runs_dir is not None and (study := imported_study(runs_dir, source)) is not None:
         return study, None
-    if given.endswith(ENDING):
-        return _archive(given), None
-    path, mark, sweep = given.rpartition(f"{ENDING}:")
+    if source.endswith(ENDING):
+        return _archive(source), None
+    path, mark, sweep = source.rpartition(f"{ENDING}:")
     return (_archive(path + ENDING), sweep) if mark and sweep else (None, None)
 
 
@@ -95,34 +91,34 @@ def imported_study(runs_dir: Path, name: str) -> Path | None:
     return file if is_name and file.is_file() and not (runs_dir / name / "plan.json").exists() else None
 
 
-def _archive(given: str) -> Path:
+def _archive(name: str) -> Path:
     """The user's file, or the built-in archive with this name if there is no such file."""
-    path = local_path(given, "FILE")
+    path = local_path(name, "FILE")
     built_in = BUILT_IN / path.name
-    return built_in if path.name == given and not path.exists() and built_in.is_file() else path
+    return built_in if path.name == name and not path.exists() and built_in.is_file() else path
 
 
-def label(given: Sequence[str]) -> str:
+def label(sources: Sequence[str]) -> str:
     """A file name for results of these sweeps: ``paper_ablation,positive_only`` or ``toy.zip``.
 
     It is unique, because names of sweeps contain neither commas nor @, and do not end like an archive.
     """
     parts: list[str] = []
-    for each in given:
+    for each in sources:
         archive, sweep = split_archive(each)
         parts.append(sweep_name(each) if archive is None else "@".join(filter(None, (sweep, archive.name))))
     return ",".join(parts)
 
 
-def sweep_name(given: str) -> str:
-    """The name in a sweep file, or `given` itself if it is not a file."""
-    path = local_path(given, "SWEEP")
+def sweep_name(source: str) -> str:
+    """The name in a sweep file, or `source` itself if it is not a file."""
+    path = local_path(source, "SWEEP")
     if path.suffix not in (".yaml", ".yml"):
-        return given
+        return source
     if not path.is_file():
-        raise ConfigError(f"sweep file {given} not found: give a file that exists, or a sweep's name")
+        raise ConfigError(f"sweep file {source} not found: give a file that exists, or a sweep's name")
     content = read_yaml(path)
     name = content.get("name") if isinstance(content, dict) else None
     if not isinstance(name, str):
-        raise ConfigError(f"{given} has no `name`: add the line `name: {path.stem}`")
+        raise ConfigError(f"{source} has no `name`: add the line `name: {path.stem}`")
     return name

@@ -1,4 +1,4 @@
-"""Keeps apart what `minrl tune` has chosen and what a sweep tests: no setting is tested on runs that have chosen it."""
+"""Separates tuning from testing: runs with which `minrl tune` chose a setting would favour it in a test."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def refuse_tuning(runs: Runs) -> None:
         )
 
 
-def in_question(settings: pd.DataFrame, runs: Runs) -> pd.DataFrame:
+def without_tuned(settings: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     """The rows of `settings`, by key, without those that were tuned for each variant of this sweep."""
     return settings.loc[[key for key in settings.index if key not in _tried(runs)]]
 
@@ -42,11 +42,11 @@ def tuned_settings(sources: Sequence[Runs]) -> tuple[str, ...]:
 
 def tuned(runs: Runs) -> str | None:
     """Which settings were tuned for each variant, over which values, and the chosen ones; None if there are none."""
-    told = [
+    parts = [
         f"{key} from {', '.join(map(written, values))}" + (f" ({_chosen(runs, key)})" if key in runs.runs else "")
         for key, values in _tried(runs).items()
     ]
-    return f"Tuned for each variant: {' and '.join(told)}." if told else None
+    return f"Tuned for each variant: {' and '.join(parts)}." if parts else None
 
 
 def _chosen(runs: Runs, key: str) -> str:
@@ -61,5 +61,5 @@ def _chosen(runs: Runs, key: str) -> str:
 
 def _tried(runs: Runs) -> Mapping[str, Sequence[object]]:
     """The values that `minrl tune` tried, by setting."""
-    found: Mapping[str, Sequence[object]] = (runs.plan or {}).get("tuned", {}).get("over", {})
-    return found
+    by_setting: Mapping[str, Sequence[object]] = (runs.plan or {}).get("tuned", {}).get("over", {})
+    return by_setting

@@ -36,13 +36,13 @@ def with_untrained(runs: Runs, variants: Collection[str]) -> Runs:
     cell = ["seed", *(name for name in (BASE_SEED, *runs.axes) if name in table and name != "seed")]
     ended = table.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
     first = ended.drop_duplicates(cell)
-    own = first.assign(variant=UNTRAINED, run_id=first["run_id"] + MARK, state="done", finish_reason=None)
-    own["point"] = point_names(own, runs.axes)
+    untrained = first.assign(variant=UNTRAINED, run_id=first["run_id"] + MARK, state="done", finish_reason=None)
+    untrained["point"] = point_names(untrained, runs.axes)
     return replace(
         runs,
-        runs=pd.concat([table, own], ignore_index=True),
-        metrics=pd.concat([runs.metrics, _flat(runs.metrics, own)], ignore_index=True),
-        points=tuple(dict.fromkeys([*runs.points, *own["point"]])),
+        runs=pd.concat([table, untrained], ignore_index=True),
+        metrics=pd.concat([runs.metrics, _constant_curves(runs.metrics, untrained)], ignore_index=True),
+        points=tuple(dict.fromkeys([*runs.points, *untrained["point"]])),
     )
 
 
@@ -56,14 +56,13 @@ def has_untrained(runs: Runs) -> bool:
     return bool(is_untrained(pd.Index(runs.runs["run_id"])).any())
 
 
-def _flat(metrics: pd.DataFrame, own: pd.DataFrame) -> pd.DataFrame:
+def _constant_curves(metrics: pd.DataFrame, untrained: pd.DataFrame) -> pd.DataFrame:
     """The values at step 0, repeated for every step at which any run has the metric."""
     start = metrics[metrics["step"] == 0].drop(columns="step")
     start = start.assign(run_id=start["run_id"].astype(str) + MARK, key=start["key"].astype(str))
-    start = start[start["run_id"].isin(own["run_id"])]
+    start = start[start["run_id"].isin(untrained["run_id"])]
     steps = metrics.loc[metrics["key"].isin(start["key"].unique()), ["key", "step"]].drop_duplicates()
     steps = steps.astype({"key": str})
-    points = dict(zip(own["run_id"], own["point"], strict=True))
-    return start.merge(steps, on="key").assign(variant=UNTRAINED, point=lambda flat: flat["run_id"].map(points))[
-        list(metrics)
-    ]
+    points = dict(zip(untrained["run_id"], untrained["point"], strict=True))
+    rows = start.merge(steps, on="key")
+    return rows.assign(variant=UNTRAINED, point=rows["run_id"].map(points))[list(metrics)]

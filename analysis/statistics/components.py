@@ -2,18 +2,18 @@
 
 A unit u is a seed on a base model, with one run of each variant. On problem i their accuracies differ by
 
-    d[u, i] = mean + common[i] + training[u] + own[u, i] + noise[u, i]
+    d[u, i] = mean + common[i] + training[u] + interaction[u, i] + noise[u, i]
 
 All units have the same problems. `common`, the part of a problem's effect that all units share, moves the mean of every
 unit by the same amount, so it does not add to the spread between units. The interval depends on the variance over units
 of
 
-    D[u] = mean_i d[u, i]:    var(training) + var(own) / n + var(noise) / n    with n problems
+    D[u] = mean_i d[u, i]:    var(training) + var(interaction) / n + var(noise) / n    with n problems
 
-`own` is how much more a problem suits one of the unit's two policies than in other units. Other problems would give
-another mean of it. `noise` comes from sampling responses. A two-way analysis of variance without replication separates
-both from `training`: the mean square of d without the means of units and problems estimates var(own) + var(noise). The
-caller knows the noise from the responses.
+`interaction` is how much more a problem suits one of the unit's two policies than in other units. Other problems would
+give another mean of it. `noise` comes from sampling responses. A two-way analysis of variance without replication
+separates both from `training`: the mean square of d without the means of units and problems estimates
+var(interaction) + var(noise). The caller knows the noise from the responses.
 
 Errors that are clustered by problem and paired by model follow Miller (arXiv 2411.00640).
 """
@@ -103,8 +103,8 @@ def _spread(values: Array, d: Array, place: NDArray[np.intp], repeats: float) ->
     groups = [place == group for group in np.unique(place)]
     df = len(place) - len(groups)
     total = sum(float(((values[rows] - values[rows].mean()) ** 2).sum()) for rows in groups) / df
-    left = sum(float((_without_means(d[rows]) ** 2).sum()) for rows in groups) / df / (d.shape[1] - 1)
-    return total, left / d.shape[1] / repeats
+    residual = sum(float((_without_means(d[rows]) ** 2).sum()) for rows in groups) / df / (d.shape[1] - 1)
+    return total, residual / d.shape[1] / repeats
 
 
 def _without_means(d: Array) -> Array:
@@ -117,5 +117,5 @@ def _parts(total: float, evaluation: float, responses: float, seeds: float | Non
     evaluation = min(evaluation, total)
     responses = min(responses, evaluation)
     training = total - evaluation
-    own = training if seeds is None else min(seeds, training)
-    return Components(responses, evaluation - responses, own, training - own)
+    of_seeds = training if seeds is None else min(seeds, training)
+    return Components(responses, evaluation - responses, of_seeds, training - of_seeds)

@@ -19,8 +19,8 @@ NOISES = 4.0  # standard deviations
 WINDOW = 0.1  # share of a curve's values over which peak and end are means
 OF_LEVEL_FOR_MOST = 1 / 2  # if at least half of the runs are low: the others may only have been lucky
 LEAST_VALUES = 2
-_LEAST_BENDS = 8  # second differences that show the noise, although a fall and a rise disturb four of them
-_LONE_NOISE = 0.05  # of the scale, if nothing shows the noise: a fall must then be 20 points
+_LEAST_BENDS = 8  # second differences needed to estimate the noise; a fall and a rise distort four of them
+_LONE_NOISE = 0.05  # share of the scale that is assumed if the noise is unknown: a fall must then be 20 points
 _LAST = 1.25  # the noise of one last value counts more, because the peak is the highest of many means
 _MEDIAN_OF_NORMAL = 0.6745  # of absolute values
 
@@ -50,13 +50,13 @@ class Shape(NamedTuple):
 def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
     """curves: of one metric, each with at least `LEAST_VALUES` finite values.
 
-    The end is the last running mean. It is the last value if only that is far below the peak, for its larger noise,
-    and the second half of the curve has not dipped as far before.
+    The end is the last running mean. A collapse in the very last value also counts, but it must exceed the larger noise
+    of a single value, and the second half of the curve must have no earlier dip of this size.
 
     The noise comes from the median of the second differences, which neither a trend nor one fall raises. A short curve
     takes it from all curves, each without its largest fall: otherwise runs that all collapse would hide each other.
     """
-    pooled, found = np.concatenate([np.empty(0), *map(_bends_beside_fall, curves)]), []
+    pooled, by_curve = np.concatenate([np.empty(0), *map(_bends_without_fall, curves)]), []
     for values in curves:
         width = max(1, round(WINDOW * len(values)))
         means = np.convolve(values, np.full(width, 1 / width), "valid")
@@ -70,11 +70,11 @@ def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
             for end, share in ends[: 2 - has_dipped]
             if scale.is_far(peak, end, None if sd is None else share * sd)
         ]
-        found.append(Shape(peak, at, far[0] if far else float(means[-1]), bool(far)))
-    return found
+        by_curve.append(Shape(peak, at, far[0] if far else float(means[-1]), bool(far)))
+    return by_curve
 
 
-def _bends_beside_fall(values: Array) -> Array:
+def _bends_without_fall(values: Array) -> Array:
     """The sizes of the second differences, without the two that the largest fall is part of."""
     steps = np.diff(values)
     bends, fall = np.abs(np.diff(steps)), int(steps.argmin())

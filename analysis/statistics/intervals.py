@@ -24,42 +24,35 @@ class Interval(NamedTuple):
     n: int
 
 
-def t_interval(values: Sequence[float], level: float = LEVEL, bases: Sequence[object] = ()) -> Interval:
-    """The mean and the two-sided t interval of the values that are not NaN. Fewer than three have no interval.
+def t_interval(values: Sequence[float], bases: Sequence[object] = ()) -> Interval:
+    """The mean and the 95% t interval of the values that are not NaN. Fewer than three have no interval.
 
     bases: the base models of the runs, because runs on one base model are not independent.
     """
-    there = [not math.isnan(value) for value in values]
-    return paired_interval(list(compress(values, there)), list(compress(bases, there)), level)
-
-
-def paired_interval(
-    differences: Sequence[float], bases: Sequence[object] = (), level: float = LEVEL, looks: Looks = ONE_LOOK
-) -> Interval:
-    """The mean and interval of paired differences without NaN. They apply to the same as verdicts (`means.subject`)."""
-    if not differences:
+    has_value = [not math.isnan(value) for value in values]
+    if not any(has_value):
         return Interval(math.nan, math.nan, math.nan, 0)
-    mean, low, high = map(as_float, paired_intervals(differences, bases, level, looks))
-    return Interval(mean, low, high, len(differences))
+    mean, low, high = map(as_float, paired_intervals([*compress(values, has_value)], [*compress(bases, has_value)]))
+    return Interval(mean, low, high, sum(has_value))
 
 
 def paired_intervals(
-    differences: ArrayLike, bases: Sequence[object] = (), level: float = LEVEL, looks: Looks = ONE_LOOK
+    differences: ArrayLike, bases: Sequence[object] = (), looks: Looks = ONE_LOOK
 ) -> tuple[Array, ...]:
-    """mean, low and high [...] of differences [..., units], as `paired_interval` returns them for one row."""
-    on = list(map(str, bases))
-    found = estimate(differences, on, subject(on), looks)
-    if not found.is_shown:
-        nothing = np.full_like(found.mean, math.nan)
-        return found.mean, nothing, nothing
-    return found.mean, *found.interval(level)
+    """mean, low and high [...] of differences [..., units]. Base models count as in verdicts (`means.subject`)."""
+    names = list(map(str, bases))
+    estimated = estimate(differences, names, subject(names), looks)
+    if not estimated.is_shown:
+        missing = np.full_like(estimated.mean, math.nan)
+        return estimated.mean, missing, missing
+    return estimated.mean, *estimated.interval()
 
 
-def wilson_interval(hits: int, n: int, level: float = LEVEL) -> Interval:
+def wilson_interval(hits: int, n: int) -> Interval:
     """A share with Wilson's score interval (Wilson 1927), which stays between 0 and 1 and is also valid for 0 hits."""
     if n == 0:
         return Interval(math.nan, math.nan, math.nan, 0)
-    z2 = float(ndtri((1 + level) / 2)) ** 2
+    z2 = float(ndtri((1 + LEVEL) / 2)) ** 2
     share = hits / n
     centre = (share + z2 / (2 * n)) / (1 + z2 / n)
     half = math.sqrt(z2 * (share * (1 - share) / n + z2 / (4 * n**2))) / (1 + z2 / n)

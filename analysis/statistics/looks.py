@@ -18,7 +18,7 @@ from numpy.typing import ArrayLike, NDArray
 from scipy.special import stdtr
 
 STUDIES = 200_000
-COUNTED = 400  # simulated studies that a share needs to be reliable
+COUNTED = 400  # a share of the simulated studies is reliable only if it has at least this many
 
 
 @dataclass(frozen=True)
@@ -29,15 +29,15 @@ class Looks:
 
     def corrected(self, p: ArrayLike) -> NDArray[np.float64]:
         """One-sided p-values, corrected for all planned looks. They are never smaller than before."""
-        given = np.asarray(p, dtype=np.float64)
+        raw = np.asarray(p, dtype=np.float64)
         if len(self.sizes) < 2:
-            return given
+            return raw
         smallest = _smallest(self.sizes)
-        share = np.searchsorted(smallest, given, side="right") / len(smallest)
+        share = np.searchsorted(smallest, raw, side="right") / len(smallest)
         # Too few simulated studies have such a small p. Use the sum over the looks, or the smallest reliable share if
         # lower.
-        rare = np.minimum(len(self.sizes) * given, COUNTED / len(smallest))
-        return np.maximum(given, np.where(given < smallest[COUNTED - 1], rare, share))
+        rare = np.minimum(len(self.sizes) * raw, COUNTED / len(smallest))
+        return np.maximum(raw, np.where(raw < smallest[COUNTED - 1], rare, share))
 
     def level(self, level: float) -> float:
         """The coverage of one two-sided interval that lets the intervals of all looks hold together with `level`."""
@@ -57,7 +57,7 @@ ONE_LOOK = Looks()
 def _smallest(sizes: tuple[int, ...]) -> NDArray[np.float64]:
     """For each of `STUDIES` simulated studies without an effect, the smallest one-sided p of all looks, sorted."""
     rng = np.random.default_rng(1977)
-    found = np.ones(STUDIES)
+    smallest = np.ones(STUDIES)
     total, squares, before = np.zeros(STUDIES), np.zeros(STUDIES), 0
     for n in sizes:
         for _ in range(n - before):
@@ -67,5 +67,5 @@ def _smallest(sizes: tuple[int, ...]) -> NDArray[np.float64]:
         before = n
         if n > 1:
             variance = (squares - total**2 / n) / (n - 1)
-            found = np.minimum(found, stdtr(n - 1, -total / np.sqrt(n * variance)))
-    return np.sort(found)
+            smallest = np.minimum(smallest, stdtr(n - 1, -total / np.sqrt(n * variance)))
+    return np.sort(smallest)

@@ -28,7 +28,7 @@ ALPHA = 0.05
 LEVEL = 1 - ALPHA
 LEAST = 3  # units for an interval or a verdict; two units can agree by chance and then have almost no spread
 MANY_BASES = 5  # base models needed for a statement about all models trained the same way
-SAME = 1e-12  # differences that agree to this share of their size are equal, apart from rounding
+SAME = 1e-12  # relative tolerance below which differences count as equal
 
 
 class About(StrEnum):
@@ -169,14 +169,14 @@ def heterogeneity(differences: ArrayLike, bases: Sequence[str]) -> Heterogeneity
     None with only one base model, or only one seed on each.
     """
     d, place, counts = _by_base(differences, bases)
-    n, several = len(d), len(counts)
-    if several < 2 or n == several:
+    n, n_bases = len(d), len(counts)
+    if n_bases < 2 or n == n_bases:
         return None
     means = _means(d, place, counts)
-    between = float((counts * (means - d.mean()) ** 2).sum()) / (several - 1)
-    within = float(((d - means[place]) ** 2).sum()) / (n - several)
-    size = (n - (counts**2).sum() / n) / (several - 1)  # average number of seeds per base model
-    p = float(fdtrc(several - 1, n - several, between / within)) if within > 0 else float(between <= SAME**2)
+    between = float((counts * (means - d.mean()) ** 2).sum()) / (n_bases - 1)
+    within = float(((d - means[place]) ** 2).sum()) / (n - n_bases)
+    size = (n - (counts**2).sum() / n) / (n_bases - 1)  # average number of seeds per base model
+    p = float(fdtrc(n_bases - 1, n - n_bases, between / within)) if within > 0 else float(between <= SAME**2)
     return Heterogeneity(float(np.sqrt(max(0.0, between - within) / size)), p)
 
 

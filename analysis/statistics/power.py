@@ -52,9 +52,9 @@ def power_tost(mean: float, sd: float, margin: float, n: int, alpha: float = ALP
     if n < 2:
         return 0.0
     spread = sd * _spreads(n)
-    room = margin - stdtrit(n - 1, 1 - alpha) * spread / np.sqrt(n)
-    passing = ndtr((room - mean) * np.sqrt(n) / sd) - ndtr((-room - mean) * np.sqrt(n) / sd)
-    return float(np.where(room > 0, passing, 0.0).mean())
+    slack = margin - stdtrit(n - 1, 1 - alpha) * spread / np.sqrt(n)
+    passing = ndtr((slack - mean) * np.sqrt(n) / sd) - ndtr((-slack - mean) * np.sqrt(n) / sd)
+    return float(np.where(slack > 0, passing, 0.0).mean())
 
 
 @cache

@@ -1,4 +1,4 @@
-"""A cubic spline, as `scipy.interpolate.CubicSpline` makes it, whose import would take a sixth of `minrl claims`."""
+"""A cubic spline like `scipy.interpolate.CubicSpline`, whose import would take a sixth of `minrl claims`' time."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ def _slopes(widths: Array, secants: Array) -> Array:
     diagonal = [widths[1], *(2 * (widths[:-1] + widths[1:])), widths[-2]]
     above = [widths[0] + widths[1], *widths[:-1]]
     inner = 3 * (widths[1:] * secants[:-1] + widths[:-1] * secants[1:])
-    found = [_at_end(widths, secants), *inner, _at_end(widths[::-1], secants[::-1])]
-    for row in range(1, len(found)):
+    slopes = [_at_end(widths, secants), *inner, _at_end(widths[::-1], secants[::-1])]
+    for row in range(1, len(slopes)):
         factor = below[row] / diagonal[row - 1]
         diagonal[row] -= factor * above[row - 1]
-        found[row] -= factor * found[row - 1]
-    found[-1] /= diagonal[-1]
-    for row in reversed(range(len(found) - 1)):
-        found[row] = (found[row] - above[row] * found[row + 1]) / diagonal[row]
-    return np.array(found)
+        slopes[row] -= factor * slopes[row - 1]
+    slopes[-1] /= diagonal[-1]
+    for row in reversed(range(len(slopes) - 1)):
+        slopes[row] = (slopes[row] - above[row] * slopes[row + 1]) / diagonal[row]
+    return np.array(slopes)
 
 
 def _at_end(widths: Array, secants: Array) -> float:

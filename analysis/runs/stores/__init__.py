@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from minrl.analysis.runs.stores.points import Points
@@ -40,8 +40,8 @@ class StoredRun:
     """A run as a store describes it, without its metrics' histories.
 
     keys: the metrics that it has logged, for stores that are read metric by metric.
-    stamp: changes whenever a point is added to the run. None if the store cannot tell, so the points must be read
-    again.
+    stamp: changes whenever a point is added to the run. If the store has no such marker, it is None, and the
+    points must be read again.
     """
 
     run_id: str
@@ -49,7 +49,7 @@ class StoredRun:
     params: Mapping[str, str]
     started_ms: int | None
     artifact_uri: str = ""
-    keys: Sequence[str] = field(default=())
+    keys: Sequence[str] = ()
     stamp: str | None = None
 
     @property
@@ -66,5 +66,5 @@ def ended_stamp(status: str, end_time: int | None, latest: Mapping[str, Any]) ->
     """
     if status not in _ENDED:
         return None
-    told = [status, end_time, sorted((key, str(value)) for key, value in latest.items())]
-    return hashlib.sha256(json.dumps(told).encode()).hexdigest()[:16]
+    state = [status, end_time, sorted((key, str(value)) for key, value in latest.items())]
+    return hashlib.sha256(json.dumps(state).encode()).hexdigest()[:16]

@@ -19,11 +19,11 @@ def json_artifact(store: Store, run: StoredRun, path: str) -> dict[str, Any] | N
     if content is None:
         return None
     try:
-        found = json.loads(content)
+        parsed = json.loads(content)
     except ValueError as error:
         log.warning("%s of run %s is not JSON: %s", path, run.run_id, error)
         return None
-    return found if isinstance(found, dict) else None
+    return parsed if isinstance(parsed, dict) else None
 
 
 def folder_of(uri: str) -> Path:
@@ -33,9 +33,9 @@ def folder_of(uri: str) -> Path:
 
 def files_in(root: Path, folder: str) -> list[str]:
     """The sorted paths of the files in a subfolder, relative to `root`."""
-    there = root / folder
-    found = there.iterdir() if there.is_dir() else ()
-    return sorted(file.relative_to(root).as_posix() for file in found if file.is_file())
+    subfolder = root / folder
+    entries = subfolder.iterdir() if subfolder.is_dir() else ()
+    return sorted(file.relative_to(root).as_posix() for file in entries if file.is_file())
 
 
 def content_in(root: Path, path: str) -> bytes | None:

@@ -36,15 +36,15 @@ class Cache:
         digest = hashlib.sha256(json.dumps([FORMAT, store, sweep]).encode()).hexdigest()[:16]
         self._file = runs_dir / FOLDER / f"{digest}.parquet"
         reader = ThreadPoolExecutor(1)
-        self._kept = reader.submit(_load, self._file)
+        self._loading = reader.submit(_load, self._file)
         reader.shutdown(wait=False)
 
     def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
         """The points of `runs`. Those that are missing or outdated in the cache come from `read`, and update it."""
-        kept, stamps = self._kept.result()
-        points, known = _completed(kept, stamps, runs, read)
-        if known.keys() != stamps.keys() or any(stamps[run_id] != stamp for run_id, stamp in known.items()):
-            _save(self._file, points.of(known), known)
+        cached, stamps = self._loading.result()
+        points, current = _completed(cached, stamps, runs, read)
+        if current.keys() != stamps.keys() or any(stamps[run_id] != stamp for run_id, stamp in current.items()):
+            _save(self._file, points.of(current), current)
         return points
 
 
@@ -52,27 +52,27 @@ class Memory:
     """The same in memory, for a process that reads one sweep repeatedly."""
 
     def __init__(self) -> None:
-        self._kept: Points | None = None
+        self._points: Points | None = None
         self._stamps: Mapping[str, str] = {}
 
     def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
         """The points of `runs`. Only runs with new points are read again."""
-        self._kept, self._stamps = _completed(self._kept, self._stamps, runs, read)
-        return self._kept
+        self._points, self._stamps = _completed(self._points, self._stamps, runs, read)
+        return self._points
 
 
 def _completed(
-    kept: Points | None, stamps: Mapping[str, str], runs: Sequence[StoredRun], read: Read
+    cached: Points | None, stamps: Mapping[str, str], runs: Sequence[StoredRun], read: Read
 ) -> tuple[Points, Mapping[str, str]]:
-    """The points of `runs` and their current stamps. Runs whose stamp is still that in `stamps` come from `kept`."""
+    """The points of `runs` and their current stamps. Runs whose stamp is still that in `stamps` come from `cached`."""
     fresh = {run.run_id for run in runs if run.stamp is not None and stamps.get(run.run_id) == run.stamp}
     missing = [run for run in runs if run.run_id not in fresh]
-    known = {run.run_id: run.stamp for run in runs if run.stamp is not None}
-    if kept is None or not fresh:
-        return read(missing), known
+    current = {run.run_id: run.stamp for run in runs if run.stamp is not None}
+    if cached is None or not fresh:
+        return read(missing), current
     if not missing:
-        return kept, known
-    return join([kept.of(run.run_id for run in runs if run.run_id in fresh), read(missing)]), known
+        return cached, current
+    return join([cached.of(run.run_id for run in runs if run.run_id in fresh), read(missing)]), current
 
 
 def _load(file: Path) -> tuple[Points | None, Mapping[str, str]]:

@@ -40,21 +40,18 @@ class ClientStore:
         try:
             self._client: MlflowClient = MlflowClient(uri)
         except MlflowException as error:
-            said = without_secrets(str(error), uri).partition("\n")[0]
-            raise ConfigError(f"{public(uri)!r} is not a store that MLflow knows: {said}") from None
+            reason = without_secrets(str(error), uri).partition("\n")[0]
+            raise ConfigError(f"{public(uri)!r} is not a store that MLflow knows: {reason}") from None
 
     def sweeps(self) -> list[str]:
-        """The names of all sweeps, sorted."""
         return sorted({run.data.tags[keys.TAG_SWEEP] for run in self._search("") if keys.TAG_SWEEP in run.data.tags})
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
-        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
         quoted = sweep.replace("'", "")
-        found = self._search(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
-        return [_stored(run) for run in found]
+        matching = self._search(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
+        return [_stored(run) for run in matching]
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
-        """The points of each run, in the given order."""
         for run in runs:
             rows = [row for key in run.keys if matches(key, patterns) for row in self._history(run.run_id, key)]
             yield from points_by_run([run.run_id], rows)
@@ -80,24 +77,24 @@ class ClientStore:
         experiment = self._client.get_experiment_by_name(keys.EXPERIMENT)
         if experiment is None:
             return []
-        found: list[Run] = []
+        runs: list[Run] = []
         token = None
         while True:
             page = self._client.search_runs(
                 [experiment.experiment_id], condition, max_results=RUNS_A_PAGE, page_token=token
             )
-            found += page
+            runs += page
             token = page.token
             if not token:
-                return found
+                return runs
 
     def _history(self, run_id: str, key: str) -> Iterator[Row]:
         for point in self._client.get_metric_history(run_id, key):
             yield run_id, key, point.step, point.value, point.timestamp
 
     def _warn(self, path: str, run: StoredRun, error: Exception) -> None:
-        said = without_secrets(str(error), self.identity).partition("\n")[0]
-        log.warning("%s of run %s cannot be read: %s", path, run.run_id, said)
+        reason = without_secrets(str(error), self.identity).partition("\n")[0]
+        log.warning("%s of run %s cannot be read: %s", path, run.run_id, reason)
 
 
 def _stored(run: Run) -> StoredRun:

@@ -34,9 +34,9 @@ def open_sweep(sweep: str, runs_dir: Path, uri: str) -> Store:
     if uri in (default_uri(runs_dir), os.environ.get("MLFLOW_TRACKING_URI")):
         return CombinedStore(folders, sweep, uri)
     store = open_store(uri)
-    there = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.counts}
-    if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in there]:
-        warn_once(f"{public(uri)} lacks {_named(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}")
+    in_store = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.counts}
+    if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in in_store]:
+        warn_once(f"{public(uri)} lacks {_listed(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}")
     return store
 
 
@@ -50,38 +50,37 @@ class CombinedStore:
         self.identity = folders.identity
         self._folders, self._sweep, self._uri = folders, sweep, uri
         self._sweep_dir = Path(folders.identity, sweep)
-        own = folders.runs(sweep, "trial")  # first: a run that a folder names is in the store by then
+        local = folders.runs(sweep, "trial")  # before MLflow, so that every run id in a folder already exists there
         self._store, stored = self._stored()
-        remote = self._remote(own, stored)
+        remote = self._remote(local, stored)
         replaced = {_trial(run) for run in remote}
-        own = [run for run in own if _trial(run) not in replaced]
+        local = [run for run in local if _trial(run) not in replaced]
         if self._store is not None:
-            self._warn_of_deleted(own, stored)
+            self._warn_of_deleted(local, stored)
         ended = [run for run in remote if _state(run) != State.running]  # others may have started a moment ago
-        if own and ended:
+        if local and ended:
             why = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
-            warn_once(f"read from {public(uri)}: {_named(ended)}, {why}")
-        self._trials = sorted([*own, *remote], key=newest_first)
-        self.local = {run.run_id: Path(run.artifact_uri) for run in own}
+            warn_once(f"read from {public(uri)}: {_listed(ended)}, {why}")
+        self._trials = sorted([*local, *remote], key=newest_first)
+        self.local = {run.run_id: Path(run.artifact_uri) for run in local}
 
     def sweeps(self) -> list[str]:
         return [self._sweep]
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
-        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
         return list(self._trials) if kind == "trial" else self._folders.runs(sweep, kind)
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
-        for store, some in groupby(runs, self._of):
-            yield from store.histories(list(some), patterns)
+        for store, group in groupby(runs, self._store_of):
+            yield from store.histories(list(group), patterns)
 
     def files(self, run: StoredRun, folder: str) -> list[str]:
-        return self._of(run).files(run, folder)
+        return self._store_of(run).files(run, folder)
 
     def content(self, run: StoredRun, path: str) -> bytes | None:
-        return self._of(run).content(run, path)
+        return self._store_of(run).content(run, path)
 
-    def _of(self, run: StoredRun) -> Store:
+    def _store_of(self, run: StoredRun) -> Store:
         is_local = run.run_id in self.local or run.tags[keys.TAG_KIND] == "sweep"
         return self._folders if is_local or self._store is None else self._store
 
@@ -98,45 +97,45 @@ class CombinedStore:
             warn_once(f"only the folders in {self._sweep_dir} are read, because {error}")
             return None, []
 
-    def _remote(self, own: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
+    def _remote(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
         """The runs to read from MLflow. The plan in the runs folder decides which trials belong to the sweep."""
-        here, copies = {_trial(run): run for run in own}, {run.run_id: run for run in stored}
+        by_trial, copies = {_trial(run): run for run in local}, {run.run_id: run for run in stored}
         plan = self._folders.plan(self._sweep)
         planned = None if plan is None else {trial["trial_id"] for trial in plan["trials"]}
         # MLflow does not know which trials were trained again, or planned again, with --offline.
-        aside = {read_mark(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED}/*/")}
-        current = [run for run in stored if run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.run_id not in aside]
-        wanted, others = [], []
+        replaced = {read_mark(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED}/*/")}
+        current = [run for run in stored if run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.run_id not in replaced]
+        remote, unplanned = [], []
         for run in current:
             trial = _trial(run)
             if planned is not None and trial not in planned:
-                others += [run] if run.counts else []
-            elif trial not in here or _is_outdated(here[trial], copies.get(here[trial].run_id)):
-                wanted.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))
+                unplanned += [run] if run.counts else []
+            elif trial not in by_trial or _is_outdated(by_trial[trial], copies.get(by_trial[trial].run_id)):
+                remote.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))
         # A trial whose folder is still here was removed from the sweep file.
-        begun = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if others else ()
-        if others := [run for run in others if _trial(run)[:8] not in begun]:
+        begun = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if unplanned else ()
+        if unplanned := [run for run in unplanned if _trial(run)[:8] not in begun]:
             warn_once(
-                f"left out: {_named(others)} in {public(self._uri)}, which the plan in {self._sweep_dir} does not "
+                f"left out: {_listed(unplanned)} in {public(self._uri)}, which the plan in {self._sweep_dir} does not "
                 "list. To read the sweep as MLflow has it, give another --runs-dir with this --tracking-uri"
             )
-        return wanted
+        return remote
 
-    def _warn_of_deleted(self, own: Sequence[StoredRun], stored: Sequence[StoredRun]) -> None:
-        there = {run.run_id for run in stored}
-        gone = [run for run in own if run.run_id not in there and _is_same(run.tags.get(SENT_TO), self._uri)]
-        if gone:
+    def _warn_of_deleted(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> None:
+        stored_ids = {run.run_id for run in stored}
+        deleted = [run for run in local if run.run_id not in stored_ids and _is_same(run.tags.get(SENT_TO), self._uri)]
+        if deleted:
             warn_once(
-                f"deleted in MLflow, but still counted: {_named(gone)}. To leave a trial out, also move its folder "
+                f"deleted in MLflow, but still counted: {_listed(deleted)}. To leave a trial out, also move its folder "
                 f"out of {self._sweep_dir}; `minrl sync {self._sweep}` restores it in MLflow"
             )
 
 
-def _is_outdated(own: StoredRun, copy: StoredRun | None) -> bool:
+def _is_outdated(local: StoredRun, copy: StoredRun | None) -> bool:
     """Whether another machine has trained the trial again, or has finished it. copy: the folder's run in MLflow."""
     if copy is None:
         return False
-    has_ended = _state(copy) in keys.ENDED and _state(own) in (State.interrupted, State.failed)
+    has_ended = _state(copy) in keys.ENDED and _state(local) in (State.interrupted, State.failed)
     return has_ended or copy.tags.get(keys.TAG_SUPERSEDED) == "true"
 
 
@@ -154,7 +153,7 @@ def _trial(run: StoredRun) -> str:
     return run.tags.get(keys.TAG_TRIAL_ID, "")
 
 
-def _named(runs: Sequence[StoredRun]) -> str:
+def _listed(runs: Sequence[StoredRun]) -> str:
     """``2 trials (grpo seed 0; grpo seed 1)``"""
     points = ((run.tags.get(keys.TAG_POINT) or run.tags[keys.TAG_VARIANT], run.tags[keys.TAG_SEED]) for run in runs)
     names = [f"{name} seed {seed}" for name, seed in sorted(points)]

@@ -45,7 +45,6 @@ class FolderStore:
         self.identity = str(self._runs_dir)
 
     def sweeps(self) -> list[str]:
-        """The names of all sweeps, sorted."""
         names = [plan.parent.name for plan in self._runs_dir.glob(f"*/{PLAN_FILE}")]
         return sorted(name for name in {*names, keys.SINGLE} if self.planned(name) is not None)
 
@@ -68,14 +67,12 @@ class FolderStore:
             return None
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
-        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
         if kind == "trial":
             return read_trials(self.planned(sweep) or ())
         tags = {keys.TAG_KIND: kind, keys.TAG_SWEEP: sweep}
         return [StoredRun(sweep, tags, {}, None, str(self._runs_dir / sweep))] if self.plan(sweep) else []
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
-        """The points of each run, in the given order."""
         for run in runs:
             yield _points(run.run_id, reevaluation.all_lines(TrialRecord(Path(run.artifact_uri)))).matching(patterns)
 
@@ -95,16 +92,16 @@ def read_trials(folders: Sequence[Path]) -> list[StoredRun]:
 
     A trial with a corrupted record is left out, with a warning that names the file.
     """
-    found = []
+    runs = []
     for folder in folders:
         try:
             run = _run(TrialRecord(folder))
         except (DamagedError, OSError) as error:
             warn_once(f"the folder of {folder.name} is not read, because {error}")
             continue
-        found += [] if run is None else [run]
+        runs += [] if run is None else [run]
     newest: dict[str, StoredRun] = {}
-    for run in sorted(found, key=newest_first):
+    for run in sorted(runs, key=newest_first):
         # `minrl train` can train the same settings under two names, which are not two seeds.
         first = newest.setdefault(run.tags[keys.TAG_TRIAL_ID], run)
         if first is not run:
@@ -149,8 +146,8 @@ _text = lru_cache(maxsize=4096, typed=True)(param_text)
 
 
 def _stamp(folder: Path) -> str:
-    found = (file.stat() for name in (_METRICS, reevaluation.FILE) if (file := folder / name).exists())
-    return " ".join(f"{each.st_size}:{each.st_mtime_ns}" for each in found)
+    stats = (file.stat() for name in (_METRICS, reevaluation.FILE) if (file := folder / name).exists())
+    return " ".join(f"{each.st_size}:{each.st_mtime_ns}" for each in stats)
 
 
 def _settings(record: TrialRecord) -> dict[str, Any]:
@@ -173,9 +170,9 @@ def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
     step = np.repeat(np.array([line.step for line in lines], np.int64), counts)
     stamp = np.repeat(np.array([line.timestamp_ms for line in lines], np.int64), counts)
     names = sorted(set().union(*(line.metrics for line in lines)))
-    place = {name: index for index, name in enumerate(names)}
-    key = np.fromiter(map(place.__getitem__, chain.from_iterable(line.metrics for line in lines)), np.int32)
-    kept = ~np.isinf(value)
-    used, code = np.unique(key[kept], return_inverse=True)
-    known = tuple(names[index] for index in used)
-    return points_of_run(run_id, known, code.astype(np.int32), step[kept], value[kept], stamp[kept])
+    index_of = {name: index for index, name in enumerate(names)}
+    key = np.fromiter(map(index_of.__getitem__, chain.from_iterable(line.metrics for line in lines)), np.int32)
+    is_valid = ~np.isinf(value)
+    used, code = np.unique(key[is_valid], return_inverse=True)
+    used_names = tuple(names[index] for index in used)
+    return points_of_run(run_id, used_names, code.astype(np.int32), step[is_valid], value[is_valid], stamp[is_valid])

@@ -42,10 +42,10 @@ def readable(uri: str) -> Iterator[None]:
     try:
         yield
     except _store_errors() as error:
-        said = without_secrets(str(error), uri).partition("\n")[0]
-        how = remedy(uri, said)
-        told = f"the MLflow store {public(uri)} cannot be read: {said}"
-        raise ConfigError(f"{told}; {how}" if how else told) from None
+        reason = without_secrets(str(error), uri).partition("\n")[0]
+        advice = remedy(uri, reason)
+        message = f"the MLflow store {public(uri)} cannot be read: {reason}"
+        raise ConfigError(f"{message}; {advice}" if advice else message) from None
 
 
 def _store_errors() -> tuple[type[Exception], ...]:

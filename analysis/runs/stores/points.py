@@ -8,16 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
 from minrl.core.keys import FORMER
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 Ints = npt.NDArray[np.int64]
 Floats = npt.NDArray[np.float64]
@@ -74,12 +71,12 @@ class Points:
         place = {run_id: index for index, run_id in enumerate(order)}
         new = np.array([place.get(run_id, -1) for run_id in self.run_ids], dtype=np.int32)
         run = new[self.run]
-        kept = replace(self, run_ids=order, run=run)._where(run >= 0)
-        if np.any(np.diff(kept.run) < 0):
-            kept = kept._where(np.argsort(kept.run, kind="stable"))
-        return kept
+        selected = replace(self, run_ids=order, run=run)._where(run >= 0)
+        if np.any(np.diff(selected.run) < 0):
+            selected = selected._where(np.argsort(selected.run, kind="stable"))
+        return selected
 
-    def _where(self, chosen: NDArray[Any]) -> Points:
+    def _where(self, chosen: npt.NDArray[Any]) -> Points:
         columns = {name: getattr(self, name)[chosen] for name in ("run", "key", "step", "value", "timestamp")}
         return replace(self, **columns)
 
@@ -132,8 +129,8 @@ def points_of_run(run_id: str, keys: tuple[str, ...], key: Codes, step: Ints, va
         order = np.lexsort((value, timestamp, place))
         first = np.diff(place[order], prepend=-1) != 0
     order = order[first]
-    none = np.zeros(len(order), np.int32)
-    return Points((run_id,), keys, none, key[order], step[order], value[order], timestamp[order])
+    run = np.zeros(len(order), np.int32)
+    return Points((run_id,), keys, run, key[order], step[order], value[order], timestamp[order])
 
 
 def points_by_run(run_ids: Sequence[str], rows: Iterable[Row]) -> Iterator[Points]:
@@ -141,16 +138,16 @@ def points_by_run(run_ids: Sequence[str], rows: Iterable[Row]) -> Iterator[Point
     of_run: dict[str, list[Row]] = {run_id: [] for run_id in run_ids}
     for row in rows:
         of_run[row[0]].append(row)
-    for run_id, mine in of_run.items():
-        known = tuple(sorted({row[1] for row in mine}))
-        place = {key: index for index, key in enumerate(known)}
+    for run_id, run_rows in of_run.items():
+        keys = tuple(sorted({row[1] for row in run_rows}))
+        place = {key: index for index, key in enumerate(keys)}
         yield points_of_run(
             run_id,
-            known,
-            np.array([place[row[1]] for row in mine], np.int32),
-            np.array([row[2] for row in mine], np.int64),
-            np.array([row[3] for row in mine], np.float64),
-            np.array([row[4] for row in mine], np.int64),
+            keys,
+            np.array([place[row[1]] for row in run_rows], np.int32),
+            np.array([row[2] for row in run_rows], np.int64),
+            np.array([row[3] for row in run_rows], np.float64),
+            np.array([row[4] for row in run_rows], np.int64),
         )
 
 
@@ -173,5 +170,5 @@ def join(parts: Sequence[Points]) -> Points:
     )
 
 
-def _joined(parts: Sequence[NDArray[Any]], kind: type) -> NDArray[Any]:
+def _joined(parts: Sequence[npt.NDArray[Any]], kind: type) -> npt.NDArray[Any]:
     return np.concatenate([np.empty(0, kind), *parts]).astype(kind, copy=False)

@@ -35,7 +35,7 @@ RUNS_A_REQUEST, POINTS_A_REQUEST = 100, 25_000  # the server's own limits
 _API = "/api/2.0/mlflow"
 _BULK = "/ajax-api/2.0/mlflow/metrics/get-history-bulk"
 _ARTIFACTS = "/api/2.0/mlflow-artifacts/artifacts"
-_SECRET = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+_NEEDS_LOGIN = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 Send = Callable[..., requests.Response]  # (method, route, params= or json=)
 
@@ -52,14 +52,13 @@ class ServerStore:
         self._send = _sender(uri)
 
     def sweeps(self) -> list[str]:
-        """The names of all sweeps, sorted."""
-        tags = (_named(run["data"].get("tags", ())) for run in self._search(""))
-        return sorted({found[keys.TAG_SWEEP] for found in tags if keys.TAG_SWEEP in found})
+        by_run = (_as_dict(run["data"].get("tags", ())) for run in self._search(""))
+        return sorted({tags[keys.TAG_SWEEP] for tags in by_run if keys.TAG_SWEEP in tags})
 
     def experiments(self) -> list[str]:
         """The names of all experiments with runs, including those of other tools."""
-        found = _content(self._send("POST", f"{_API}/experiments/search", json={"max_results": 1000}))
-        return sorted(str(each["name"]) for each in found.get("experiments", ()) if self._has_runs(each))
+        page = _content(self._send("POST", f"{_API}/experiments/search", json={"max_results": 1000}))
+        return sorted(str(each["name"]) for each in page.get("experiments", ()) if self._has_runs(each))
 
     def _has_runs(self, experiment: Mapping[str, Any]) -> bool:
         query = {"experiment_ids": [experiment["experiment_id"]], "max_results": 1}
@@ -70,10 +69,9 @@ class ServerStore:
         return [_stored(run["info"], run["data"]) for run in self._search("")]
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
-        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
         quoted = sweep.replace("'", "")
-        found = self._search(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
-        return [_stored(run["info"], run["data"]) for run in found]
+        matching = self._search(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
+        return [_stored(run["info"], run["data"]) for run in matching]
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         """The points of each run, in the given order, read for a hundred runs at a time."""
@@ -83,22 +81,22 @@ class ServerStore:
 
     def files(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none or they cannot be reached."""
-        place = urlparse(run.artifact_uri)
-        if place.scheme in ("", "file"):
+        address = urlparse(run.artifact_uri)
+        if address.scheme in ("", "file"):
             return files_in(folder_of(run.artifact_uri), folder)
-        if place.scheme != "mlflow-artifacts":
+        if address.scheme != "mlflow-artifacts":
             return _client(self.identity).files(run, folder)
-        answer = self._send("GET", _ARTIFACTS, params={"path": f"{place.path.strip('/')}/{folder}"})
-        found = _parsed(answer).get("files", ()) if answer.status_code == HTTPStatus.OK else ()
-        return sorted(f"{folder}/{file['path'].rpartition('/')[2]}" for file in found if not file["is_dir"])
+        answer = self._send("GET", _ARTIFACTS, params={"path": f"{address.path.strip('/')}/{folder}"})
+        entries = _parsed(answer).get("files", ()) if answer.status_code == HTTPStatus.OK else ()
+        return sorted(f"{folder}/{file['path'].rpartition('/')[2]}" for file in entries if not file["is_dir"])
 
     def content(self, run: StoredRun, path: str) -> bytes | None:
         """An artifact of a run. None, with a warning, if it cannot be read."""
-        place = urlparse(run.artifact_uri)
-        if place.scheme in ("", "file"):  # on this machine, or on another one and then not readable
+        address = urlparse(run.artifact_uri)
+        if address.scheme in ("", "file"):  # on this machine, or on another one and then not readable
             content = content_in(folder_of(run.artifact_uri), path)
-        elif place.scheme == "mlflow-artifacts":
-            answer = self._send("GET", f"{_ARTIFACTS}/{quote(place.path.strip('/'))}/{quote(path)}")
+        elif address.scheme == "mlflow-artifacts":
+            answer = self._send("GET", f"{_ARTIFACTS}/{quote(address.path.strip('/'))}/{quote(path)}")
             content = answer.content if answer.status_code == HTTPStatus.OK else None
         else:
             return _client(self.identity).content(run, path)
@@ -109,20 +107,20 @@ class ServerStore:
     # --- runs -------------------------------------------------------------------------------------------------------
 
     def _search(self, condition: str) -> list[dict[str, Any]]:
-        asked = self._send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": self.experiment})
-        if asked.status_code == HTTPStatus.NOT_FOUND:
+        answer = self._send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": self.experiment})
+        if answer.status_code == HTTPStatus.NOT_FOUND:
             return []
-        experiment = _content(asked)["experiment"]["experiment_id"]
-        found: list[dict[str, Any]] = []
+        experiment = _content(answer)["experiment"]["experiment_id"]
+        runs: list[dict[str, Any]] = []
         token = ""
         while True:
             paging = {"max_results": RUNS_A_PAGE, "page_token": token}
             query = {"experiment_ids": [experiment], "filter": condition, **paging}
             page = _content(self._send("POST", f"{_API}/runs/search", json=query))
-            found += page.get("runs", [])
+            runs += page.get("runs", [])
             token = page.get("next_page_token", "")
             if not token:
-                return found
+                return runs
 
     # --- points -----------------------------------------------------------------------------------------------------
 
@@ -157,24 +155,24 @@ class ServerStore:
         answer = self._send("GET", _BULK, params=query)
         if answer.status_code != HTTPStatus.OK or "json" not in answer.headers.get("content-type", ""):
             return None
-        found: list[dict[str, Any]] = _parsed(answer)["metrics"]
-        return found
+        points: list[dict[str, Any]] = _parsed(answer)["metrics"]
+        return points
 
     def _bulk(self, key: str, run_ids: Sequence[str]) -> Iterator[Row]:
-        left = sorted(run_ids)
-        while left:
-            found = self._ask_bulk(key, left)
-            if found is None:
-                yield from self._one_by_one(key, left)
+        pending = sorted(run_ids)
+        while pending:
+            points = self._ask_bulk(key, pending)
+            if points is None:
+                yield from self._one_by_one(key, pending)
                 return
-            cut = found[-1]["run_id"] if len(found) >= POINTS_A_REQUEST else None
-            whole = [run_id for run_id in left if cut is None or run_id < cut]
-            chosen = set(whole)
-            yield from (_row(point["run_id"], key, point) for point in found if point["run_id"] in chosen)
-            left = left[len(whole) :]
-            if not whole:  # a single run fills the whole answer
-                yield from self._one_by_one(key, left[:1])
-                left = left[1:]
+            cut = points[-1]["run_id"] if len(points) >= POINTS_A_REQUEST else None
+            complete = [run_id for run_id in pending if cut is None or run_id < cut]
+            chosen = set(complete)
+            yield from (_row(point["run_id"], key, point) for point in points if point["run_id"] in chosen)
+            pending = pending[len(complete) :]
+            if not complete:  # a single run fills the whole answer
+                yield from self._one_by_one(key, pending[:1])
+                pending = pending[1:]
 
 
 def _sender(uri: str) -> Send:
@@ -186,16 +184,16 @@ def _sender(uri: str) -> Send:
         try:
             return session.request(method, uri.rstrip("/") + route, timeout=TIMEOUT_S, **certificates(), **content)
         except requests.exceptions.SSLError as error:
-            how = remedy(uri, str(error)) or "check its certificate"
-            raise ConfigError(f"the MLflow store {public(uri)} has no trusted certificate: {how}") from None
+            advice = remedy(uri, str(error)) or "check its certificate"
+            raise ConfigError(f"the MLflow store {public(uri)} has no trusted certificate: {advice}") from None
         except (requests.ConnectionError, requests.Timeout):  # the original messages describe lower network layers
             raise ConfigError(f"the MLflow store {public(uri)} cannot be read: no server answers there") from None
 
     first = open_send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": ""})
-    if first.status_code not in _SECRET:
+    if first.status_code not in _NEEDS_LOGIN:
         return open_send
-    if how := remedy(uri, first.text):
-        raise ConfigError(f"the MLflow store {public(uri)} cannot be read: {how}")
+    if advice := remedy(uri, first.text):
+        raise ConfigError(f"the MLflow store {public(uri)} cannot be read: {advice}")
 
     require_full(f"signing in to the MLflow server {public(uri)}")
     # MLflow takes seconds to import, and is only needed for credentials.
@@ -216,11 +214,11 @@ def _content(answer: requests.Response) -> dict[str, Any]:
 
 def _parsed(answer: requests.Response) -> dict[str, Any]:
     """Parses with json itself. `answer.json` uses simplejson if installed, which rejects NaN."""
-    found: dict[str, Any] = json.loads(answer.content)
-    return found
+    content: dict[str, Any] = json.loads(answer.content)
+    return content
 
 
-def _named(pairs: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+def _as_dict(pairs: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     return {pair["key"]: pair["value"] for pair in pairs}
 
 
@@ -230,11 +228,11 @@ def _row(run_id: str, key: str, point: Mapping[str, Any]) -> Row:
 
 
 def _stored(info: Mapping[str, Any], data: Mapping[str, Any]) -> StoredRun:
-    latest = _named(data.get("metrics", ()))
+    latest = _as_dict(data.get("metrics", ()))
     return StoredRun(
         info["run_id"],
-        _named(data.get("tags", ())),
-        _named(data.get("params", ())),
+        _as_dict(data.get("tags", ())),
+        _as_dict(data.get("params", ())),
         int(info["start_time"]),
         info.get("artifact_uri", ""),
         sorted(latest),

@@ -56,13 +56,13 @@ def open_sqlite(file: Path) -> SqliteStore | None:
     try:
         database = sqlite3.connect(_read_only(file), uri=True, timeout=BUSY_S, isolation_level=None)
         database.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
-        found = database.execute("SELECT version_num FROM alembic_version").fetchall()
+        revisions = database.execute("SELECT version_num FROM alembic_version").fetchall()
         experiments = database.execute("SELECT count(*) FROM experiments WHERE name = ?", (keys.EXPERIMENT,)).fetchone()
     except sqlite3.DatabaseError:  # not a database, a missing table, or a journal that needs write access
         return None
     # Several experiments with this name belong to different workspaces.
-    known = len(found) == 1 and found[0][0] in REVISIONS and experiments[0] <= 1
-    return SqliteStore(file, database) if known else None
+    is_supported = len(revisions) == 1 and revisions[0][0] in REVISIONS and experiments[0] <= 1
+    return SqliteStore(file, database) if is_supported else None
 
 
 class SqliteStore:
@@ -73,20 +73,18 @@ class SqliteStore:
         self._file, self._database = file, database
 
     def sweeps(self) -> list[str]:
-        """The names of all sweeps, sorted."""
         return sorted(name for (name,) in self._database.execute(_SWEEPS, (keys.TAG_SWEEP, keys.EXPERIMENT)))
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
-        """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
-        wanted = (keys.TAG_KIND, kind, keys.TAG_SWEEP, sweep, keys.EXPERIMENT)
-        ask = self._database.execute
-        ask("BEGIN")  # so that everything read about a run is consistent
+        arguments = (keys.TAG_KIND, kind, keys.TAG_SWEEP, sweep, keys.EXPERIMENT)
+        execute = self._database.execute
+        execute("BEGIN")  # so that everything read about a run is consistent
         try:
-            found = ask(_RUNS, wanted).fetchall()
-            tags, params = _by_run(ask(_TAGS, wanted)), _by_run(ask(_PARAMS, wanted))
-            stamps = {run_id: ask(_STAMP, (run_id,)).fetchone() for run_id, *_ in found}
+            rows = execute(_RUNS, arguments).fetchall()
+            tags, params = _by_run(execute(_TAGS, arguments)), _by_run(execute(_PARAMS, arguments))
+            stamps = {run_id: execute(_STAMP, (run_id,)).fetchone() for run_id, *_ in rows}
         finally:
-            ask("COMMIT")
+            execute("COMMIT")
         return [
             StoredRun(
                 run_id,
@@ -96,7 +94,7 @@ class SqliteStore:
                 artifact_uri or "",
                 stamp=str(stamps[run_id][0] if stamps[run_id] else 0),
             )
-            for run_id, started_ms, artifact_uri in found
+            for run_id, started_ms, artifact_uri in rows
         ]
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
@@ -119,27 +117,26 @@ class SqliteStore:
 
         A folder next to the store comes first, because a copied store still has the address of the original.
         """
-        beside = self._file.resolve().parent / "mlartifacts" / run.run_id / "artifacts"
-        return beside if beside.is_dir() else folder_of(run.artifact_uri)
+        local = self._file.resolve().parent / "mlartifacts" / run.run_id / "artifacts"
+        return local if local.is_dir() else folder_of(run.artifact_uri)
 
     def _history(self, run: StoredRun, cursor: dbapi.Cursor) -> Points:
         cursor.execute(_HISTORY, (run.run_id,))
         rows = cursor.fetch_arrow_table()
         names = rows["key"].combine_chunks().dictionary_encode()
         step, value, is_nan, stamp = (rows.column(place).to_numpy() for place in range(1, 5))
-        found = names.dictionary.to_pylist()
-        known = tuple(sorted(found))
-        place = np.array([known.index(name) for name in found], np.int32)
-        return points_of_run(
-            run.run_id, known, place[names.indices.to_numpy()], step, np.where(is_nan, np.nan, value), stamp
-        )
+        unsorted = names.dictionary.to_pylist()
+        metrics = tuple(sorted(unsorted))
+        place = np.array([metrics.index(name) for name in unsorted], np.int32)
+        key = place[names.indices.to_numpy()]
+        return points_of_run(run.run_id, metrics, key, step, np.where(is_nan, np.nan, value), stamp)
 
 
 def _by_run(rows: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:
-    found: dict[str, dict[str, str]] = defaultdict(dict)
+    by_run: dict[str, dict[str, str]] = defaultdict(dict)
     for run_id, key, value in rows:
-        found[run_id][key] = value
-    return found
+        by_run[run_id][key] = value
+    return by_run
 
 
 def _read_only(file: Path) -> str:

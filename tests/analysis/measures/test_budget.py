@@ -79,9 +79,9 @@ def test_samples_include_those_of_dynamic_sampling() -> None:
     runs = history({"plain": tokens, "resampled": tokens | {keys.BATCH_FURTHER_PROMPTS: {1: 3.0, 2: 1.0}}})
     runs.runs["rollout.n"], runs.runs["rollout.prompts_per_step"] = 4, 10
     runs.runs["algorithm.rejected"] = ["drop", "resample"]
-    found = spending(runs, XAxis.samples)
-    assert found["plain"].tolist() == [40, 80]
-    assert found["resampled"].tolist() == [52, 96]
+    samples = spending(runs, XAxis.samples)
+    assert samples["plain"].tolist() == [40, 80]
+    assert samples["resampled"].tolist() == [52, 96]
     uncounted = replace(runs, metrics=runs.metrics[runs.metrics["key"] == TOKENS])
     assert list(spending(uncounted, XAxis.samples)) == ["plain"]
 

@@ -22,9 +22,9 @@ def evaluations(rng: np.random.Generator, rates: list[np.ndarray], seeds: int, k
 
 def test_two_evaluations_of_one_model_rarely_list_any_problem() -> None:
     rng = np.random.default_rng(0)
-    found = [in_training(evaluations(rng, [rng.uniform(size=96)] * 2, seeds=3)) for _ in range(40)]
-    assert {each.note for each in found} == {RULE}
-    assert sum(bool(each.better or each.worse) for each in found) <= 2
+    changes = [in_training(evaluations(rng, [rng.uniform(size=96)] * 2, seeds=3)) for _ in range(40)]
+    assert {each.note for each in changes} == {RULE}
+    assert sum(bool(each.better or each.worse) for each in changes) <= 2
 
 
 def test_real_changes_are_listed() -> None:
@@ -37,9 +37,9 @@ def test_real_changes_are_listed() -> None:
 
 
 def test_too_few_responses_are_named_as_the_reason() -> None:
-    found = in_training(evaluations(np.random.default_rng(0), [np.zeros(96), np.ones(96)], seeds=1))
-    assert (found.better, found.worse) == ((), ())
-    assert "4 responses" in found.note
+    changes = in_training(evaluations(np.random.default_rng(0), [np.zeros(96), np.ones(96)], seeds=1))
+    assert (changes.better, changes.worse) == ((), ())
+    assert "4 responses" in changes.note
 
 
 def test_runs_that_have_not_reached_the_last_evaluation_are_in_neither() -> None:

@@ -68,8 +68,8 @@ def test_early_and_late_are_quarters_of_the_steps_and_leave_step_0_out() -> None
 def test_a_run_with_a_single_value_in_its_window_is_told_and_one_with_none_is_missing() -> None:
     whole, single, none = line([0.5] * 24), {20: 0.5}, line([0.5] * 12)
     runs = {"a": {keys.REWARD_ACCURACY: whole}, "b": {keys.REWARD_ACCURACY: single}, "c": {keys.REWARD_ACCURACY: none}}
-    found = Histories(history(runs, steps=24))
-    assert found.thin(ENDPOINTS["accuracy_late"]) == {"b"}
+    histories = Histories(history(runs, steps=24))
+    assert histories.thin(ENDPOINTS["accuracy_late"]) == {"b"}
 
 
 def test_a_running_mean_passes_over_what_is_missing() -> None:
@@ -82,10 +82,10 @@ def test_a_run_that_lacks_a_third_of_its_window_is_told() -> None:
     whole, torn = line([0.5] * 24), line([0.5] * 24)
     del torn[19], torn[20]
     runs = history({"a": {keys.REWARD_ACCURACY: whole}, "b": {keys.REWARD_ACCURACY: torn}}, steps=24)
-    found = Histories(runs)
-    assert found.thin(ENDPOINTS["accuracy_late"]) == {"b"}
-    assert found.thin(ENDPOINTS["accuracy_early"]) == found.thin(ENDPOINTS["accuracy_auc"]) == frozenset()
-    assert found.measure(ENDPOINTS["accuracy_late"]).tolist() == [0.5, 0.5]
+    histories = Histories(runs)
+    assert histories.thin(ENDPOINTS["accuracy_late"]) == {"b"}
+    assert histories.thin(ENDPOINTS["accuracy_early"]) == histories.thin(ENDPOINTS["accuracy_auc"]) == frozenset()
+    assert histories.measure(ENDPOINTS["accuracy_late"]).tolist() == [0.5, 0.5]
 
 
 def test_a_run_that_has_four_fifths_of_its_window_is_whole() -> None:
@@ -99,9 +99,9 @@ def test_a_run_that_has_four_fifths_of_its_window_is_whole() -> None:
 def test_runs_of_different_lengths_have_quarters_of_their_own() -> None:
     short, long = line([0.1, 0.2, 0.3, 0.4]), line([0.1, 0.1, 0.1, 0.1, 0.1, 0.1, 0.6, 0.8])
     runs = history({"a": {keys.REWARD_ACCURACY: short}, "b": {keys.REWARD_ACCURACY: long}}, steps=[4, 8])
-    found = Histories(runs)
-    assert found.measure(ENDPOINTS["accuracy_late"]).tolist() == pytest.approx([0.4, 0.7])
-    assert found.measure(ENDPOINTS["accuracy_auc"]).tolist() == pytest.approx([0.25, (5 * 0.1 + 0.35 + 0.7) / 7])
+    histories = Histories(runs)
+    assert histories.measure(ENDPOINTS["accuracy_late"]).tolist() == pytest.approx([0.4, 0.7])
+    assert histories.measure(ENDPOINTS["accuracy_auc"]).tolist() == pytest.approx([0.25, (5 * 0.1 + 0.35 + 0.7) / 7])
 
 
 def test_the_area_is_the_mean_level_of_the_trapezoids() -> None:
@@ -259,8 +259,8 @@ def test_endpoints_are_named_in_claims_and_told_in_tables_by_these_words() -> No
     ],
 )
 def test_any_other_name_is_a_metrics_and_stands_for_its_late_mean(name: str, unit: str) -> None:
-    found = endpoint_of(name)
-    assert (found.words, found.unit, found.key, found.measure) == (f"late {name}", unit, name, late)
+    endpoint = endpoint_of(name)
+    assert (endpoint.words, endpoint.unit, endpoint.key, endpoint.measure) == (f"late {name}", unit, name, late)
 
 
 def test_a_curve_that_levels_off_has_a_ceiling_and_a_middle() -> None:
@@ -268,9 +268,9 @@ def test_a_curve_that_levels_off_has_a_ceiling_and_a_middle() -> None:
     steps = range(1, 41)
     whole = {step: 0.1 + 0.4 / (1 + (6 / step) ** 2) for step in steps}
     torn = {step: value for step, value in whole.items() if step <= 30}
-    found = Histories(history({"a": {keys.REWARD_ACCURACY: whole}, "b": {keys.REWARD_ACCURACY: torn}}, steps=40))
-    assert found.measure(ENDPOINTS["accuracy_ceiling"]).tolist() == pytest.approx([0.5, NAN], rel=1e-3, nan_ok=True)
-    assert found.measure(ENDPOINTS["accuracy_middle"]).tolist() == pytest.approx([6.0, NAN], rel=1e-3, nan_ok=True)
+    histories = Histories(history({"a": {keys.REWARD_ACCURACY: whole}, "b": {keys.REWARD_ACCURACY: torn}}, steps=40))
+    assert histories.measure(ENDPOINTS["accuracy_ceiling"]).tolist() == pytest.approx([0.5, NAN], rel=1e-3, nan_ok=True)
+    assert histories.measure(ENDPOINTS["accuracy_middle"]).tolist() == pytest.approx([6.0, NAN], rel=1e-3, nan_ok=True)
 
 
 def test_a_share_needs_no_unit_in_its_heading() -> None:
@@ -283,13 +283,15 @@ def test_an_endpoint_is_found_by_its_name() -> None:
 
 
 def test_what_nobody_logged_is_missing_and_never_zero() -> None:
-    found = Histories(history({"a": {keys.REWARD_ACCURACY: line([0.5] * 4)}}))
-    assert all(found.measure(endpoint).isna().all() for name, endpoint in ENDPOINTS.items() if "accuracy" not in name)
+    histories = Histories(history({"a": {keys.REWARD_ACCURACY: line([0.5] * 4)}}))
+    assert all(
+        histories.measure(endpoint).isna().all() for name, endpoint in ENDPOINTS.items() if "accuracy" not in name
+    )
 
 
 def test_values_that_are_not_finite_are_missing() -> None:
-    found = Histories(history({"a": {keys.ROLLOUT_ENTROPY: line([1.0, 1.0, 1.0, NAN, 1.0, 1.0, 1.0, 3.0])}}))
-    assert found.measure(ENDPOINTS["entropy_late"]).tolist() == [2.0]
+    histories = Histories(history({"a": {keys.ROLLOUT_ENTROPY: line([1.0, 1.0, 1.0, NAN, 1.0, 1.0, 1.0, 3.0])}}))
+    assert histories.measure(ENDPOINTS["entropy_late"]).tolist() == [2.0]
 
 
 def test_accuracy_is_compared_at_the_largest_kl_that_both_reach() -> None:
@@ -330,15 +332,15 @@ def test_the_crossover_is_where_the_second_passes_for_good() -> None:
     flat = dict.fromkeys(range(1, 21), 0.5)
     rising = {step: 0.3 + 0.02 * step for step in flat}  # passes 0.5 after step 10
     runs = history({"a": {keys.REWARD_ACCURACY: flat}, "b": {keys.REWARD_ACCURACY: rising}})
-    found = Histories(runs)
-    assert crossover_step(found, ["a"], ["b"]).tolist() == [11]
-    assert np.isnan(crossover_step(found, ["b"], ["a"])[0])
-    assert np.isnan(crossover_step(found, ["a"], ["a"])[0])
+    histories = Histories(runs)
+    assert crossover_step(histories, ["a"], ["b"]).tolist() == [11]
+    assert np.isnan(crossover_step(histories, ["b"], ["a"])[0])
+    assert np.isnan(crossover_step(histories, ["a"], ["a"])[0])
 
 
 def test_measured_levels_are_the_planted_ones(planted: Planted) -> None:
-    found = Histories(planted({"grpo": {}}, seeds=[0], noise=0.0))
-    levels = {name: found.measure(endpoint).iloc[0] for name, endpoint in ENDPOINTS.items() if "half" not in name}
+    histories = Histories(planted({"grpo": {}}, seeds=[0], noise=0.0))
+    levels = {name: histories.measure(endpoint).iloc[0] for name, endpoint in ENDPOINTS.items() if "half" not in name}
     shared = levels["entropy_late"] - 0.3
     assert levels["score"] == pytest.approx(0.4 + shared)
     assert levels["pass_at_k"] == pytest.approx(0.6 + shared)

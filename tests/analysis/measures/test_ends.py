@@ -80,8 +80,8 @@ def test_each_row_of_a_column_reads_the_evaluation_that_its_pair_has(runs: Runs)
 
 
 def test_two_variants_in_detail_are_summed_up_by_it(runs: Runs) -> None:
-    found = contrast(Comparisons([evaluated(runs, ["mine", "grpo"])], ["mine", "grpo"]), "mine", "grpo")
-    assert sentence(found).startswith("mine is above grpo in final held-out accuracy by 0.1")
+    summary = contrast(Comparisons([evaluated(runs, ["mine", "grpo"])], ["mine", "grpo"]), "mine", "grpo")
+    assert sentence(summary).startswith("mine is above grpo in final held-out accuracy by 0.1")
 
 
 def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> None:
@@ -107,9 +107,9 @@ def test_sweeps_with_and_without_a_final_evaluation_are_compared_in_late_accurac
     variants = {"grpo": {}, "mine": {SCORE: 0.05}}
     new = evaluated(planted(variants, range(4), sweep="new", **{"evaluation.final_k": 64}), variants)
     old = planted(variants, range(4, 8), sweep="old", **{"evaluation.final_k": None})
-    found = compare([new, old], "mine", "grpo")
-    assert (found.endpoint, found.n) == ("late held-out accuracy", 8)
-    assert found.effect == pytest.approx(0.05, abs=0.01)
+    difference = compare([new, old], "mine", "grpo")
+    assert (difference.endpoint, difference.n) == ("late held-out accuracy", 8)
+    assert difference.effect == pytest.approx(0.05, abs=0.01)
 
 
 def test_final_evaluations_of_different_sizes_are_rejected(planted: Planted) -> None:
@@ -137,9 +137,9 @@ def test_averaged_weights_are_the_default_and_other_endpoints_keep_the_last_poli
     before = evaluated(runs, ALL)
     after = averaged(before)
     for name in ("steady_score", "averaged_score", "accuracy"):
-        found = compare([after], "mine", "grpo", name)
-        assert found.endpoint == compare([after], "mine", "grpo").endpoint == OF_AVERAGED
-        assert found.effect == pytest.approx(compare([before], "mine", "grpo").effect + 0.2)
+        difference = compare([after], "mine", "grpo", name)
+        assert difference.endpoint == compare([after], "mine", "grpo").endpoint == OF_AVERAGED
+        assert difference.effect == pytest.approx(compare([before], "mine", "grpo").effect + 0.2)
     for name in ("end_score", "final_score", "score"):
         assert compare([after], "mine", "grpo", name).effect == compare([before], "mine", "grpo", name).effect
 
@@ -150,9 +150,9 @@ def test_tables_and_figures_lead_with_averaged_weights(runs: Runs) -> None:
         "averaged_score",
         "final_score",
     ]
-    found = contrast(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
-    assert sentence(found).startswith(f"mine is above grpo in {OF_AVERAGED} by 0.3")
-    assert found["end_score"].endpoint == "final held-out accuracy"
+    summary = contrast(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
+    assert sentence(summary).startswith(f"mine is above grpo in {OF_AVERAGED} by 0.3")
+    assert summary["end_score"].endpoint == "final held-out accuracy"
     assert difference_from(after, "grpo").startswith(f"In {OF_AVERAGED}, mine (+0.3")
     assert (end_key(after, SCORE), end_key(after, SCORE, "end_score")) == (AVERAGED, FINAL)
 
@@ -174,8 +174,8 @@ def test_sweeps_with_and_without_averaged_weights_are_pooled(planted: Planted) -
     variants = {"grpo": {}, "mine": {}}
     new = evaluated(planted(variants, range(4), sweep="new", **{"evaluation.average_power": 8}), variants)
     old = evaluated(planted(variants, range(4, 8), sweep="old", **{"evaluation.average_power": None}), variants)
-    found = compare([averaged(new), old], "mine", "grpo")
-    assert (found.endpoint, found.n) == ("final held-out accuracy", 8)
+    difference = compare([averaged(new), old], "mine", "grpo")
+    assert (difference.endpoint, difference.n) == ("final held-out accuracy", 8)
 
 
 def test_a_claim_reads_averaged_weights_only_if_it_asks_for_them(runs: Runs) -> None:

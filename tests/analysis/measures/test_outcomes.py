@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import pandas as pd
 import pytest
 
-from minrl.analysis.measures.outcomes import base_values, end_key, final_by_run, held_out_keys, late_by_run
+from minrl.analysis.measures.outcomes import base_values, end_key, held_out_keys, late_by_run
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 
@@ -37,7 +37,7 @@ def test_a_diverged_run_carries_its_last_evaluation_forward_and_an_unfinished_on
 def test_a_run_that_a_stop_rule_ended_has_a_final_value() -> None:
     runs = runs_of({HELD_OUT: {0: 0.1, 8: 0.3}}, {HELD_OUT: {0: 0.1, 4: 0.5}})
     runs.runs["finish_reason"] = ["done", "stop_at: val/all/average_at_4 reached 0.5"]
-    assert final_by_run(runs, HELD_OUT).tolist() == [0.3, 0.5]
+    assert late_by_run(runs, HELD_OUT).tolist() == [0.3, 0.5]
 
 
 def test_a_run_that_is_done_but_lacks_its_last_steps_has_no_late_value() -> None:

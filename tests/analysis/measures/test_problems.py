@@ -28,7 +28,7 @@ GRPO, DAPO = "grpo, seed 0", "dapo, seed 0"
 
 def rows(variant: str, name: str | None = "problem_id", form: str = "p{}", **more) -> list[dict]:
     named = [{name: form.format(n)} if name else {} for n in range(24)]
-    return [own | {"correct": bool(right), **more} for own, right in zip(named, SOLVED[variant], strict=True)]
+    return [problem | {"correct": bool(right), **more} for problem, right in zip(named, SOLVED[variant], strict=True)]
 
 
 def runs_of(folder: Path, files, **options) -> Runs:
@@ -36,17 +36,17 @@ def runs_of(folder: Path, files, **options) -> Runs:
 
 
 def last(runs: Runs, run_id: str, key: str = HELD_OUT) -> pd.Series:
-    found = ProblemResults([runs]).of(run_id, key)
-    return found[max(found)]
+    by_step = ProblemResults([runs]).of(run_id, key)
+    return by_step[max(by_step)]
 
 
 def assert_means(runs: Runs, key: str, sources: list[Runs] | None = None) -> None:
     """Every logged value of the metric is the mean of its problems."""
     results, logged = ProblemResults(sources or [runs]), runs.metrics[runs.metrics["key"] == key]
     assert len(logged)
-    for run_id, own in logged.groupby("run_id", observed=True):
+    for run_id, points in logged.groupby("run_id", observed=True):
         means = {step: each.mean() for step, each in results.of(run_id, key).items()}
-        assert means == pytest.approx(dict(zip(own["step"], own["value"], strict=True)), abs=1e-9)
+        assert means == pytest.approx(dict(zip(points["step"], points["value"], strict=True)), abs=1e-9)
 
 
 @pytest.mark.parametrize(
@@ -104,8 +104,8 @@ def test_checkpoints_and_the_untrained_model_keep_their_problems_wherever_they_a
     for runs in (study.runs(), stored, *archived, pool([stored, more])):
         assert_means(runs, f"{HELD_OUT}1")
         results = ProblemResults([runs])
-        found = {step: each.tolist() for step, each in results.of("ppo, seed 0", HELD_OUT).items()}
-        assert found == {10: SOLVED["dapo"], 20: SOLVED["grpo"], 30: SOLVED["dapo"]}
+        by_step = {step: each.tolist() for step, each in results.of("ppo, seed 0", HELD_OUT).items()}
+        assert by_step == {10: SOLVED["dapo"], 20: SOLVED["grpo"], 30: SOLVED["dapo"]}
         assert results.of("base, seed 1@0", HELD_OUT)[20].tolist() == SOLVED["grpo"][:10] + SOLVED["dapo"][10:]
         assert results.of("ppo, seed 0", "loss") == results.of("unknown", HELD_OUT) == {}
     assert [*ProblemResults([read(tmp_path / "a", until=10)[0].runs()]).of("ppo, seed 0", HELD_OUT)] == [10]
@@ -115,13 +115,13 @@ def test_checkpoints_and_the_untrained_model_keep_their_problems_wherever_they_a
 def test_a_summary_has_the_problems_of_the_column_whose_mean_it_is(tmp_path: Path, summary, unit):
     files = {f"{v}.json": {"accuracy": x, "results": rows(v)} for v, x in zip(SOLVED, summary, strict=True)}
     study = read(write(tmp_path, files))[0]
-    found = ProblemResults([study.runs()]).of(DAPO, study.names.get("accuracy", "accuracy"))
-    assert [each.tolist() for each in found.values()] == ([[unit * it for it in SOLVED["dapo"]]] if unit else [])
+    by_step = ProblemResults([study.runs()]).of(DAPO, study.names.get("accuracy", "accuracy"))
+    assert [each.tolist() for each in by_step.values()] == ([[unit * it for it in SOLVED["dapo"]]] if unit else [])
 
 
 def test_problems_count_as_in_their_metric_if_they_have_different_numbers_of_responses(tmp_path: Path):
-    given = {v: rows(v) + [{"problem_id": "p0", "correct": True}] * 6 for v in SOLVED}
-    files = {f"{v}.json": {"pass_rate": (sum(SOLVED[v]) + 6) / 30, "results": given[v]} for v in SOLVED}
+    responses = {v: rows(v) + [{"problem_id": "p0", "correct": True}] * 6 for v in SOLVED}
+    files = {f"{v}.json": {"pass_rate": (sum(SOLVED[v]) + 6) / 30, "results": responses[v]} for v in SOLVED}
     runs = runs_of(tmp_path, files)
     assert last(runs, GRPO)["p0"] == pytest.approx(6 / 7)
     assert last(runs, GRPO, "pass_rate")[["p0", "p1"]].tolist() == pytest.approx([6 * 24 / 30, 24 / 30])

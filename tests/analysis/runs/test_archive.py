@@ -145,9 +145,9 @@ def refusal(path: Path, sweep: str | None = None) -> str:
 
 def test_a_member_that_was_changed_is_named(archive: Path) -> None:
     rewrite(archive, lambda name, content: content[:-1] + b"\0" if name == "sizes/metrics.parquet" else content)
-    told = refusal(archive)
-    assert "toy.zip is damaged: sizes/metrics.parquet has SHA-256" in told
-    assert "its manifest says" in told
+    message = refusal(archive)
+    assert "toy.zip is damaged: sizes/metrics.parquet has SHA-256" in message
+    assert "its manifest says" in message
     assert read_archive(archive, "pair")[0].sweep == "pair"  # the other sweep is whole
 
 
@@ -168,8 +168,8 @@ def test_what_is_no_archive_is_refused(archive: Path, tmp_path: Path) -> None:
     with zipfile.ZipFile(text, "w") as other:
         other.writestr("readme.txt", "of something else")
     assert "is not an archive of runs: it has no manifest.json that can be read" in refusal(text)
-    assert "not found" in (told := refusal(tmp_path / "tyo.zip"))
-    assert "(did you mean 'toy.zip'" in told
+    assert "not found" in (message := refusal(tmp_path / "tyo.zip"))
+    assert "(did you mean 'toy.zip'" in message
     archive.write_bytes(archive.read_bytes()[:-100])
     assert "is not an archive" in refusal(archive)
 

@@ -32,8 +32,8 @@ def test_values_are_counted_before_they_are_read(monkeypatch: pytest.MonkeyPatch
 
 
 def test_the_values_of_all_sweeps_add_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    found = read_archive(TINY)
-    monkeypatch.setattr(limits, "VALUES", sum(len(runs.metrics) for runs in found) - 1)
-    assert all(read_archive(TINY, runs.sweep) for runs in found)
+    sweeps = read_archive(TINY)
+    monkeypatch.setattr(limits, "VALUES", sum(len(runs.metrics) for runs in sweeps) - 1)
+    assert all(read_archive(TINY, runs.sweep) for runs in sweeps)
     with pytest.raises(LimitError):
         read_archive(TINY)

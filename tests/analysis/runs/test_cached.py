@@ -51,10 +51,10 @@ def test_the_two_rules_for_stopped_runs_do_not_share_values(planted: Planted) ->
 
 
 def test_cached_results_do_not_keep_old_runs_in_memory(runs: Runs) -> None:
-    own = replace(runs)
-    gain(own)
-    curves(own, SCORE)
+    fresh = replace(runs)
+    gain(fresh)
+    curves(fresh, SCORE)
     gc.collect()
-    alive = weakref.ref(own)
-    del own
+    alive = weakref.ref(fresh)
+    del fresh
     assert alive() is None

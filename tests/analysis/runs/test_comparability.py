@@ -56,15 +56,15 @@ def test_what_is_under_study_may_differ_and_nothing_else(pair: Runs) -> None:
 
 def test_default_settings_are_not_listed_as_those_of_a_custom_trainer(pair: Runs) -> None:
     runs = changed(pair, "program.command", [None, None, "python train.py", "python train.py"])
-    [found] = check_comparable(changed(runs, "optim.lr", [2e-4, 2e-4, 1e-4, 1e-4]), ["algorithm.*"], accept=True)
-    assert (found.key, found.second) == ("program.command", "python train.py")
+    [difference] = check_comparable(changed(runs, "optim.lr", [2e-4, 2e-4, 1e-4, 1e-4]), ["algorithm.*"], accept=True)
+    assert (difference.key, difference.second) == ("program.command", "python train.py")
 
 
 def test_a_difference_may_be_accepted_and_is_still_told(pair: Runs, caplog: pytest.LogCaptureFixture) -> None:
     runs = changed(pair, "model.path", ["qwen", "llama", "qwen", "qwen"])
     with caplog.at_level(logging.WARNING):
-        (found,) = check_comparable(runs, ["algorithm.*"], accept=True)
-    assert (found.key, found.first, found.second) == ("model.path", "qwen", "llama")
+        (difference,) = check_comparable(runs, ["algorithm.*"], accept=True)
+    assert (difference.key, difference.first, difference.second) == ("model.path", "qwen", "llama")
     assert "model.path: qwen | llama" in caplog.text
 
 

@@ -74,6 +74,6 @@ def test_without_a_plan_only_what_is_there_is_known(store: Store) -> None:
 def test_many_missing_variants_are_counted(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, HISTORY)
     empty_store.plan("s", [("grpo", 0), *((f"variant_{index}", 0) for index in range(6))])
-    told = incomplete(load(empty_store.uri, "s"))
-    assert told is not None
-    assert told.endswith("variant_3 seed 0 and 2 more)")
+    message = incomplete(load(empty_store.uri, "s"))
+    assert message is not None
+    assert message.endswith("variant_3 seed 0 and 2 more)")

@@ -47,11 +47,11 @@ def read(path: Path) -> str:
     try:
         read_archive(path)
     except ConfigError as error:
-        said = str(error)
+        message = str(error)
     else:
         return ""
-    assert "\n" not in said
-    return said
+    assert "\n" not in message
+    return message
 
 
 def places(content: Any, so_far: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:

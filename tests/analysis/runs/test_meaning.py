@@ -52,8 +52,8 @@ def test_null_on_an_axis_is_a_value(cross: Cross) -> None:
     runs = cross("dual", CLIP, None, 3.0)
     assert set(runs.points) == {f"{name}, clip_ratio_c={value}" for name in ("grpo", "raft") for value in ("3", "null")}
     for written in ("null", "~"):
-        found = at(runs, read_values([f"{CLIP}={written}"]))
-        assert (len(found.runs), found.points) == (4, ("grpo", "raft"))
+        selected = at(runs, read_values([f"{CLIP}={written}"]))
+        assert (len(selected.runs), selected.points) == (4, ("grpo", "raft"))
     missing_one = replace(runs, runs=runs.runs[(runs.runs["variant"] == "grpo") | runs.runs[CLIP].isna()])
     assert where_most_are(missing_one, ["grpo", "raft"]).points == ("grpo", "raft")
 
@@ -66,6 +66,6 @@ def test_a_sweep_without_the_axis_is_pooled_where_its_configuration_says(cross: 
         f"{name}, clip_ratio_c={value}": runs for name in ("grpo", "raft") for value, runs in (("3", 2), ("null", 4))
     }
     for values, seeds in (({CLIP: None}, [0, 1, 2, 3]), ({CLIP: 3}, [0, 1]), ({}, [0, 1, 2, 3])):
-        found = compare(sources, "grpo", "raft", "accuracy_late", values)
-        assert found.units["seed"].tolist() == seeds
-        assert found.effect == pytest.approx(0.1)
+        difference = compare(sources, "grpo", "raft", "accuracy_late", values)
+        assert difference.units["seed"].tolist() == seeds
+        assert difference.effect == pytest.approx(0.1)

@@ -29,8 +29,14 @@ def sweep(
 ) -> Runs:
     """A sweep of trials given as variant, seed and whatever else; accuracy is the seed plus ten times the base."""
     rows, metrics = [], []
-    for number, given in enumerate(trials):
-        row = {"scale": "tiny", "state": "done", "model.base_seed": 0, "git_commit": "abc", "git_dirty": False} | given
+    for number, overrides in enumerate(trials):
+        row = {
+            "scale": "tiny",
+            "state": "done",
+            "model.base_seed": 0,
+            "git_commit": "abc",
+            "git_dirty": False,
+        } | overrides
         row |= {"sweep": name, "run_id": f"{name}/{number}"}
         row |= {"point": point_name(row["variant"], {axis: row[axis] for axis in axes})}
         row["trial_id"] = row.get("trial_id", f"{row['variant']}-{row['seed']}-{row['model.base_seed']}")
@@ -81,9 +87,9 @@ def test_bases_are_replicates_behind_one_curve_and_the_caption_says_so() -> None
 
 
 def test_where_each_seed_has_its_own_base_the_caption_says_that() -> None:
-    own = sweep("a", [{"variant": "grpo", "seed": seed, "model.base_seed": seed} for seed in range(3)])
-    assert "Mean over seeds 0-2, each with its own base model, band: lowest to highest seed" in caption(own)
-    assert list(late_means(own, keys.REWARD_ACCURACY)) == ["seed 0", "seed 1", "seed 2", "mean", "IQM"]
+    per_seed = sweep("a", [{"variant": "grpo", "seed": seed, "model.base_seed": seed} for seed in range(3)])
+    assert "Mean over seeds 0-2, each with its own base model, band: lowest to highest seed" in caption(per_seed)
+    assert list(late_means(per_seed, keys.REWARD_ACCURACY)) == ["seed 0", "seed 1", "seed 2", "mean", "IQM"]
 
 
 def test_a_base_seed_axis_of_one_sweep_becomes_replicates_too() -> None:
@@ -115,9 +121,9 @@ def test_an_axis_that_one_sweep_lacks_is_read_from_its_configuration() -> None:
 
 
 def test_an_axis_that_a_sweep_neither_has_nor_records_is_refused() -> None:
-    own = sweep("own", trials("grpo", range(1), **{"task.params.size": 8}), ("task.params.size",))
+    varied = sweep("own", trials("grpo", range(1), **{"task.params.size": 8}), ("task.params.size",))
     with pytest.raises(ConfigError, match=r"sweep 'plain' does not record its task\.params\.size"):
-        pool([own, sweep("plain", trials("grpo", range(1)))])
+        pool([varied, sweep("plain", trials("grpo", range(1)))])
 
 
 def test_an_axis_keeps_the_spelling_of_the_sweep_that_has_it() -> None:
@@ -140,19 +146,19 @@ def test_a_custom_trainer_is_pooled_with_any_scale() -> None:
     assert pool([small, custom]).points == ("grpo", "trl")
 
 
-def own_and_custom(**own):
+def built_in_and_custom(**options):
     """Two runs of 8 steps. minrl's default is 100."""
     history = {step: step / 10 for step in range(1, 9)}
     command = {"program.command": "python train.py", "finish_reason": "done"}
     settings = {"trainer.steps": 8, "optim.lr": 1e-5, "rollout.n": 8}
     return [
-        sweep("a", trials("grpo", range(1), **settings), history=history, **own),
+        sweep("a", trials("grpo", range(1), **settings), history=history, **options),
         sweep("b", trials("trl", range(1), **command), history=history),
     ]
 
 
 def test_a_custom_trainer_does_not_get_the_default_settings() -> None:
-    both = pool(own_and_custom())
+    both = pool(built_in_and_custom())
     assert Histories(both).horizon.tolist() == [8, 8], "or its late steps would be 76 to 100"
     assert both.runs["optim.lr"].isna().tolist() == [False, True]
     assert [each.key for each in differing(studied_settings(both), "grpo", "trl")] == ["program.command"]
@@ -160,7 +166,7 @@ def test_a_custom_trainer_does_not_get_the_default_settings() -> None:
 
 def test_the_assumed_value_of_an_axis_is_reported(caplog) -> None:
     with caplog.at_level(logging.WARNING):
-        pool(own_and_custom(axes=("rollout.n",)))
+        pool(built_in_and_custom(axes=("rollout.n",)))
     assert "sweep b does not record its rollout.n: 4 is assumed" in caplog.text
 
 

@@ -40,8 +40,8 @@ def test_one_sweep_may_have_been_run_on_two_machines(planted: Planted) -> None:
 def test_the_same_weights_and_a_given_model_are_one_base_on_every_machine(
     planted: Planted, caplog: pytest.LogCaptureFixture
 ) -> None:
-    for known in ({"model.base_weights": "c0ffee"}, {"model.path": "some/model"}):
-        sweeps = [planted({label: {}}, hardware=label, **known) for label in ("grpo", "raft")]
+    for recorded in ({"model.base_weights": "c0ffee"}, {"model.path": "some/model"}):
+        sweeps = [planted({label: {}}, hardware=label, **recorded) for label in ("grpo", "raft")]
         with caplog.at_level(logging.WARNING):
             assert bases(pool(sweeps)) == [0]
     assert caplog.text == ""

@@ -43,16 +43,16 @@ def written(empty_store: Store, tmp_path: Path) -> Store:
 
 
 def test_a_row_a_response_of_the_last_recorded_step_of_each_run(written: Store) -> None:
-    found = read_samples([load(written.uri, "read")])
+    samples = read_samples([load(written.uri, "read")])
     columns = ["sweep", "variant", "rollout.n", "seed", "step", "sample_index", "response", "verdict"]
-    assert found[columns].values.tolist() == [
+    assert samples[columns].values.tolist() == [
         ["read", "grpo", 4, 0, 10, 0, "10", "wrong"],
         ["read", "grpo", 4, 0, 10, 1, "2", "correct"],
         ["read", "grpo", 4, 1, 0, 0, "0", "wrong"],
         ["read", "grpo", 4, 1, 0, 1, "2", "correct"],
     ]
-    assert found["logprobs"].map(list).tolist() == [[-0.5, -0.25]] * 4
-    assert found["advantage"].isna().all()
+    assert samples["logprobs"].map(list).tolist() == [[-0.5, -0.25]] * 4
+    assert samples["advantage"].isna().all()
 
 
 def test_steps_are_numbers_and_a_step_that_nobody_recorded_is_named_with_those_there_are(written: Store) -> None:
@@ -80,8 +80,8 @@ def test_mlflows_client_gives_the_same(written: Store, monkeypatch: pytest.Monke
     runs = load(written.uri, "read")
     direct = read_samples([runs], step="all")
     monkeypatch.setattr(sqlite, "REVISIONS", ())
-    asked = read_samples([runs], step="all")
-    assert direct.astype(str).equals(asked.astype(str))
+    from_client = read_samples([runs], step="all")
+    assert direct.astype(str).equals(from_client.astype(str))
 
 
 def test_an_archive_gives_back_what_was_recorded(written: Store, tmp_path: Path) -> None:

@@ -51,8 +51,8 @@ def test_settings_are_told_with_both_values(three: Runs) -> None:
 def test_an_axis_is_no_difference_between_variants(planted: Planted) -> None:
     runs = planted({"a": {}, "b": {}}, [0], axes={"rollout.n": 4})
     table = runs.runs.assign(**{"rollout.n": [4, 8], "optim.lr": [1e-3, 1e-4]})
-    found = switches(Runs("s", table, runs.metrics, runs.axes, runs.points))
-    assert found == [Switch("optim.lr", of="a", against="b", value="0.001", usual="0.0001")]
+    pairs = switches(Runs("s", table, runs.metrics, runs.axes, runs.points))
+    assert pairs == [Switch("optim.lr", of="a", against="b", value="0.001", usual="0.0001")]
     assert by_variant(Runs("s", table, runs.metrics, runs.axes, runs.points)).loc["rollout.n"].tolist() == ["4", "8"]
 
 

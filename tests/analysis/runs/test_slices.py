@@ -30,13 +30,13 @@ def crossed(empty_store: Store) -> Runs:
 
 
 def test_only_the_runs_at_the_value_are_left_and_named_without_it(crossed: Runs) -> None:
-    found = at(crossed, {"rollout.n": 8})
-    assert found.runs["point"].tolist() == ["grpo", "grpo"]
-    assert (found.axes, found.points, found.held) == ((), ("grpo",), {"rollout.n": 8})
+    selected = at(crossed, {"rollout.n": 8})
+    assert selected.runs["point"].tolist() == ["grpo", "grpo"]
+    assert (selected.axes, selected.points, selected.held) == ((), ("grpo",), {"rollout.n": 8})
     expected = crossed.metrics[crossed.metrics["point"] == "grpo, n=8"]
     columns = ["run_id", "seed", "key", "step", "value"]
-    assert found.metrics[columns].astype(str).values.tolist() == expected[columns].astype(str).values.tolist()
-    assert set(found.metrics["point"]) == {"grpo"}
+    assert selected.metrics[columns].astype(str).values.tolist() == expected[columns].astype(str).values.tolist()
+    assert set(selected.metrics["point"]) == {"grpo"}
     assert at(crossed, {}).points == crossed.points
 
 

@@ -19,8 +19,8 @@ LR = "optim.lr_scale"
 def test_settings_that_were_tuned_are_no_part_of_the_question(planted: Planted) -> None:
     """The two variants differ in the filter, and each has its own learning rate."""
     runs = planted({"grpo": {}, "filtered": {}}, range(3))
-    own = runs.runs["variant"].map({"grpo": 1.0, "filtered": 3.0})
-    settings: dict[str, Any] = {LR: own, "algorithm.keep_all_wrong": own == 1.0}
+    chosen = runs.runs["variant"].map({"grpo": 1.0, "filtered": 3.0})
+    settings: dict[str, Any] = {LR: chosen, "algorithm.keep_all_wrong": chosen == 1.0}
     runs = replace(runs, runs=runs.runs.assign(**settings))
     assert switches(runs) == []
     assert tuned(runs) is None

@@ -29,8 +29,8 @@ def learnt(runs: Runs, gain: float) -> Runs:
 
 def test_what_training_has_gained_is_a_comparison_with_the_base(planted: Planted) -> None:
     two = [learnt(planted({"grpo": {}, "raft": {}}, base=base, noise=0.0), 0.2) for base in (0, 1)]
-    found = compare(two, "grpo", "base")
-    assert (found.effect, found.n) == (pytest.approx(0.2), 20)
+    difference = compare(two, "grpo", "base")
+    assert (difference.effect, difference.n) == (pytest.approx(0.2), 20)
     assert compare(two, "base", "raft").effect == pytest.approx(-0.2)
 
 
@@ -41,20 +41,20 @@ def test_what_has_no_step_0_has_no_base(planted: Planted) -> None:
 
 def test_there_is_one_for_every_value_of_an_axis(planted: Planted) -> None:
     runs = planted({"grpo": {}, "raft": {}}, seeds=range(3), axes={"rollout.n": 8})
-    found = with_untrained(runs, ["grpo", "base"])
-    added = found.runs[found.runs["variant"] == "base"]
+    extended = with_untrained(runs, ["grpo", "base"])
+    added = extended.runs[extended.runs["variant"] == "base"]
     assert list(added["point"]) == ["base, n=8"] * 3
-    assert found.points == (*runs.points, "base, n=8")
-    assert not found.metrics["run_id"].astype(str).duplicated().all()
-    values = found.metrics[found.metrics["run_id"].isin(added["run_id"])].groupby(["run_id", "key"])["value"]
+    assert extended.points == (*runs.points, "base, n=8")
+    assert not extended.metrics["run_id"].astype(str).duplicated().all()
+    values = extended.metrics[extended.metrics["run_id"].isin(added["run_id"])].groupby(["run_id", "key"])["value"]
     assert values.nunique().eq(1).all()
-    assert has_untrained(found)
+    assert has_untrained(extended)
 
 
 def test_a_sweep_without_it_and_one_with_its_own_stay_as_they_are(planted: Planted) -> None:
-    runs, own = planted({"grpo": {}}), planted({"grpo": {}, "base": {}})
+    runs, with_base = planted({"grpo": {}}), planted({"grpo": {}, "base": {}})
     assert with_untrained(runs, ["grpo"]) is runs
-    assert with_untrained(own, ["grpo", "base"]) is own
+    assert with_untrained(with_base, ["grpo", "base"]) is with_base
 
 
 def test_the_base_does_not_diverge_with_the_run_that_it_is_read_off(planted: Planted) -> None:

@@ -9,7 +9,7 @@ from minrl.analysis.statistics.components import components
 from minrl.analysis.statistics.means import About, as_float, estimate
 
 PROBLEMS, RESPONSES = 60, 8
-TRAINING, BASES, OWN = 0.03, 0.04, 0.15  # standard deviations
+TRAINING, BASES, INTERACTION = 0.03, 0.04, 0.15  # standard deviations
 
 
 def study(rng: np.random.Generator, bases: int, seeds: int, shared: float = 0.0) -> tuple[np.ndarray, ...]:
@@ -21,7 +21,7 @@ def study(rng: np.random.Generator, bases: int, seeds: int, shared: float = 0.0)
     level = rng.uniform(0.25, 0.75, PROBLEMS)
     common = rng.normal(0, 0.1, PROBLEMS)
     unit = rng.normal(0, TRAINING, units) + rng.normal(0, BASES, bases)[base]
-    half = (common + unit[:, None] + rng.normal(0, OWN, (units, PROBLEMS))) / 2
+    half = (common + unit[:, None] + rng.normal(0, INTERACTION, (units, PROBLEMS))) / 2
     p = np.clip(np.array([level + half, level - half]), 0, 1)
     drawn = rng.uniform(size=(2, units, PROBLEMS, RESPONSES))
     drawn[1] = np.where(rng.uniform(size=drawn[1].shape) < shared, drawn[0], drawn[1])
@@ -31,7 +31,7 @@ def study(rng: np.random.Generator, bases: int, seeds: int, shared: float = 0.0)
     return drawn < p[..., None], base, noise.mean() / RESPONSES / PROBLEMS
 
 
-def found(responses: np.ndarray, base: np.ndarray, about: About) -> np.ndarray:
+def variance_parts(responses: np.ndarray, base: np.ndarray, about: About) -> np.ndarray:
     single = responses[0].astype(float) - responses[1]
     d = single.mean(axis=-1)
     noise = single.var(axis=-1, ddof=1).mean(axis=-1) / RESPONSES / PROBLEMS
@@ -45,23 +45,23 @@ def found(responses: np.ndarray, base: np.ndarray, about: About) -> np.ndarray:
 def test_planted_parts_are_recovered(shared: float) -> None:
     rng = np.random.default_rng(1)
     studies = [study(rng, 1, 40, shared) for _ in range(20)]
-    measured = np.mean([found(responses, base, About.bases) for responses, base, _ in studies], axis=0)
+    measured = np.mean([variance_parts(responses, base, About.bases) for responses, base, _ in studies], axis=0)
     noise = np.mean([each[2] for each in studies])
-    assert measured * 40 == pytest.approx([noise, OWN**2 / PROBLEMS, TRAINING**2, 0], rel=0.2)
+    assert measured * 40 == pytest.approx([noise, INTERACTION**2 / PROBLEMS, TRAINING**2, 0], rel=0.2)
 
 
 def test_seeds_are_told_from_bases_where_bases_have_several() -> None:
     rng = np.random.default_rng(2)
     studies = [study(rng, 40, 3) for _ in range(20)]
-    measured = np.mean([found(responses, base, About.recipe) for responses, base, _ in studies], axis=0)
+    measured = np.mean([variance_parts(responses, base, About.recipe) for responses, base, _ in studies], axis=0)
     noise = np.mean([each[2] for each in studies])
-    planted = [noise / 3, OWN**2 / PROBLEMS / 3, TRAINING**2 / 3, BASES**2]
+    planted = [noise / 3, INTERACTION**2 / PROBLEMS / 3, TRAINING**2 / 3, BASES**2]
     assert measured * 40 == pytest.approx(planted, rel=0.2)
 
 
 def test_with_one_seed_a_base_both_are_training() -> None:
     rng = np.random.default_rng(3)
-    measured = np.mean([found(*study(rng, 40, 1)[:2], About.recipe) for _ in range(20)], axis=0)
+    measured = np.mean([variance_parts(*study(rng, 40, 1)[:2], About.recipe) for _ in range(20)], axis=0)
     assert measured[2:] * 40 == pytest.approx([TRAINING**2 + BASES**2, 0], rel=0.2)
 
 

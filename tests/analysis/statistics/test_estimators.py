@@ -70,5 +70,5 @@ def test_factorial_effects_are_those_of_the_regression_on_plus_and_minus_one() -
     cells = {levels: float(rng.normal()) for levels in product([False, True], repeat=3)}
     design = np.array([[1, *(1 if on else -1 for on in levels)] for levels in cells])
     slopes = np.linalg.lstsq(design, np.array(list(cells.values())), rcond=None)[0][1:]
-    found = _effects(cells, ["a", "b", "c"])
-    assert [found[name] for name in "abc"] == pytest.approx((2 * slopes).tolist())
+    effects = _effects(cells, ["a", "b", "c"])
+    assert [effects[name] for name in "abc"] == pytest.approx((2 * slopes).tolist())

@@ -6,15 +6,15 @@ import math
 
 import pytest
 
-from minrl.analysis.statistics.intervals import paired_interval, t_interval, wilson_interval
+from minrl.analysis.statistics.intervals import t_interval, wilson_interval
 
 
 def test_a_t_interval_by_hand() -> None:
     # 1, 2, 3: mean 2, deviation 1; the t quantile at 0.975 with 2 degrees of freedom is 4.302653.
-    found = t_interval([1.0, 2.0, 3.0])
-    assert (found.mean, found.n) == (2.0, 3)
-    assert found.high - 2 == pytest.approx(4.302653 / math.sqrt(3), rel=1e-6)
-    assert 2 - found.low == pytest.approx(found.high - 2)
+    interval = t_interval([1.0, 2.0, 3.0])
+    assert (interval.mean, interval.n) == (2.0, 3)
+    assert interval.high - 2 == pytest.approx(4.302653 / math.sqrt(3), rel=1e-6)
+    assert 2 - interval.low == pytest.approx(interval.high - 2)
 
 
 def test_missing_values_do_not_count_and_two_values_have_no_interval() -> None:
@@ -31,9 +31,9 @@ def test_missing_values_do_not_count_and_two_values_have_no_interval() -> None:
 
 def test_an_interval_over_two_bases_has_the_spread_within_them() -> None:
     # 1, 2, 3 on one base and 5, 6, 7 on the other: mean 4, error sqrt(1 / 6); t(0.975, 4) = 2.776445.
-    found = paired_interval([1.0, 2.0, 3.0, 5.0, 6.0, 7.0], [0, 0, 0, 1, 1, 1])
-    assert (found.mean, found.n) == (4.0, 6)
-    assert found.high - 4 == pytest.approx(2.776445 / math.sqrt(6), rel=1e-6)
+    interval = t_interval([1.0, 2.0, 3.0, 5.0, 6.0, 7.0], [0, 0, 0, 1, 1, 1])
+    assert (interval.mean, interval.n) == (4.0, 6)
+    assert interval.high - 4 == pytest.approx(2.776445 / math.sqrt(6), rel=1e-6)
 
 
 def test_wilson_by_hand() -> None:

@@ -16,11 +16,11 @@ TWO = ["a", "a", "a", "b", "b", "b"]
 
 def test_a_mean_by_hand() -> None:
     # 1, 2, 3: mean 2, sd 1, standard error 1/sqrt 3; t(0.975, 2) = 4.30265
-    found = estimate([1.0, 2.0, 3.0])
-    assert (found.n, found.df, float(found.mean), float(found.sd)) == (3, 2, 2.0, pytest.approx(1.0))
-    assert float(found.interval()[1] - found.mean) == pytest.approx(4.30265 / 3**0.5, abs=1e-5)
+    estimated = estimate([1.0, 2.0, 3.0])
+    assert (estimated.n, estimated.df, float(estimated.mean), float(estimated.sd)) == (3, 2, 2.0, pytest.approx(1.0))
+    assert float(estimated.interval()[1] - estimated.mean) == pytest.approx(4.30265 / 3**0.5, abs=1e-5)
     # With 2 degrees of freedom P(T > t) = 1/2 - t / (2 sqrt(2 + t^2)), at t = 2 sqrt 3
-    assert float(found.above()) == pytest.approx(0.5 - 12**0.5 / (2 * 14**0.5))
+    assert float(estimated.above()) == pytest.approx(0.5 - 12**0.5 / (2 * 14**0.5))
 
 
 def test_two_bases_by_hand() -> None:
@@ -41,11 +41,11 @@ def test_bases_count_the_same_however_many_seeds_they_have() -> None:
 
 @pytest.mark.parametrize("null", [0.0, 0.02, -0.005])
 def test_one_base_is_scipys_t_test(null: float) -> None:
-    found = estimate(D)
-    for alternative, p in (("greater", found.above(null)), ("less", found.below(null))):
+    estimated = estimate(D)
+    for alternative, p in (("greater", estimated.above(null)), ("less", estimated.below(null))):
         assert float(p) == pytest.approx(scipy.stats.ttest_1samp(D, null, alternative=alternative).pvalue)
     expected = scipy.stats.ttest_1samp(D, null).confidence_interval(0.95)
-    assert tuple(map(float, found.interval())) == pytest.approx((expected.low, expected.high))
+    assert tuple(map(float, estimated.interval())) == pytest.approx((expected.low, expected.high))
 
 
 def test_a_seed_on_each_base_is_the_t_test_too() -> None:
@@ -69,12 +69,12 @@ def test_equivalence_needs_both_sides() -> None:
 
 def test_heterogeneity_is_scipys_analysis_of_variance() -> None:
     d = np.random.default_rng(1).normal([0, 0, 0, 2, 2, 2], 1)
-    found = heterogeneity(d, TWO)
-    assert found is not None
+    spread = heterogeneity(d, TWO)
+    assert spread is not None
     expected = scipy.stats.f_oneway(d[:3], d[3:])
-    assert found.p == pytest.approx(expected.pvalue)
+    assert spread.p == pytest.approx(expected.pvalue)
     within = (d[:3].var(ddof=1) + d[3:].var(ddof=1)) / 2
-    assert found.sd == pytest.approx(((expected.statistic - 1) * within / 3) ** 0.5)
+    assert spread.sd == pytest.approx(((expected.statistic - 1) * within / 3) ** 0.5)
 
 
 def test_heterogeneity_of_bases_with_different_numbers_of_seeds() -> None:
@@ -83,16 +83,16 @@ def test_heterogeneity_of_bases_with_different_numbers_of_seeds() -> None:
     Seeds a base, for that: (8 - (4 + 4 + 16) / 8) / 2 = 2.5.
     """
     d = [0.0, 2.0, 4.0, 6.0, 8.0, 8.0, 10.0, 10.0]
-    found = heterogeneity(d, list("aabbcccc"))
-    assert found is not None
-    assert found.sd == pytest.approx(((44 - 1.6) / 2.5) ** 0.5)
-    assert found.p == pytest.approx(scipy.stats.f_oneway(d[:2], d[2:4], d[4:]).pvalue)
+    spread = heterogeneity(d, list("aabbcccc"))
+    assert spread is not None
+    assert spread.sd == pytest.approx(((44 - 1.6) / 2.5) ** 0.5)
+    assert spread.p == pytest.approx(scipy.stats.f_oneway(d[:2], d[2:4], d[4:]).pvalue)
 
 
 def test_bases_that_differ_while_their_seeds_agree_differ_for_certain() -> None:
-    found = heterogeneity([1.0, 1.0, 2.0, 2.0], ["a", "a", "b", "b"])
-    assert found is not None
-    assert (found.sd, found.p) == (pytest.approx(0.5**0.5), 0.0)
+    spread = heterogeneity([1.0, 1.0, 2.0, 2.0], ["a", "a", "b", "b"])
+    assert spread is not None
+    assert (spread.sd, spread.p) == (pytest.approx(0.5**0.5), 0.0)
     hardly = heterogeneity([1.0, 1.0, 1.0 + 1e-7, 1.0 + 1e-7], ["a", "a", "b", "b"])
     assert hardly is not None
     assert hardly.p == 0.0
@@ -127,9 +127,9 @@ def test_an_interval_takes_three_units_and_a_degree_of_freedom() -> None:
 
 
 def test_one_unit_can_reject_nothing() -> None:
-    for found in (estimate([0.5]), estimate([0.5, 0.6], ["a", "b"])):
-        assert (float(found.above()), float(found.below()), float(found.within(10))) == (1, 1, 1)
-        assert tuple(map(float, found.interval())) == (-np.inf, np.inf)
+    for estimated in (estimate([0.5]), estimate([0.5, 0.6], ["a", "b"])):
+        assert (float(estimated.above()), float(estimated.below()), float(estimated.within(10))) == (1, 1, 1)
+        assert tuple(map(float, estimated.interval())) == (-np.inf, np.inf)
 
 
 @pytest.mark.parametrize("n", [2, 5, 10])
@@ -137,25 +137,25 @@ def test_without_spread_the_sign_flip_p_stands_in(n: int) -> None:
     """Of the 2^n patterns of signs one alone has a mean as far out as n equal differences have."""
     for same in (0.1, 0.1 + np.arange(n) * 1e-14, 1e6 + np.arange(n) * 1e-9, -3.0):
         d = np.broadcast_to(np.asarray(same, dtype=float), (n,))
-        found = estimate(d)
-        ahead, behind = (found.above(), found.below()) if d[0] > 0 else (found.below(), found.above())
+        estimated = estimate(d)
+        ahead, behind = (estimated.above(), estimated.below()) if d[0] > 0 else (estimated.below(), estimated.above())
         assert (float(ahead), float(behind)) == (0.5**n, 1)
-        assert found.interval()[0] == pytest.approx(found.interval()[1])
+        assert estimated.interval()[0] == pytest.approx(estimated.interval()[1])
 
 
 def test_what_counts_as_rounding_is_each_studys_own() -> None:
     """1e-7 apart is rounding where differences are a million, and a spread where they are a tenth."""
     apart = np.array([0.0, 1.0, 2.0]) * 1e-7
-    found = estimate(np.array([1e6 + apart, 0.1 + apart]))
-    assert found.se.tolist() == [0.0, pytest.approx(1e-7 / 3**0.5, rel=1e-6)]
+    estimated = estimate(np.array([1e6 + apart, 0.1 + apart]))
+    assert estimated.se.tolist() == [0.0, pytest.approx(1e-7 / 3**0.5, rel=1e-6)]
     least = estimate(np.outer([0.9e-12, 1.1e-12], 3**0.5 * np.arange(3)))
     assert least.se.tolist() == [0.0, pytest.approx(1.1e-12)]
 
 
 def test_equal_runs_differ_in_nothing_and_are_equivalent_once_there_are_enough() -> None:
-    found = estimate(np.zeros(5))
-    assert (float(found.above()), float(found.below()), float(found.mean)) == (1, 1, 0)
-    assert float(found.within(0.02)) == 0.5**5
+    estimated = estimate(np.zeros(5))
+    assert (float(estimated.above()), float(estimated.below()), float(estimated.mean)) == (1, 1, 0)
+    assert float(estimated.within(0.02)) == 0.5**5
 
 
 @pytest.mark.parametrize("bad", [[], [0.1, float("nan")], 0.3])
@@ -169,8 +169,8 @@ def test_an_interval_holds_at_every_planned_look() -> None:
     d = np.random.default_rng(6).normal(0, 1, (4000, 10))
     sizes = (4, 6, 8, 10)
     for looks, low, high in ((ONE_LOOK, 0.1, 0.2), (Looks(sizes), 0.04, 0.06)):
-        found = [estimate(d[:, :n], looks=looks) for n in sizes]
-        outside = [(each.interval()[0] > 0) | (each.interval()[1] < 0) for each in found]
-        rejected = [np.minimum(each.above(), each.below()) <= 0.025 for each in found]
+        estimates = [estimate(d[:, :n], looks=looks) for n in sizes]
+        outside = [(each.interval()[0] > 0) | (each.interval()[1] < 0) for each in estimates]
+        rejected = [np.minimum(each.above(), each.below()) <= 0.025 for each in estimates]
         assert low < np.any(outside, axis=0).mean() < high
         assert np.any(rejected, axis=0).mean() == pytest.approx(np.any(outside, axis=0).mean(), abs=0.005)

@@ -79,8 +79,8 @@ def test_units_that_are_planned_for_several_looks_have_the_power_at_the_last() -
 
 
 def test_the_bound_of_a_spread_holds_as_often_as_it_says() -> None:
-    found = np.random.default_rng(5).normal(0, 1, (20_000, 5)).std(axis=1, ddof=1)
-    assert np.mean([upper_sd(sd, 4) >= 1 for sd in found]) == pytest.approx(0.8, abs=0.01)
+    spreads = np.random.default_rng(5).normal(0, 1, (20_000, 5)).std(axis=1, ddof=1)
+    assert np.mean([upper_sd(sd, 4) >= 1 for sd in spreads]) == pytest.approx(0.8, abs=0.01)
 
 
 def test_one_unit_shows_nothing_and_two_of_hardly_any_spread_show_all() -> None:
@@ -114,8 +114,8 @@ def test_plans_from_five_units_have_the_promised_power_on_average() -> None:
     assert 0.8 <= np.mean([power_of(units_expected(1, sd, 4), 1) for sd in pilots]) < 0.9
     # Four fifths of the variance are noise, of which a sixteenth is left in the new study.
     after = (0.2 + 0.8 / 16) ** 0.5
-    found = [power_of(units_expected(1, sd, 4, noise=0.8, left=1 / 16), after) for sd in pilots]
-    assert 0.8 <= np.mean(found) < 0.95
+    powers = [power_of(units_expected(1, sd, 4, noise=0.8, left=1 / 16), after) for sd in pilots]
+    assert 0.8 <= np.mean(powers) < 0.95
 
 
 def test_a_spread_that_is_known_well_needs_as_many_units_as_a_known_one() -> None:

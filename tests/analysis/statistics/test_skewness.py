@@ -12,9 +12,9 @@ from minrl.analysis.statistics.skewness import is_skewed
 def test_it_is_scipys() -> None:
     rng = np.random.default_rng(0)
     samples = [*rng.exponential(1, (50, 10)), *rng.normal(0, 1, (50, 25))]
-    found = [is_skewed(sample) for sample in samples]
-    assert found == [scipy.stats.skewtest(sample).pvalue < 0.01 for sample in samples]
-    assert 10 < sum(found) < 60
+    flags = [is_skewed(sample) for sample in samples]
+    assert flags == [scipy.stats.skewtest(sample).pvalue < 0.01 for sample in samples]
+    assert 10 < sum(flags) < 60
 
 
 def test_few_values_and_equal_ones_are_not_called_skewed() -> None:

@@ -33,7 +33,7 @@ def assert_equal(one: Runs, other: Runs, but: tuple[str, ...] = ()) -> None:
     assert (one.plan, one.axes, one.points) == (other.plan, other.axes, other.points)
     assert one.environments == other.environments
     for folder in (SAMPLES, SOLVED, FINAL, AVERAGED):
-        ours, theirs = (recorded_table(folder, runs) for runs in (one, other))
-        assert (ours is None) == (theirs is None), folder
-        if ours is not None and theirs is not None:
-            pd.testing.assert_frame_equal(ours.to_pandas(), theirs.to_pandas(), check_exact=True)
+        table, other_table = (recorded_table(folder, runs) for runs in (one, other))
+        assert (table is None) == (other_table is None), folder
+        if table is not None and other_table is not None:
+            pd.testing.assert_frame_equal(table.to_pandas(), other_table.to_pandas(), check_exact=True)

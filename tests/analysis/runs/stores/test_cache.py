@@ -22,15 +22,15 @@ if TYPE_CHECKING:
 @pytest.fixture
 def read(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The ids of the runs whose points were read from the store, as they are read."""
-    asked: list[str] = []
+    run_ids: list[str] = []
     history = SqliteStore._history
 
     def noted(self: SqliteStore, run: StoredRun, cursor: object) -> object:
-        asked.append(run.run_id)
+        run_ids.append(run.run_id)
         return history(self, run, cursor)
 
     monkeypatch.setattr(SqliteStore, "_history", noted)
-    return asked
+    return run_ids
 
 
 def same(one: Runs, other: Runs) -> bool:

@@ -96,9 +96,9 @@ def run_id(runs_dir: Path, variant: str) -> str:
     return read(runs_dir, "s").runs.set_index("variant").at[variant, "run_id"]
 
 
-def in_mlflow(runs_dir: Path, statement: str, *given: str) -> None:
+def in_mlflow(runs_dir: Path, statement: str, *arguments: str) -> None:
     with closing(sqlite3.connect(runs_dir / "mlflow.db")) as database, database:
-        assert database.execute(statement, given).rowcount
+        assert database.execute(statement, arguments).rowcount
 
 
 def test_both_readers_give_equal_frames(runs_dir: Path, caplog: pytest.LogCaptureFixture) -> None:

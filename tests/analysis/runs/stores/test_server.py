@@ -100,7 +100,7 @@ def guarded(server: str) -> Iterator[str]:
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
+def bulk_requests(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
     """Every request for many runs' points: the metric, and how many runs."""
     requests: list[tuple[str, int]] = []
     ask = ServerStore._ask_bulk
@@ -114,15 +114,15 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
 
 
 def test_a_server_gives_the_frames_of_its_database_one_request_a_metric(
-    server: str, store: Store, asked: list[tuple[str, int]]
+    server: str, store: Store, bulk_requests: list[tuple[str, int]]
 ) -> None:
     progress: list[tuple[int, int]] = []
     served = load(server, "pair", progress=lambda done, total: progress.append((done, total)))
     direct = load(store.uri, "pair")
     pd.testing.assert_frame_equal(served.runs, direct.runs)
     pd.testing.assert_frame_equal(served.metrics, direct.metrics)
-    assert sorted(asked)[-1][1] == 4
-    assert len(asked) == 11 + 1  # one to find out whether the server has the route
+    assert sorted(bulk_requests)[-1][1] == 4
+    assert len(bulk_requests) == 11 + 1  # one to find out whether the server has the route
     assert progress[-1] == (4, 4)
 
 
@@ -143,14 +143,14 @@ def test_a_server_without_the_route_is_asked_run_by_run(
 
 
 def test_of_a_server_only_runs_that_have_ended_are_cached(
-    server: str, store: Store, asked: list[tuple[str, int]], tmp_path: Path
+    server: str, store: Store, bulk_requests: list[tuple[str, int]], tmp_path: Path
 ) -> None:
     ended = next(run.run_id for run in ServerStore(server).runs("pair", "trial") if keys.TAG_SUPERSEDED not in run.tags)
     store.client.set_terminated(ended)
     load(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
-    asked.clear()
+    bulk_requests.clear()
     again = load(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
-    assert max(count for _, count in asked) == 3
+    assert max(count for _, count in bulk_requests) == 3
     pd.testing.assert_frame_equal(again.metrics, load(store.uri, "pair", [keys.REWARD_ACCURACY]).metrics)
 
 

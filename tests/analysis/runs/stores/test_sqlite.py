@@ -34,10 +34,10 @@ def test_both_readers_give_equal_frames(sweep: str, store: Store, monkeypatch: p
     direct = load(store.uri, sweep)
     monkeypatch.setattr(sqlite, "REVISIONS", ())
     assert isinstance(open_store(store.uri), ClientStore)
-    asked = load(store.uri, sweep)
-    pd.testing.assert_frame_equal(direct.runs, asked.runs)
-    pd.testing.assert_frame_equal(direct.metrics, asked.metrics)
-    assert (direct.axes, direct.points) == (asked.axes, asked.points)
+    from_client = load(store.uri, sweep)
+    pd.testing.assert_frame_equal(direct.runs, from_client.runs)
+    pd.testing.assert_frame_equal(direct.metrics, from_client.metrics)
+    assert (direct.axes, direct.points) == (from_client.axes, from_client.points)
 
 
 def test_not_a_number_and_points_written_twice_read_alike(empty_store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
