@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.scores import ByStep
@@ -58,6 +59,22 @@ class Piece:
     is_numbered: bool = False
 
 
+@dataclass
+class Edits:
+    """What detection has done to a table, in the terms of a study file.
+
+    keys: those that have the same effect, such as ``exclude``. formulas: of the metrics that it has calculated.
+    moved: for each column that has become rows, its variant or seed, and its metric.
+    """
+
+    keys: dict[str, Any] = field(default_factory=dict)
+    formulas: dict[str, str] = field(default_factory=dict)
+    moved: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+
+    def add(self, key: str, column: str, value: Any) -> None:
+        self.keys.setdefault(key, {})[column] = value
+
+
 @dataclass(frozen=True)
 class Part:
     """A table of a file, or the runs of a tracker.
@@ -78,6 +95,7 @@ class Part:
     source: int = 0
     columns: Mapping[str, str] = field(default_factory=dict)
     doubts: Sequence[Doubt] = ()
+    edits: Edits = field(default_factory=Edits)
 
     @property
     def is_counted(self) -> bool:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import shlex
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 
 from minrl.analysis.imports.detection.account import headline_keys
-from minrl.analysis.imports.detection.proposal import as_yaml, propose
+from minrl.analysis.imports.detection.proposal import as_yaml, main_keys, propose
 from minrl.analysis.imports.detection.reading import read_study
 from minrl.analysis.imports.formats.sheet import shown
 from minrl.analysis.imports.options import ReadOptions
@@ -75,20 +75,23 @@ def _checked(file: Path, detected: Reading) -> str:
         described = read_described(load_description([file], ReadOptions()), "study")
     except ConfigError as error:
         return f"It needs an edit before {then}: {str(error).removeprefix(f'{file}: ')}."
-    first, second = _results(detected.study), _results(described.study)
-    if first.keys() == second.keys() and all(_are_close(first[name], second[name]) for name in first):
+    expected = _values(detected.study, main_keys(detected))
+    if _agree(expected, _values(described.study, headline_keys(described.study))):
         return f"It gives the same results as minrl's own reading. Check it, then run {then}."
     return f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
 
 
-def _results(study: Imported) -> dict[str, list[float]]:
-    """For each variant, the last value of the main metrics in each run, sorted."""
-    main, by_variant = headline_keys(study), defaultdict(list)
+def _values(study: Imported, main: Sequence[str]) -> dict[str, list[list[float]]]:
+    """For each variant, all values of the main metrics: a list for each run and metric, sorted."""
+    by_variant: dict[str, list[list[float]]] = defaultdict(list)
     for cell in study.cells:
-        for key in (key for key in main if key in cell.run.metrics):
-            by_variant[cell.variant].append(float(cell.run.metrics[key][1][-1]))
-    return {variant: sorted(values) for variant, values in by_variant.items()}
+        by_variant[cell.variant] += [cell.run.metrics[key][1].tolist() for key in main if key in cell.run.metrics]
+    return {variant: sorted(curves) for variant, curves in by_variant.items() if curves}
 
 
-def _are_close(first: Sequence[float], second: Sequence[float]) -> bool:
-    return len(first) == len(second) and np.allclose(first, second)
+def _agree(first: Mapping[str, list[list[float]]], second: Mapping[str, list[list[float]]]) -> bool:
+    return first.keys() == second.keys() and all(
+        [*map(len, first[name])] == [*map(len, second[name])]
+        and np.allclose(np.concatenate(first[name]), np.concatenate(second[name]))
+        for name in first
+    )

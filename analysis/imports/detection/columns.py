@@ -33,6 +33,7 @@ class Frame:
         for name in self.names:
             self._by_key.setdefault(name_key(name), []).append(name)
         self._numbers: dict[str, Floats | None] = {}
+        self.in_words: list[str] = []  # the columns that `numbers` has read with `verdicts`
         self._codes: dict[str, tuple[Ints, list[str]]] = {}
 
     def __len__(self) -> int:
@@ -63,6 +64,7 @@ class Frame:
             self._numbers[name] = numbers(self.table[name])
             if self._numbers[name] is None and is_result(name):
                 self._numbers[name] = verdicts(self.table[name])
+                self.in_words += [name] * (self._numbers[name] is not None)
         return self._numbers[name]
 
     def holds_numbers(self, name: str) -> bool:

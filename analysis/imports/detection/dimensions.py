@@ -10,6 +10,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.imports.detection.columns import Frame
+from minrl.analysis.imports.pieces import Edits
 from minrl.analysis.imports.words import SETTING, are_benchmarks, are_splits, is_result, names_measure
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.tables import name_key
@@ -46,6 +47,7 @@ class Roles:
     is_numbered: bool = False
     notes: list[str] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
+    edits: Edits = field(default_factory=Edits)
 
     @property
     def identity(self) -> list[str]:

@@ -33,20 +33,21 @@ _SUMMARY = re.compile(r"mean|avg|average|std|sd|median|delta|diff\w*|Δ.*|improv
 Cells = Mapping[str, tuple[str, str]]  # by column: the value of the new column, and the metric
 
 
-def long_form(frame: Frame, by_columns: bool = False) -> Frame:
-    """The same table with a column `name` or `seed` in place of columns for each; `frame` if it has none such.
+def long_form(frame: Frame, by_columns: bool = False) -> tuple[Frame, Cells]:
+    """The same table with a column `name` or `seed` in place of columns for each, and these columns.
 
     by_columns: every column of numbers is a run. Raises `ConfigError` for a chart of grouped runs, which has no seeds.
     """
     if by_columns:
         numeric = [name for name in filter(frame.holds_numbers, frame.names) if name_key(name) not in (*STEPS, "epoch")]
-        return _melted(frame, "name", {name: (name, VALUE) for name in numeric}) if numeric else frame
-    if frame.first(("seed",)) is None and (seeds := _of_seeds(frame)):
-        return _melted(frame, "seed", seeds)
-    if frame.first((*VARIANTS, "name", "run", "run_name")) is not None:
-        return frame
-    found = _of_chart(frame) or _of_variants(frame)
-    return _melted(frame, "name", found) if found else frame
+        cells: Cells = {name: (name, VALUE) for name in numeric}
+    elif frame.first(("seed",)) is None and (cells := _of_seeds(frame)):
+        return _melted(frame, "seed", cells), cells
+    elif frame.first((*VARIANTS, "name", "run", "run_name")) is None:
+        cells = _of_chart(frame) or _of_variants(frame)
+    else:
+        cells = {}
+    return _melted(frame, "name", cells) if cells else frame, cells
 
 
 def _of_seeds(frame: Frame) -> Cells:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from minrl.analysis.imports.detection.placing import SHARD
 from minrl.analysis.imports.pieces import Placed
 from minrl.analysis.imports.study_file.templates import NAME, PATH, filled, pattern
 
@@ -23,6 +24,7 @@ def sources(placed: Sequence[Placed], folder: Path, is_in_content: bool, last_st
     by_form: dict[tuple[int, frozenset[str]], dict[str, Placed]] = defaultdict(dict)
     for each in placed:
         path = _OF_TRAINER.sub("", os.path.relpath(str(each.file), folder))
+        path = SHARD.sub("*", path) if each.piece.problems else path
         template = path if is_in_content else _with_roles(path, each)
         by_form[path.count("/"), frozenset(_PLACEHOLDER.findall(template))][path] = each
     has_steps = not is_in_content and any(each.step is not None for each in placed)
@@ -33,6 +35,11 @@ def sources(placed: Sequence[Placed], folder: Path, is_in_content: bool, last_st
         if has_steps and not any(each.has_steps for each in by_path.values()):
             entry["set"] = {**entry.get("set", {}), "step": str(last_step)}
         entries.append(entry)
+    for entry, own in zip(entries, by_form.values(), strict=True):
+        form = pattern(entry["files"], PATH)
+        others = zip(entries, by_form.values(), strict=True)
+        overlaps = [it["files"] for it, its in others if its is not own and any(form.match(p) is not None for p in its)]
+        entry |= {"ignore": overlaps} if overlaps else {}
     return entries[0] if len(entries) == 1 else {"sources": entries}
 
 

@@ -377,7 +377,7 @@ def _without_ids(label: str) -> tuple[str, ...]:
 # Uses the problems of evaluation files: joins shards such as ``shard_0.jsonl``, and finds benchmarks.
 
 
-_SHARD = re.compile(r"[-_.]?" + START + r"(?:shard|part|chunk|gpu|worker)[-_]?\d+(?:[-_]?of[-_]?\d+)?" + END, re.I)
+SHARD = re.compile(r"[-_.]?" + START + r"(?:shard|part|chunk|gpu|worker)[-_]?\d+(?:[-_]?of[-_]?\d+)?" + END, re.I)
 
 
 def without_shards(parts: Sequence[Part], notes: list[Note]) -> list[Part]:
@@ -425,7 +425,7 @@ def _shared(end: int, names: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _whole(path: Path) -> Path:
-    name = _SHARD.sub("", path.stem)
+    name = SHARD.sub("", path.stem)
     return path if name == path.stem else path.parent / f"{name or 'results'}{path.suffix}"
 
 

@@ -3,64 +3,127 @@
 from __future__ import annotations
 
 import json
+import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from minrl.analysis.imports.cells import axis_name
 from minrl.analysis.imports.detection import paths
 from minrl.analysis.imports.detection.account import headline_keys
-from minrl.analysis.imports.detection.placing import GENERAL
-from minrl.analysis.imports.detection.tables import AVERAGED, COUNTED, RESTARTED, RESUMED
-from minrl.analysis.imports.formats.table_files import documents_in, tables_in
-from minrl.analysis.imports.pieces import Family, Part, Placed
+from minrl.analysis.imports.detection.json_paths import in_json
+from minrl.analysis.imports.detection.placing import GENERAL, SHARD
+from minrl.analysis.imports.formats.table_files import documents_in
+from minrl.analysis.imports.groups import lists_by_key
+from minrl.analysis.imports.pieces import Family, Part, Placed, Repair
 from minrl.analysis.imports.study import Reading
-from minrl.analysis.imports.study_file.description import BY_NAME, PERCENT, ROW
-from minrl.analysis.imports.study_file.rows import VALUE
+from minrl.analysis.imports.study_file.description import BY_NAME, NAME, PERCENT, ROW, parse_description
+from minrl.analysis.imports.study_file.rows import VALUE, Ledger, matching
+from minrl.analysis.imports.study_file.templates import fields_of, operands, pattern
 from minrl.analysis.imports.words import BENCHMARK, TRAINING, rank
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.limits import lines_of
 
-_REPAIRS = {
-    **dict.fromkeys((RESUMED, RESTARTED), ("repeats", "last")),
-    AVERAGED: ("repeats", "mean"),
-    COUNTED: ("step", ROW),
+Keys = dict[str, Any]  # of a study file
+_REPAIRS: Mapping[str, Keys] = {
+    Repair.RESUMED: {"repeats": "last"},
+    Repair.RESTARTED: {"repeats": "last"},
+    Repair.AVERAGED: {"repeats": "mean"},
+    Repair.COUNTED: {"step": ROW},
 }
 _LONGEST = 5_000  # bytes of a line that are searched
-_MOST_SEARCHED = 50  # entries of each object in JSON
 
 
-def propose(reading: Reading, folder: Path) -> dict[str, Any]:
-    """The content of a study file in `folder` for the files with the headline. Empty if they are on a server."""
+def propose(reading: Reading, folder: Path) -> Keys:
+    """The content of a study file in `folder` for the files with the main result. Empty if they are on a server."""
     family, metric, key = _headline(reading)
-    placed = _behind(family, metric, key)
+    main = main_keys(reading)
+    of_sets = [each for each in main if each.endswith(f"/{metric}") and each != key]
+    placed = [*{id(it): it for each in (key, *of_sets) for it in _pieces_with(family, metric, each)}.values()]
     if not placed:
         return {}
-    part = next(it for it in family.parts if it.file == placed[0].file and (metric in it.metrics or not it.metrics))
-    is_in_content = part.names_runs or part.named_by is None or len({it.variant for it in placed}) > len(family.parts)
-    last_step = max(cell.run.last_step for cell in reading.study.cells)
-    files = paths.sources(placed, folder, is_in_content, last_step)
-    column, form = _layout(part, family, metric)
-    roles = _roles(part, placed, {*re.findall(r"\{(\w+)\}", json.dumps([files, form]))}, is_in_content)
-    repairs = {key: value for note, (key, value) in _REPAIRS.items() if any(note in it.notes for it in family.parts)}
+    files = {each.file for each in placed}
+    parts = [it for it in family.parts if it.file in files and (metric in it.metrics or not it.metrics)]
+    side_by_side = [name for name in main if name in parts[0].metrics]
+    content = _of_files(reading, parts, placed, side_by_side if len(side_by_side) > 1 else [metric], folder)
+
     ours = reading.study.names.get(key, "")
-    is_accuracy = ours.startswith("val/") and keys.AVERAGE_AT in ours
-    name = "accuracy" if is_accuracy else column if "rows" in form else metric
-    metrics = {name: _metric(part, placed, metric, column, is_accuracy)}
-    if part.kind not in GENERAL:
-        files, metrics = files | {"format": part.kind}, metrics | {"*": "*"}
+    if ours.startswith("val/") and keys.AVERAGE_AT in ours:
+        content["metrics"] = {"accuracy": _with_unit(content["metrics"], placed, metric)}
+    else:
+        name = metric.rpartition("/")[2] if "rows" in content else metric
+        content["metrics"] = {"score" if len(main) > 1 and BENCHMARK.search(name) else name: content["metrics"]}
+    if parts[0].kind not in GENERAL:
+        content = _joined(content, {"format": parts[0].kind, "metrics": {"*": "*"}})
+    elif others := _other_files(content, files, folder):
+        content["ignore"] = others
     base = reading.study.plan["imported"].get("base")
-    untrained = {"untrained": base} if any(each.variant == base for each in placed) else {}
-    return files | form | roles | repairs | {"metrics": metrics} | untrained
+    return content | ({"untrained": base} if any(each.variant == base for each in placed) else {})
+
+
+def main_keys(reading: Reading) -> list[str]:
+    """The metric that a proposal describes, or that of each benchmark."""
+    return headline_keys(reading.study) if "benchmarks" in reading.study.plan["imported"] else [_headline(reading)[2]]
+
+
+def _of_files(
+    reading: Reading, parts: Sequence[Part], placed: Sequence[Placed], metrics: Sequence[str], folder: Path
+) -> Keys:
+    """The keys that lead from the files to the values. ``metrics`` has the main metric, without a name."""
+    part = next(it for it in parts if it.file == placed[0].file)
+    names_benchmarks = all(each.benchmark == each.run.name != "" for each in placed)
+    variants, files = {each.variant for each in placed}, {each.file for each in placed}
+    is_in_content = (part.names_runs or part.named_by is None or len(variants) > len(files)) and not names_benchmarks
+    content = paths.sources(placed, folder, is_in_content, max(cell.run.last_step for cell in reading.study.cells))
+    column, layout, spelled = _layout(part, placed, metrics)
+    content = _joined(content, layout, _of_sheets(parts, placed))
+    columns = {role: spelled.get(name, name) for role, name in part.columns.items()}
+    columns |= {name: spelled[name] for name in spelled.keys() & part.pieces[0].dimensions.keys()}
+    columns |= {"benchmark": columns["run"]} if names_benchmarks and "run" in columns else {}
+    content = _joined(content, _roles(part, placed, columns, content, is_in_content), *map(_repairs, parts))
+    source = columns.get("value", column)
+    return content | {
+        "metrics": {"from": source, "where": {columns["key"]: metrics[0]}} if "key" in columns else source
+    }
+
+
+def _repairs(part: Part) -> Keys:
+    return _joined(part.edits.keys, *(_REPAIRS[note] for note in part.notes if note in _REPAIRS))
+
+
+def _other_files(content: Keys, used: Collection[Path | None], folder: Path) -> list[str]:
+    """The files that fit ``files``, and are not part of the study."""
+    try:
+        sources = parse_description(content, folder / NAME).sources
+        fitting = {file for source in sources for file in matching(source, Ledger())}
+    except ConfigError:  # `describe` reports what the user must edit
+        return []
+    return sorted(os.path.relpath(file, folder) for file in fitting if file not in used and not SHARD.search(file.name))
+
+
+def _joined(first: Keys, *others: Keys) -> Keys:
+    """Later keys win. Those with an entry for each column, such as ``where``, get the entries of all."""
+    content = dict(first)
+    for other in others:
+        for key, value in other.items():
+            content[key] = _joined(content.get(key, {}), value) if isinstance(value, dict) else value
+    return content
 
 
 def _headline(reading: Reading) -> tuple[Family, str, str]:
-    """The family with the main result, the metric in its files, and the same metric in the study."""
+    """The family with the main result, the metric in its files, and the same metric in the study.
+
+    If the study has curves of it, files with final results only repeat their ends.
+    """
     for key in headline_keys(reading.study):
-        for family in reading.families:
+        is_curve = any(len(cell.run.metrics[key][0]) > 1 for cell in reading.study.cells if key in cell.run.metrics)
+        with_steps = [family for family in reading.families if is_curve and family.placed[0].has_steps]
+        for family in (*with_steps, *reading.families):
             if fitting := [name for name in sorted(family.metrics) if f"/{key}".endswith(f"/{name}")]:
                 return family, fitting[0], key
     main = reading.families[0]
@@ -68,7 +131,7 @@ def _headline(reading: Reading) -> tuple[Family, str, str]:
     return main, metric, metric
 
 
-def _behind(family: Family, metric: str, key: str) -> list[Placed]:
+def _pieces_with(family: Family, metric: str, key: str) -> list[Placed]:
     """The pieces with values of `key`, and runs that have failed without any value."""
     placed = [it for it in family.placed if it.file and (metric in it.piece.run.metrics or not it.piece.run.metrics)]
     placed = [it for it in placed if it.prefix == key[: -len(metric)].rstrip("/")] or placed
@@ -76,14 +139,10 @@ def _behind(family: Family, metric: str, key: str) -> list[Placed]:
     return sorted(held_out, key=lambda it: not it.piece.run.metrics)
 
 
-def _metric(part: Part, placed: Sequence[Placed], metric: str, column: str, is_accuracy: bool) -> Any:
-    details: dict[str, Any] = {"from": part.columns.get("value", column)}
-    if "key" in part.columns:
-        details["where"] = {part.columns["key"]: metric}
-    series = (it.piece.run.metrics[metric] for it in placed if metric in it.piece.run.metrics)
-    if is_accuracy and any(np.any(values > 1) for _, values in series):
-        details["unit"] = PERCENT
-    return details if len(details) > 1 else details["from"]
+def _with_unit(accuracy: str | Keys, placed: Sequence[Placed], metric: str) -> str | Keys:
+    if not any(np.any(it.run.metrics[metric][1] > 1) for it in placed if metric in it.run.metrics):
+        return accuracy
+    return ({"from": accuracy} if isinstance(accuracy, str) else accuracy) | {"unit": PERCENT}
 
 
 def as_yaml(content: Mapping[str, Any]) -> str:
@@ -100,101 +159,95 @@ def _flow(value: Any) -> str:
     return str(value) if is_plain else json.dumps(value, ensure_ascii=False)
 
 
-def _layout(part: Part, family: Family, metric: str) -> tuple[str, dict[str, Any]]:
-    """The column with the metric, and the keys that lead to it."""
+def _layout(part: Part, placed: Sequence[Placed], metrics: Sequence[str]) -> tuple[str, Keys, dict[str, str]]:
+    """The column with the metric, the keys that lead to it, and the reader's names of columns that it spells otherwise.
+
+    metrics: the main one, or one for each benchmark if the rows have them side by side.
+    """
+    metric = metrics[0]
     if part.file is None or part.kind not in GENERAL:
-        return metric, {}
+        return metric, {}, {}
     if part.kind == "console":
-        return VALUE, {"lines": _line(part.file, metric)}
-    try:
-        if part.kind in ("json", "jsonl"):
-            return _in_json(documents_in(part.file), family, part.columns.get("value", metric))
-        tables = tables_in(part.file)
-    except ConfigError:  # the detection reads a few more forms
-        return metric, {}
-    where = {"where": {"part": part.title}} if len(tables) > 1 and part.title in tables else {}
-    if part.columns.get("value", metric) in {name for rows in tables.values() for name in rows.columns}:
-        return metric, where
-    names = [str(name) for name in next(iter(tables.values())).columns]
-    moved = [[name] for name in names if metric in name and not name.endswith(("__MIN", "__MAX"))]
-    form = paths.merged(moved, False) if len(moved) > 1 else "{name1}"
-    return VALUE, {"columns": form.replace("{name1}", "{variant}")} | where
+        return VALUE, _of_lines(part.file, metric, placed[0].run.has_curves), {}
+    formula = part.edits.formulas.get(metric, metric)
+    moved = {name: value for name, (value, its_metric) in part.edits.moved.items() if its_metric == metric}
+    if "key" in part.columns:
+        moved = {name: value for name, (value, _) in part.edits.moved.items()}
+    role = "seed" if all(map(str.isdecimal, moved.values())) and "seed" in part.columns else "run"
+    if len(metrics) > 1:
+        moved, role = {name: name for name in metrics}, "benchmark"
+    wanted = [*moved] or (operands(formula) if formula != metric else [part.columns.get("value", metric)])
+    layout: Keys = {}
+    spelled: dict[str, str] = {}
+    if "json" in part.kind:
+        with suppress(ConfigError):  # the detection reads a few more forms
+            layout, spelled = in_json(documents_in(part.file), placed, wanted, part.columns)
+    if len(metrics) > 1 and "{benchmark}" in str(layout):  # keys of JSON name the benchmarks
+        moved, wanted = {}, wanted[:1]
+    if not moved:
+        return " / ".join(spelled.get(name, name) for name in wanted), layout, spelled
+    return VALUE, layout | _of_columns([spelled.get(name, name) for name in moved], role), spelled | {"name": "run"}
 
 
-def _line(file: Path, metric: str) -> str:
+def _of_columns(names: Sequence[str], role: str) -> Keys:
+    """The keys that make rows of exactly these columns."""
+    template = paths.merged([[name] for name in names], False).replace("{name1}", f"{{{role}}}")
+    template = template if role in fields_of(template) else f"{{{role}}}"
+    values = [match[role] for name in names if (match := pattern(template).match(name))]
+    return {"columns": template} | ({} if role == "seed" else {"where": {role: values}})
+
+
+def _of_sheets(parts: Sequence[Part], placed: Sequence[Placed]) -> Keys:
+    """The keys that choose among the tables of a file, and that take the variant or the benchmark from their names."""
+    titles = {id(piece.run): part.title for part in parts for piece in part.pieces}
+    by_title = lists_by_key((titles.get(id(each.run), ""), each) for each in placed)
+    if parts[0].kind not in ("table", "markdown") or "" in by_title:
+        return {}
+    content: Keys = {"where": {"part": [*by_title]}}
+    for role in ("variant", "benchmark"):
+        values = {title: {getattr(each, role) for each in same} for title, same in by_title.items()}
+        if all(len(each) == 1 for each in values.values()) and len(set().union(*values.values())) > 1:
+            names = {title: name for title, (name,) in values.items() if name != title}
+            content = _joined(content, {role: "part"}, {"rename": {role: names}} if names else {})
+    return content
+
+
+def _of_lines(file: Path, metric: str, has_curves: bool) -> Keys:
     """The form of the first line with this metric."""
-    form = re.compile(rf"(?i)(?:(step[\s:=]*)\d+.*?)?({re.escape(metric)}['\"]?\s*[:=]\s*)")
-    found = next(filter(None, (form.search(it[:_LONGEST].decode(errors="replace")) for it in lines_of(file))), None)
-    step = f"{found[1]}{{step}}*" if found and found[1] else ""
-    return f"{step}{found[2] if found else f'{metric}: '}{{{VALUE}}}"
+    form = re.compile(rf"(?i)(?:(step['\"]?[\s:=]*)\d+.*?)?({re.escape(metric)}['\"]?\s*[:=]\s*)")
+    match = next(filter(None, (form.search(it[:_LONGEST].decode(errors="replace")) for it in lines_of(file))), None)
+    step = f"{match[1]}{{step}}*" if match and match[1] else ""
+    lines = f"{step}{match[2] if match else f'{metric}: '}{{{VALUE}}}"
+    return {"lines": lines} | ({"step": ROW} if has_curves and not step else {})
 
 
-def _in_json(documents: Sequence[Any], family: Family, metric: str) -> tuple[str, dict[str, Any]]:
-    values = {
-        "variant": {
-            text for it in family.placed for text in (it.piece.run.name, it.variant, *it.piece.dimensions.values())
-        },
-        "benchmark": {*(it.piece.benchmark for it in family.placed), *filter(BENCHMARK.fullmatch, metric.split("/"))},
-    }
-    wanted = metric.split("/")
-    path = _best_path(documents, wanted)
-    rows = []
-    for key in path[:-1]:
-        role = next((name for name, known in values.items() if key in known and f"{{{name}}}" not in rows), None)
-        number = re.fullmatch(r"(\D*)\d+", key) if role is None and key not in wanted else None
-        counter = "seed" if "seed" in key.lower() or not any(it.has_steps for it in family.placed) else "step"
-        rows.append(f"{{{role}}}" if role else f"{number[1]}{{{counter}}}" if number else key)
-    return path[-1], {"rows": rows if any("." in key for key in rows) else ".".join(rows)} if rows else {}
-
-
-def _best_path(documents: Sequence[Any], wanted: Sequence[str]) -> list[str]:
-    """The keys that lead to a value, with as many of the `wanted` ones as possible."""
-    found = (path for each in documents[:_MOST_SEARCHED] for path in _paths(each, wanted[-1]))
-    return max(found, key=lambda path: sum(part in path for part in wanted), default=["/".join(wanted)])
-
-
-def _paths(node: Any, leaf: str) -> Iterator[list[str]]:
-    """The keys that lead to each value with this name."""
-    if isinstance(node, list):
-        yield from (path for each in node[:2] for path in _paths(each, leaf))
-    elif isinstance(node, dict):
-        yield from ([key] for key in node if key.rpartition("/")[2] == leaf and not isinstance(node[key], dict))
-        for key in [*node][:_MOST_SEARCHED]:
-            yield from ([key, *path] for path in _paths(node[key], leaf))
-
-
-def _roles(part: Part, placed: Sequence[Placed], known: set[str], is_in_content: bool) -> dict[str, Any]:
-    """The columns of a table, unless a placeholder or a default has them."""
-    columns = _columns(part)
+def _roles(
+    part: Part, placed: Sequence[Placed], columns: Mapping[str, str], content: Keys, is_in_content: bool
+) -> Keys:
+    """The columns of a table, unless `content` or a default already gives their role."""
+    known = {*content, *re.findall(r"\{(\w+)\}", json.dumps(content))}
     roles = _naming(part, placed, columns) if is_in_content and not {"variant", "name1"} & known else {}
     for role in ("seed", "step", "benchmark", "problem"):
         if role in columns and role not in known:
             roles["repeat" if role == "seed" and part.pieces[0].is_numbered else role] = columns[role]
     if any(piece.problems for piece in part.pieces) and part.kind in GENERAL:
         roles |= {"response": ROW} if "problem" in columns else {"problem": ROW}
-    if (
-        "split" in columns
-        and part.kind != "console"
-        and (split := placed[0].piece.run.settings.get(part.columns["split"]))
-    ):
+    if "split" in columns and part.kind != "console" and (split := placed[0].run.settings.get(part.columns["split"])):
         roles["where"] = {columns["split"]: split}
     return {role: text for role, text in roles.items() if role not in BY_NAME or text != role}
 
 
-def _columns(part: Part) -> dict[str, str]:
-    """By role, as a study file spells them: with dots between nested keys."""
-    is_nested = "json" in part.kind
-    return {role: it.replace("/", ".") if is_nested and role != "step" else it for role, it in part.columns.items()}
-
-
-def _naming(part: Part, placed: Sequence[Placed], columns: Mapping[str, str]) -> dict[str, Any]:
+def _naming(part: Part, placed: Sequence[Placed], columns: Mapping[str, str]) -> Keys:
     """The keys that give variants and axes from columns."""
-    column = columns.get("variant") or columns.get("run")
-    axes = {axis for each in placed for axis in each.axes}
+    are_told_apart = len({each.piece.variant for each in placed}) > 1 or "run" not in columns
+    role = "variant" if "variant" in columns and are_told_apart else "run"
+    named = {axis for each in placed for axis in each.axes}
+    axes = {name for each in placed for name in each.run.settings if {name, axis_name(name)} & named}
     dimensions = dict.fromkeys(name for piece in part.pieces for name in piece.dimensions if name not in axes)
-    naming = [*filter(None, [column]), *dimensions] or ["run"]
+    naming = {part.columns[role]: columns[role]} if role in columns else {}
+    naming = naming | {name: columns.get(name, name) for name in dimensions} or {"run": "run"}
     of_axes = {"axis": sorted(axes)} if axes else {}
-    written = [(" ".join(it.piece.run.settings.get(name, it.piece.run.name) for name in naming), it) for it in placed]
+    written = [(" ".join(it.run.settings.get(name, it.run.name) for name in naming), it) for it in placed]
     if len(naming) > 1:
-        return {"variant": " ".join(f"{{{name}}}" for name in naming)} | paths.renamed(written) | of_axes
-    return paths.of_column(naming[0], written, columns.keys()) | of_axes
+        return {"variant": " ".join(f"{{{name}}}" for name in naming.values())} | paths.renamed(written) | of_axes
+    return paths.of_column(min(naming.values()), written, columns.keys()) | of_axes

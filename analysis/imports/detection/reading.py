@@ -16,9 +16,8 @@ from minrl.analysis.imports.detection.patterns import mismatch
 from minrl.analysis.imports.detection.placing import GENERAL
 from minrl.analysis.imports.detection.roles import ATTEMPT, COLUMNS, ROW
 from minrl.analysis.imports.detection.sources import KINDS, Found, Progress, read_sources
-from minrl.analysis.imports.detection.tables import RESTARTED
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import Note
+from minrl.analysis.imports.pieces import Note, Repair
 from minrl.analysis.imports.study import Reading
 from minrl.analysis.imports.words import names_measure
 from minrl.analysis.runs import IMPORTED
@@ -55,7 +54,7 @@ def read_study(
 def _runs_in_one_file(choice: Choice) -> str | None:
     """The value of `--variant` that may find several runs where the main family has one."""
     main = choice.used[0]
-    if any(RESTARTED in part.notes for part in main.parts):
+    if any(Repair.RESTARTED in part.notes for part in main.parts):
         return ATTEMPT
     is_one = len(main.parts) == 1 == len(main.placed) and main.parts[0].kind in GENERAL
     is_one = is_one and main.parts[0].counter is not None and main.placed[0].piece.run.has_curves

@@ -20,7 +20,7 @@ from minrl.analysis.imports.detection.roles import ATTEMPT, COLUMNS, NOT_LOGGED,
 from minrl.analysis.imports.formats.settings import LONGEST
 from minrl.analysis.imports.formats.sheet import Sheet, Skip, shown
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import NO_STEP, Doubt, Part, Piece, Repair
+from minrl.analysis.imports.pieces import NO_STEP, Doubt, Edits, Part, Piece, Repair
 from minrl.analysis.imports.scores import ByStep, Ids, Scores
 from minrl.analysis.imports.words import HELD_OUT, has_word, is_accuracy, is_result, is_status, names_measure
 from minrl.analysis.runs.problems import position_ids, text_id
@@ -29,7 +29,6 @@ from minrl.core.errors import ConfigError
 from minrl.core.tables import name_key
 from minrl.core.values import few
 
-COUNTED, AVERAGED, RESUMED, RESTARTED = Repair.COUNTED, Repair.AVERAGED, Repair.RESUMED, Repair.RESTARTED
 _REPEATED = (
     f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW}`"
 )
@@ -51,9 +50,10 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
     table = rows if isinstance(rows, pd.DataFrame) else _frame(rows)
     if table.empty:
         raise NoNumbersError(f"{shown(sheet.file)} has no rows with values")
-    frame = Frame(_without_headers(table), shown(sheet.file))
+    edits = Edits()
+    frame = Frame(_without_headers(table, edits), shown(sheet.file))
     if not (options.variant and frame.first((options.variant,))):
-        frame = long_form(frame, by_columns=options.variant == COLUMNS)
+        frame, edits.moved = long_form(frame, by_columns=options.variant == COLUMNS)
     if ATTEMPT in (options.variant, options.seed) and frame.first((ATTEMPT,)) is None:
         frame = _with_attempts(frame, roles_of(frame, options, sheet.is_log))
     roles = roles_of(frame, replace(options, variant="name") if options.variant == COLUMNS else options, sheet.is_log)
@@ -61,16 +61,36 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
         raise NoNumbersError(
             f"{shown(sheet.file)} has no column of numbers that could be a metric; it has {frame.listed()}"
         )
+    roles.edits = edits
+    _record_spellings(frame, roles)
     frame = _without_summaries(frame, roles)
     frame = _with_counted_rows(frame, roles, options, is_plain=kind != "markdown" and not sheet.is_counted)
     _count_through_epochs(frame, roles)
     if frame.left_out:
         roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
     pieces = list(_Splitter(sheet, frame, roles).pieces())
-    notes = [*dict.fromkeys([*(sheet.notes if roles.step else ()), *roles.notes, *[COUNTED] * sheet.is_counted])]
+    notes = [*dict.fromkeys([*(sheet.notes if roles.step else ()), *roles.notes, *[Repair.COUNTED] * sheet.is_counted])]
     part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
     columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
-    return replace(part, columns=columns, doubts=[*map(Doubt, roles.doubts)])
+    return replace(part, columns=columns, doubts=[*map(Doubt, roles.doubts)], edits=edits)
+
+
+def _record_spellings(frame: Frame, roles: Roles) -> None:
+    """Records the numbers for steps such as ``final``, and for results such as ``yes`` or ``40/100``."""
+
+    def by_text(name: str, values: Floats) -> dict[str, str]:
+        codes, texts = frame.codes(name)
+        pairs = {
+            texts[code]: f"{values[row]:.12g}" for code, row in zip(*np.unique(codes, True), strict=True) if code >= 0
+        }
+        return {text: number for text, number in pairs.items() if text != number}
+
+    if roles.step and roles.steps is not None and frame.numbers(roles.step) is None:
+        known = np.unique(roles.steps[~np.isnan(roles.steps)])
+        after_last = 2 * known[-1] - known[-2] if len(known) > 1 else known.sum() + 1
+        roles.edits.add("rename", "step", by_text(roles.step, np.nan_to_num(roles.steps, nan=after_last)))
+    for name in frame.in_words:
+        roles.edits.add("rename", name, by_text(name, frame.floats(name)))
 
 
 def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
@@ -96,12 +116,15 @@ def _with_attempts(frame: Frame, roles: Roles) -> Frame:
     return Frame(frame.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}), frame.source, frame.left_out)
 
 
-def _without_headers(table: pd.DataFrame) -> pd.DataFrame:
+def _without_headers(table: pd.DataFrame, edits: Edits) -> pd.DataFrame:
     """Leaves out copies of the header, which a script writes again when it resumes."""
     if len(table.columns) < 2 or pd.api.types.is_numeric_dtype(table.iloc[:, 0]):
         return table
     is_header = (table.iloc[:, 0] == table.columns[0]) & (table.iloc[:, 1] == table.columns[1])
-    return table[~is_header.to_numpy(dtype=bool, na_value=False)] if is_header.any() else table
+    if not is_header.any():
+        return table
+    edits.add("exclude", str(table.columns[0]), str(table.columns[0]))
+    return table[~is_header.to_numpy(dtype=bool, na_value=False)]
 
 
 def _without_summaries(frame: Frame, roles: Roles) -> Frame:
@@ -111,6 +134,7 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
         if totals := _totals(frame, roles, name):
             is_used &= ~np.isin(frame.codes(name)[0], totals)
             roles.notes.append(f"left out rows that sum up others: {name} {frame.distinct(name)[totals[0]]!r}")
+            roles.edits.add("exclude", name, [frame.distinct(name)[code] for code in totals])
     if naming and (unnamed := is_used & (frame.codes(naming)[0] < 0)).any():
         filled = unnamed & np.any([~np.isnan(frame.floats(name)) for name in roles.metrics], axis=0)
         if filled.any() and roles.variant is not None and roles.run is None:
@@ -119,6 +143,7 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
     if roles.problem and 0 < (others := frame.codes(roles.problem)[0] < 0).mean() < 0.5:
         is_used &= ~others
         roles.notes.append(f"left out rows without {roles.problem}")
+        roles.edits.add("exclude", roles.problem, None)
     if is_used.all():
         return frame
     roles.steps = None if roles.steps is None else roles.steps[is_used]
@@ -170,6 +195,7 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
         return Frame(frame.table.assign(**{ROW: position}), frame.source, frame.left_out)
     if options.newest:
         roles.notes.append("of several rows for one run, the last one counts")
+        roles.edits.keys["repeats"] = "last"
         return Frame(frame.table[~pd.Series(runs).duplicated(keep="last").to_numpy()], frame.source, frame.left_out)
     if options.step != ROW and (naming := roles.run or roles.variant):
         if not roles.seed and (position > 0).mean() < 0.2:
@@ -177,7 +203,7 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
         if position.max() + 1 < _MANY:
             raise _ambiguous_rows(frame, roles, position)
     roles.steps = np.asarray(position + 1, np.float64)
-    roles.notes.append(COUNTED)
+    roles.notes.append(Repair.COUNTED)
     return frame
 
 
@@ -221,6 +247,7 @@ def _count_through_epochs(frame: Frame, roles: Roles) -> None:
             steps[rows[at:]] += roles.steps[rows[at - 1]] + (roles.steps[rows[at]] == 0)
     roles.steps = steps
     roles.notes.append(f"{roles.step} starts again in each {epoch}, so steps are counted through")
+    roles.edits.keys["step"] = ROW
 
 
 def _rows_by(groups: Ints) -> list[Ints]:
@@ -336,9 +363,9 @@ class _Splitter:
             given = steps[~np.isnan(values)]
             if len(np.unique(given)) < len(given):
                 if has_several_per_step(given):
-                    self.roles.notes.append(AVERAGED)
+                    self.roles.notes.append(Repair.AVERAGED)
                 if (np.diff(given) < 0).any() or not has_several_per_step(given):
-                    self.roles.notes.append(RESTARTED if _starts_again(given) else RESUMED)
+                    self.roles.notes.append(Repair.RESTARTED if _starts_again(given) else Repair.RESUMED)
 
     def _constant(self, name: str, rows: Ints) -> str | None:
         """The value of a column if it is the same in all rows of a piece; otherwise None."""
@@ -401,6 +428,7 @@ class ProblemRows:
             with np.errstate(invalid="ignore", divide="ignore"):
                 given["accuracy"] = series[right][0], series[right][1] / series[total][1]
             rows["accuracy"] = rows[right]
+            roles.edits.formulas["accuracy"] = f"{right} / {total}"
         is_long = roles.key is not None or roles.problem is None
         lacking = [name for name, (_, values) in series.items() if is_result(name) and 0 < np.isnan(values).mean() < 1]
         roles.notes.append(f"values are means over {'rows' if is_long else f'problems ({roles.problem})'}")
