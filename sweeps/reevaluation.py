@@ -23,7 +23,7 @@ from minrl.trainer.custom_code import looked_beside
 from minrl.trainer.evaluation.settings import configure, named_modules, with_sampling
 from minrl.trainer.evaluation.size import Size
 from minrl.trainer.record.directory import AVERAGED_POLICY, RESTORED, TrialRecord
-from minrl.trainer.record.inputs import INPUTS, changed_grading
+from minrl.trainer.record.inputs import INPUTS, changed_grading, is_data
 from minrl.trainer.record.own_code import CODE
 from minrl.trainer.record.reevaluation import FILE, asked
 from minrl.trainer.tasks import load_task
@@ -117,14 +117,19 @@ def _check(size: Size, record: TrialRecord, allowed_code: Sequence[str]) -> None
 
 
 def _refuse_changed(size: Size, row: TrialRow, allowed_code: Sequence[str]) -> None:
-    """Raises `ConfigError` if the same settings would now grade differently, unless the user names the changed code."""
+    """Raises `ConfigError` if the held-out problems have changed, or code that the user does not name again."""
     record = TrialRecord(row.path)
     if not record.environment().keys() & {INPUTS, CODE}:
         return
-    changed = changed_grading(record, configure(size.overrides, record, (), allowed_code).task)
+    task = configure(size.overrides, record, (), allowed_code).task
+    changed = changed_grading(record, task)
+    if data := [place for place in changed if is_data(place, task)]:
+        raise ConfigError(
+            f"{' and '.join(data)} changed after {row.name} was trained, and with it the held-out problems: restore "
+            "the old version, or give the new one another path and name that"
+        )
     if not changed or named_modules(size.overrides):
         return
-    task = record.config().task
     again = f"task.reward={task.reward}" if task.reward else f"task.name={task.name}"
     remedy = f", or add {shlex.quote(again)} to grade with the new version" if ":" in again else ""
     raise ConfigError(f"{' and '.join(changed)} changed after {row.name} was trained: restore the old version{remedy}")

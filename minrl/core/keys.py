@@ -151,6 +151,7 @@ VAL_ALL = "all"
 LEVEL = "level_"
 SCORE = "score"
 PART = f"{SCORE}_"  # followed by the name of a part of the score, in metrics and recorded samples
+BY_TASK = "task"  # as `task.correct_by`: the task's answer checker decides
 PROBLEMS = "problems"
 UNCLOSED_THINKING = "unclosed_thinking_frac"
 HELDOUT = {  # val/<set>/<name>

@@ -5,6 +5,7 @@ Hours may lie between the two. If a file changed in between, the trial's id woul
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -53,9 +54,17 @@ def changed_inputs(environment: Mapping[str, Any], config: TrialConfig) -> list[
 
 
 def changed_grading(record: TrialRecord, task: TaskConfig) -> list[str]:
-    """`changed_inputs` for an evaluation of the trial with `task`: its code, its files and its held-out data."""
+    """`changed_inputs` for an evaluation of the trial with `task`: its code, its files and its held-out data.
+
+    Training data count only without held-out sets, because the held-out problems are then a part of them.
+    """
     changed = changed_inputs(record.environment(), TrialConfig(task=task))
-    return [place for place in changed if not place.startswith("task.params.train")]
+    return [place for place in changed if not (place.startswith("task.params.train") and task.params.get("eval"))]
+
+
+def is_data(place: str, task: TaskConfig) -> bool:
+    """Whether this key of `inputs` is a file or folder with problems."""
+    return re.split(r"[.=\[]", place.removeprefix("task.params."))[0] in data_parameters(task.name)
 
 
 def refuse_changed(config: TrialConfig, noted: Mapping[str, str]) -> None:

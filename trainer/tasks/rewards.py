@@ -15,6 +15,7 @@ from typing import Any, Self
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.former import hint
+from minrl.core.keys import BY_TASK
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.custom_code import failure, load_custom, names_in
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
@@ -24,7 +25,6 @@ from minrl.trainer.tasks.scores import as_number, is_finite, shortened
 from minrl.trainer.tasks.waiting import SERVICE_HINT, FailedCallError, results, status_of
 
 SCORE, ACCURACY = "score", "acc"  # keys of a result in verl
-BY_TASK = "task"  # as `task.correct_by`: the task's answer checker decides
 ABSTAINED = (
     "{} has abstained for some responses. They count as unparsable, not as correct, and are not trained on unless "
     "the algorithm needs only their scores"

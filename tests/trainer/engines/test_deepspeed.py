@@ -203,11 +203,11 @@ def a_checkpoint_has_the_complete_state(engine: DeepSpeedEngine, trial: Path) ->
         assert_close(moments[index], of_parameter, atol=0.0)
 
 
-def checkpoint(engine: Engine, trial: Path, more: dict[str, Any] | None = None) -> dict[str, Any]:
-    """The engine's state, with `more` entries, after it was written and read."""
+def checkpoint(engine: Engine, trial: Path) -> dict[str, Any]:
+    """The engine's state after it was written and read."""
     trial.mkdir(exist_ok=True)
     state, write_parts = engine.snapshot(trial)
-    save_checkpoint(trial / "checkpoints", TrialProgress(1), state | (more or {}), write_parts)
+    save_checkpoint(trial / "checkpoints", TrialProgress(1), state, write_parts)
     loaded = load_checkpoint(trial / "checkpoints")
     assert loaded is not None
     return loaded[1]

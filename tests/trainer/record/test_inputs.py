@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -26,6 +27,20 @@ def test_a_file_that_changed_after_the_sweep_started_is_named(tmp_path: Path) ->
         ConfigError, match=r"^task\.params\.eval\.h=\S+held changed after the sweep started: run the same"
     ):
         refuse_changed(config, noted)
+
+
+@pytest.mark.parametrize("has_held_out_set", [False, True])
+def test_training_data_count_for_an_evaluation_if_the_held_out_problems_are_part_of_them(tmp_path, has_held_out_set):
+    for name in ("train", "held"):
+        (tmp_path / name).write_text("old")
+    held_out = [f"task.params.eval.h={tmp_path / 'held'}"] * has_held_out_set
+    config = compose(["algorithm=grpo", "task=math", f"task.params.train={tmp_path / 'train'}", *held_out])
+    environment = {noted_inputs.INPUTS: {"hashes": inputs(config)}}
+    (tmp_path / "train").write_text("new")
+    noted_inputs.identity.contents_hash.cache_clear()
+    changed = noted_inputs.changed_grading(SimpleNamespace(environment=lambda: environment), config.task)
+    assert [noted_inputs.is_data(place, config.task) for place in changed] == [True] * (not has_held_out_set)
+    assert not noted_inputs.is_data("module train", config.task)
 
 
 def test_a_module_that_changed_after_the_sweep_started_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
