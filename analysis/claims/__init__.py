@@ -1,1 +1,5 @@
-"""Claims files, and the rules that turn differences into verdicts."""
+"""Reads claims files, tests their claims on runs, and puts the verdicts into words.
+
+Start with `judge`. The package also works out which runs would decide an open claim. The differences come from
+`analysis.compare`, and `analysis.publication` writes the files and pages.
+"""

@@ -27,7 +27,7 @@ from minrl.analysis.runs.replicates import seed_range
 
 FIRST_SEEDS = 4  # added to runs that are too few for a test
 _UNFINISHED = (RunState.missing, RunState.running, RunState.interrupted)
-_SHIPPED_SCALE = "tiny"
+_BUILT_IN_SCALE = "tiny"
 _REPLICATE = "model.base_seed="  # the same toy model with other initial weights
 
 
@@ -36,30 +36,28 @@ class Advice:
 
     def __init__(self, sources: Sequence[Runs], catalogue: Catalogue, options: str = "") -> None:
         """options: other options of `minrl claims` that a test of new seeds needs, each after a space."""
-        self._sources, self._given = sources, options
+        self._sources, self._extra_options = sources, options
         self._roles, self._file, self._budget = catalogue.roles, catalogue.file, catalogue.budget
-        self._costs: dict[tuple[object, ...], Cost] = {}  # by the id of the source, and the variants
-        self._unfinished: dict[int, set[str]] = {}  # variants with trials left, by the id of the source
 
     def runs_for(self, claim: Claim, pairs: Sequence[Values]) -> str:
         """What to run for tests without runs: ``minrl sweep table1``, or the user's sweep with the missing variants.
 
-        `pairs` belong to the claim's tests.
+        pairs: the differences of each of the claim's tests.
         """
         if not any(each.absent for each in pairs) and not all(test.has_value for test in claim.tests):
             return "a comparison at equal steps"
         if not any(each.absent for each in pairs) and (failures := [each.failure for each in pairs if each.failure]):
             is_sparse = failures[0].mark == TOO_FEW_EVALUATIONS
             return "a sweep with more evaluations" if is_sparse else "runs that can be compared"
-        known = {name.casefold(): name for source in self._sources for name in _variants(source)}
+        spellings = {name.casefold(): name for source in self._sources for name in _variants(source)}
         for label in (label for each in pairs for label in each.absent):
-            if (meant := known.get(label.casefold(), label)) != label and label not in known.values():
+            if (meant := spellings.get(label.casefold(), label)) != label and label not in spellings.values():
                 return f"the same command with {meant} in place of {label} in the claims"
         if any(map(is_imported, self._sources)):
             if any(each.absent for each in pairs):
                 return "the missing variants in your trainer"
             return "the evaluation that it needs, or make one of your metrics its endpoint"
-        if not all(map(_is_own, self._sources)):
+        if not all(map(_is_users_sweep, self._sources)):
             return claim.sweep_commands
         labels = self._labels(claim)
         source = max(self._sources, key=lambda each: len(labels & _variants(each)))
@@ -70,17 +68,14 @@ class Advice:
             for test, each in zip(claim.tests, pairs, strict=True)
             for key, value in (test.at.items() if set(each.absent) - set(lacking) else ())
         ]
-        text = f"{_command(source)}{_of(source)}"
+        text = f"{_command(source)}{_model_note(source)}"
         if lacking:
             text += f" with {', '.join(lacking)} among its variants"
         if places:
             text += f" {'and' if lacking else 'with'} {', '.join(dict.fromkeys(places))} among its axes"
-        plural = "s" if len(claim.sweeps) > 1 else ""
-        return text + (
-            f" (as in the built-in sweep{plural} {' and '.join(claim.sweeps)})"
-            if (lacking or places) and claim.sweeps
-            else ""
-        )
+        if (lacking or places) and claim.sweeps:
+            text += f" (as in the built-in sweep{'s' * (len(claim.sweeps) > 1)} {' and '.join(claim.sweeps)})"
+        return text
 
     def more_seeds(self, verdict: ClaimVerdict) -> str | None:
         """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.
@@ -94,8 +89,8 @@ class Advice:
         if min(each.n for each in verdict.findings) < max(source.looks, default=0):
             if self._budget is not XAxis.step:
                 return None  # `minrl sweep --until-decided` compares at equal steps
-            asked = f"--until-decided {verdict.claim.id} --max-seeds {source.looks[-1]}"
-            return f"`minrl sweep {_file(source)} {asked}{claims_option(self._file, [source.sweep])}`"
+            flags = f"--until-decided {verdict.claim.id} --max-seeds {source.looks[-1]}"
+            return f"`minrl sweep {_file(source)} {flags}{claims_option(self._file, [source.sweep])}`"
         if self.is_unfinished(verdict):
             if declared := declared_in(source.plan):
                 return self._confirm(source, [*map(int, declared)], (source.plan or {})["seeds"])
@@ -119,9 +114,8 @@ class Advice:
         steps = [f"{self._confirm(source, ids, seeds)}{about(cost.training * more)}"]
         if (later := _reevaluated(source, verdicts)) is not None:
             responses, problems = later
-            size = ("" if responses == RESPONSES else f" --k {responses}") + (
-                f" --problems {problems}" if problems else ""
-            )
+            size = "" if responses == RESPONSES else f" --k {responses}"
+            size += f" --problems {problems}" if problems else ""
             steps.append(f"`minrl reevaluate {name}{size}`{about(cost.response * responses * more)}")
         return f"{', '.join(steps)}, then `minrl claims {name}{self._options([name])}`"
 
@@ -144,10 +138,8 @@ class Advice:
         source = self.source(verdict)
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
-        if id(source) not in self._unfinished:  # `completeness` reads all metrics
-            trials = completeness(source)
-            self._unfinished[id(source)] = set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"])
-        return bool(self._unfinished[id(source)] & self._labels(verdict.claim))
+        trials = source.cached((Advice, completeness), lambda: completeness(source))  # it reads all metrics
+        return bool({*trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]} & self._labels(verdict.claim))
 
     def source(self, verdict: ClaimVerdict) -> Runs | None:
         """The sweep that can add units to a claim.
@@ -161,34 +153,32 @@ class Advice:
         return sources[0]
 
     def cost(self, source: Runs, variants: tuple[str, ...] | None = None) -> Cost:
-        """`cost_of` one of the sources. It reads all metrics, so it is calculated only once."""
-        if (id(source), variants) not in self._costs:
-            self._costs[id(source), variants] = cost_of(source, variants)
-        return self._costs[id(source), variants]
+        """`cost_of` one of the sources. Many claims need the same, so it is calculated only once."""
+        return source.cached((cost_of, variants), lambda: cost_of(source, variants))
 
     def _confirm(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
-        asked = f"--add-seeds {seed_range(seeds).replace(' ', '')} --confirm {_joined(ids)}"
-        return f"`minrl sweep {_file_or_archive(source)} {asked}{claims_option(self._file, [source.sweep])}`"
+        flags = f"--add-seeds {seed_range(seeds).replace(' ', '')} --confirm {_joined(ids)}"
+        return f"`minrl sweep {_file_or_archive(source)} {flags}{claims_option(self._file, [source.sweep])}`"
 
     def _options(self, sweeps: Sequence[str]) -> str:
         """The options that repeat a test of these claims on these sweeps."""
         budget = "" if self._budget is XAxis.step else f" --budget {self._budget}"
-        return claims_option(self._file, sweeps) + budget + self._given
+        return claims_option(self._file, sweeps) + budget + self._extra_options
 
     def _labels(self, claim: Claim) -> set[str]:
         return {self._roles[role] for role in claim.roles}
 
 
-def _is_own(source: Runs) -> bool:
+def _is_users_sweep(source: Runs) -> bool:
     """Whether these runs differ from what a built-in sweep would train."""
     plan = source.plan
     if plan is None:
-        given = [source.runs[key] for key in ("model.path", "model.fetched") if key in source.runs]
-        return any(bool(column.notna().any()) for column in given)
+        columns = [source.runs[key] for key in ("model.path", "model.fetched") if key in source.runs]
+        return any(bool(column.notna().any()) for column in columns)
     if "file" in plan:
         return Path(plan["file"]).suffix != ""
-    own = [override for override in plan.get("overrides", ()) if not override.startswith(_REPLICATE)]
-    return bool(own) or plan.get("scale", _SHIPPED_SCALE) != _SHIPPED_SCALE
+    overrides = [override for override in plan.get("overrides", ()) if not override.startswith(_REPLICATE)]
+    return bool(overrides) or plan.get("scale", _BUILT_IN_SCALE) != _BUILT_IN_SCALE
 
 
 def _variants(source: Runs) -> set[str]:
@@ -197,7 +187,7 @@ def _variants(source: Runs) -> set[str]:
 
 def _file(source: Runs) -> str:
     """The file as `minrl sweep` takes it. Older plans do not name it: built-in sweeps are then found by name."""
-    written = f"{source.sweep}.yaml" if _is_own(source) else source.sweep
+    written = f"{source.sweep}.yaml" if _is_users_sweep(source) else source.sweep
     return str((source.plan or {}).get("file", written))
 
 
@@ -230,6 +220,6 @@ def _command(source: Runs) -> str:
     return "a sweep file of these runs' settings" if source.plan is None else f"`minrl sweep {_file(source)}`"
 
 
-def _of(source: Runs) -> str:
+def _model_note(source: Runs) -> str:
     model = told(Names(model=each.model) for each in kinds_of(source))
     return f" (of {model})" if model else ""

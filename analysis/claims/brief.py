@@ -1,4 +1,4 @@
-"""The short form of verdicts: the answer, a row for each tested claim, what these data add, and the next step."""
+"""The short form of verdicts: the answer, a row for each tested claim, the caveats, and the next step."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
 
 
 def statement(verdict: ClaimVerdict) -> str:
-    """The claim, and in brackets what the difference in its row needs: which of several tests it is, and its margin."""
+    """The claim's text. Brackets add which of several tests its row shows, and the margin if it matters."""
     test, tests = verdict.deciding.comparison, [each.comparison for each in verdict.findings]
     about = [test.pair] * (len({each.pair for each in tests}) > 1)
     about += [test.measured.words] * (len({each.measured.words for each in tests}) > 1)
@@ -74,7 +74,10 @@ def statement(verdict: ClaimVerdict) -> str:
 
 
 def difference(finding: Finding, effect: float | None = None) -> str:
-    """``+3.5 ± 2.0`` in points, ``+0.162 ± 0.150 nats``, or a ratio with its interval. effect: another, without one."""
+    """``+3.5 ± 2.0`` in points, ``+0.162 ± 0.150 nats``, or a ratio with its interval.
+
+    effect: formats this value instead of the finding's, without an interval.
+    """
     unit = finding.comparison.measured.unit
     value, (low, high) = finding.effect if effect is None else effect, finding.interval
     has_interval = effect is None and not isnan(low)
@@ -86,7 +89,7 @@ def difference(finding: Finding, effect: float | None = None) -> str:
 
 
 def caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
-    """Only those that these runs cause, each once with its claims. Then the claims that are not tested."""
+    """A line for each caveat that these runs cause, with its claims. Then the claims that are not tested."""
     ids_by_text: dict[str, list[int]] = {}
     for verdict in verdicts:
         for text in dict.fromkeys(_caveats(verdict)):
@@ -124,7 +127,7 @@ def _obstacles(verdict: ClaimVerdict) -> list[str]:
 
 
 def _without_runs(verdicts: Sequence[ClaimVerdict]) -> list[str]:
-    """One line. If no claim is tested, what to run is the answer, and each remedy has a line."""
+    """One line on the claims that lack runs. If no claim is tested at all, each sweep to run gets its own line."""
     lacking = [each for each in verdicts if each.status is ClaimStatus.not_tested and not _obstacles(each)]
     ids_by_remedy: dict[str, list[int]] = {}
     for verdict in lacking:

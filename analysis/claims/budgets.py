@@ -7,10 +7,7 @@ from dataclasses import replace
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.shown import shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
-from minrl.analysis.compare.dependence import caveat, changes
 from minrl.analysis.measures.x_axis import XAxis
-
-__all__ = ["COMPARED", "at_other_budgets", "caveat", "changes", "with_budget"]
 
 # Budgets at which verdicts are compared. Time is left out, because it depends on the machine and its load.
 COMPARED = (XAxis.generated_tokens, XAxis.trained_tokens, XAxis.samples)
@@ -19,7 +16,7 @@ COMPARED = (XAxis.generated_tokens, XAxis.trained_tokens, XAxis.samples)
 def with_budget(verdict: ClaimVerdict, other: ClaimVerdict, budget: XAxis) -> ClaimVerdict:
     """Adds `other`, the verdict on the same claim at equal `budget`, if it is different."""
     tested = ClaimStatus.not_tested not in (verdict.status, other.status)
-    moved = any(_has_moved(each, there) for each, there in zip(verdict.findings, other.findings, strict=True))
+    moved = any(_has_moved(each, at_budget) for each, at_budget in zip(verdict.findings, other.findings, strict=True))
     if not tested or verdict.status is other.status or not moved:
         return verdict
     return replace(verdict, at_budgets={**verdict.at_budgets, budget: other})
@@ -31,12 +28,12 @@ def _has_moved(steps: Finding, other: Finding) -> bool:
 
 
 def at_other_budgets(verdict: ClaimVerdict) -> list[str]:
-    """One sentence for each verdict that other budgets give. If it is against the claim, the sentence says why."""
-    found: dict[str, list[XAxis]] = {}
+    """One sentence for each verdict that other budgets give. If it contradicts the claim, the reason follows."""
+    by_label: dict[str, list[XAxis]] = {}
     for budget, other in verdict.at_budgets.items():
-        found.setdefault(other.label, []).append(budget)
+        by_label.setdefault(other.label, []).append(budget)
     sentences = []
-    for name, budgets in found.items():
+    for name, budgets in by_label.items():
         other = verdict.at_budgets[budgets[0]]
         why = "".join(f": {each.text}" for each in shown(other)[:1] if other.status is ClaimStatus.contradicted)
         why = why.replace(budgets[0].at_equal, "") if len(budgets) == 1 else why

@@ -71,7 +71,7 @@ class Catalogue:
         return replace(self, claims=tuple(claims))
 
     def at_budget(self, budget: XAxis) -> Catalogue:
-        """The same claims, with all tests at equal `budget` that have none of their own. The title names it."""
+        """The same claims, compared at equal `budget` unless a test sets another. The title names the budget."""
         claims = [
             replace(
                 each,
@@ -83,11 +83,6 @@ class Catalogue:
         title = self.title + (f" ({budget.at_equal.strip()})" if budget.at_equal else "")
         return replace(self, claims=tuple(claims), title=title, budget=budget)
 
-    @property
-    def settings(self) -> tuple[str, ...]:
-        """The settings by whose values tests choose their runs."""
-        return tuple(key for claim in self.claims for test in (*claim.tests, *claim.beside) for key in test.at)
-
     @cached_property
     def by_question(self) -> Mapping[str, tuple[Claim, ...]]:
         return {name: tuple(c for c in self.claims if c.question == name) for name in self.questions}
@@ -96,5 +91,6 @@ class Catalogue:
     def metrics(self) -> tuple[str, ...]:
         """The metrics that claims use as endpoints, directly or through endpoints of the claims file."""
         tests = [test for claim in self.claims for test in (*claim.tests, *claim.beside)]
-        named = [test.own.key if test.own else test.endpoint for test in tests if test.own or "/" in test.endpoint]
+        tests = [test for test in tests if test.custom_endpoint or "/" in test.endpoint]
+        named = [test.custom_endpoint.key if test.custom_endpoint else test.endpoint for test in tests]
         return tuple(dict.fromkeys(f"{key}*" if key.endswith("_at_") else key for key in named))

@@ -71,23 +71,23 @@ class PValues:
     negligible: Array
 
 
-def evidence(test: Request, found: Estimate) -> PValues:
+def evidence(test: Request, estimate: Estimate) -> PValues:
     """The uncorrected evidence of an estimate for `test`. All p-values are 1 for a description and for too few units.
 
     The opposite of superiority is superiority in the other direction. The opposite of equivalence is a relevant
     difference in either direction. The opposite of "no relevant gain" is a relevant gain.
     """
-    nothing = np.ones_like(found.mean)
-    if test.relevant is None or not found.is_shown:
+    nothing = np.ones_like(estimate.mean)
+    if test.relevant is None or not estimate.is_shown:
         return PValues(nothing, nothing, nothing)
     if test.test is Kind.superiority:
-        sides = (found.above(), found.below())
+        sides = (estimate.above(), estimate.below())
         holds, fails = sides if test.direction is Direction.greater else sides[::-1]
-        return PValues(holds, fails, found.within(test.relevant))
+        return PValues(holds, fails, estimate.within(test.relevant))
     if test.test is Kind.non_superiority:
-        return PValues(found.below(test.relevant), found.above(test.relevant), nothing)
-    outside = np.minimum(found.above(test.relevant), found.below(-test.relevant))
-    return PValues(found.within(test.relevant), np.minimum(1.0, 2 * outside), nothing)
+        return PValues(estimate.below(test.relevant), estimate.above(test.relevant), nothing)
+    outside = np.minimum(estimate.above(test.relevant), estimate.below(-test.relevant))
+    return PValues(estimate.within(test.relevant), np.minimum(1.0, 2 * outside), nothing)
 
 
 @dataclass(frozen=True)
@@ -116,6 +116,11 @@ class Decision:
         return next((status for status, claims in shown.items() if claims[claim]), ClaimStatus.undecided)
 
 
+def claim_level(claims: int) -> float:
+    """The level at which each statement about a claim is tested, if its question has this many claims."""
+    return ALPHA / claims / AT_ONCE
+
+
 def decide(claims: Sequence[Sequence[tuple[Request, Estimate]]], family: int | None = None) -> Decision:
     """Decides the tested claims of one question together. Each claim is a sequence of tests with their estimates.
 
@@ -127,13 +132,14 @@ def decide(claims: Sequence[Sequence[tuple[Request, Estimate]]], family: int | N
     out runs makes no verdict easier.
     """
     several = family or len(claims)
-    level = ALPHA / several / AT_ONCE if several else ALPHA
-    said = [_stacked([evidence(test, found) for test, found in claim]) for claim in claims]
+    level = claim_level(several) if several else ALPHA
+    p_values = [_stacked([evidence(test, estimate) for test, estimate in claim]) for claim in claims]
     best = [
-        np.min([each.holds.max(axis=0), each.fails.min(axis=0), each.negligible.min(axis=0)], axis=0) for each in said
+        np.min([each.holds.max(axis=0), each.fails.min(axis=0), each.negligible.min(axis=0)], axis=0)
+        for each in p_values
     ]
     p = np.minimum(1.0, several * AT_ONCE * np.array(best))
-    verdicts = np.array([_shown(each, level) for each in said], dtype=bool).reshape(len(said), 4, *p.shape[1:])
+    verdicts = np.array([_shown(each, level) for each in p_values], dtype=bool).reshape(len(p_values), 4, *p.shape[1:])
     return Decision(p, np.full_like(p, level), *(verdicts[:, number] for number in range(4)))
 
 
@@ -146,12 +152,12 @@ def _stacked(parts: Sequence[PValues]) -> PValues:
     )
 
 
-def _shown(said: PValues, level: float) -> tuple[Any, Any, Any, Any]:
+def _shown(p_values: PValues, level: float) -> tuple[Any, Any, Any, Any]:
     """Whether a claim is supported, contradicted, without a relevant difference, or not fully true.
 
     A difference that is too small to matter does not contradict a claim.
     """
-    small = np.asarray(said.negligible <= level)
-    against = np.any((said.fails <= level) & ~small, axis=0)
+    small = np.asarray(p_values.negligible <= level)
+    against = np.any((p_values.fails <= level) & ~small, axis=0)
     none, some = np.all(small, axis=0) & ~against, np.any(small, axis=0) & ~against
-    return np.all(said.holds <= level, axis=0) & ~against & ~some, against, none, some & ~none
+    return np.all(p_values.holds <= level, axis=0) & ~against & ~some, against, none, some & ~none

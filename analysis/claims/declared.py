@@ -42,10 +42,10 @@ def claim_ids(text: str, option: str) -> tuple[int, ...]:
 
 def declaration(catalogue: Catalogue, ids: Collection[int]) -> dict[str, str]:
     """These claims as a plan records them. Raises `ConfigError` for an unknown id."""
-    known = {claim.id: claim.statement for claim in catalogue.claims}
-    if unknown := sorted(set(ids) - set(known)):
-        raise ConfigError(f"--confirm {unknown[0]}: unknown claim; the claims are {seed_range(known)}")
-    return {str(number): known[number] for number in sorted(ids)}
+    statements = {claim.id: claim.statement for claim in catalogue.claims}
+    if unknown := sorted(set(ids) - set(statements)):
+        raise ConfigError(f"--confirm {unknown[0]}: unknown claim; the claims are {seed_range(statements)}")
+    return {str(number): statements[number] for number in sorted(ids)}
 
 
 def declared_in(plan: Mapping[str, Any] | None) -> Mapping[str, str]:
@@ -53,24 +53,24 @@ def declared_in(plan: Mapping[str, Any] | None) -> Mapping[str, str]:
     return dict((plan or {}).get(CONFIRMS) or {})
 
 
-def confirmed(sources: Sequence[Runs], catalogue: Catalogue, given: Collection[int] | None) -> tuple[int, ...]:
+def confirmed(sources: Sequence[Runs], catalogue: Catalogue, named_ids: Collection[int] | None) -> tuple[int, ...]:
     """The ids of the claims that these runs confirm; empty if they are an ordinary study.
 
-    given: the claims that the user names, for runs whose plan does not. Raises `ConfigError` if it names others.
+    named_ids: the claims that the user names, for runs whose plan does not. Raises `ConfigError` if it names others.
     """
     plans = [declared_in(source.plan) for source in sources]
-    named = next((source.sweep for source, plan in zip(sources, plans, strict=True) if plan), None)
-    asked = None if given is None else declaration(catalogue, given)
-    if named is None:
-        return tuple(sorted(given or ()))
+    sweep = next((source.sweep for source, plan in zip(sources, plans, strict=True) if plan), None)
+    requested = None if named_ids is None else declaration(catalogue, named_ids)
+    if sweep is None:
+        return tuple(sorted(named_ids or ()))
     planned = plans[0] if len(plans) == 1 else None
-    if asked is not None and asked != planned:
-        raise ConfigError(f"sweep {named} names its claims itself: test it alone, and leave out --confirm")
+    if requested is not None and requested != planned:
+        raise ConfigError(f"sweep {sweep} names its claims itself: test it alone, and leave out --confirm")
     if planned is None:
-        log.warning("%s is a confirmation: test it alone, or the error rate is above 5%%", named)
+        log.warning("%s is a confirmation: test it alone, or the error rate is above 5%%", sweep)
         return ()
-    own = declaration(catalogue, [claim.id for claim in catalogue.claims])
-    if not planned.items() <= own.items():
-        log.warning("%s confirms claims of another file, so these verdicts are corrected for all claims", named)
+    in_file = declaration(catalogue, [claim.id for claim in catalogue.claims])
+    if not planned.items() <= in_file.items():
+        log.warning("%s confirms claims of another file, so these verdicts are corrected for all claims", sweep)
         return ()
     return tuple(sorted(map(int, planned)))

@@ -17,7 +17,8 @@ from minrl.core.former import hint
 from minrl.core.values import read_yaml
 
 SECTIONS = {"roles", "reference", "questions", "claims"}  # those files had to have all of them
-_GONE = {"crossover_step": {"difference": 1, "because": "a curve is logged once a step"}}  # no built-in claim tests it
+# Those files could use this endpoint. No built-in claim tests it today, so the built-in file has no value for it.
+_FORMER_RELEVANT = {"crossover_step": {"difference": 1, "because": "a curve is logged once a step"}}
 
 
 def in_todays_form(content: Any, path: Path, built_in: Path) -> Any:
@@ -29,7 +30,7 @@ def in_todays_form(content: Any, path: Path, built_in: Path) -> Any:
         return content
     hint(f"{path} has the format of an earlier release; `relevant` now sets the smallest difference that matters")
     usual = read_yaml(built_in)["relevant"]
-    return {**content, "relevant": {**_GONE, **usual, **_margins(content["claims"])}}
+    return {**content, "relevant": {**_FORMER_RELEVANT, **usual, **_margins(content["claims"])}}
 
 
 def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
@@ -42,7 +43,7 @@ def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
 
 
 def former_test_columns(finding: Finding) -> dict[str, Any]:
-    """The same for a test. smallest_margin: the smallest margin at which the difference would count as none."""
+    """`former_columns` for a test. smallest_margin: the smallest margin that would show equivalence."""
     margin = math.nan
     if finding.comparison.test is Kind.equivalence and finding.measured and finding.measured.found.is_shown:
         margin = max(abs(as_float(end)) for end in finding.measured.found.interval(1 - 2 * ALPHA))
@@ -57,13 +58,13 @@ def note_former_verdicts(file: Path) -> None:
 
 def _margins(claims: Any) -> dict[str, dict[str, Any]]:
     """The smallest margin of each endpoint. Invalid entries are skipped here, and reported when the file is checked."""
-    found: dict[str, float] = {}
+    margins: dict[str, float] = {}
     for claim in claims if isinstance(claims, list) else ():
         for test in _tests(claim):
             endpoint, margin = test.get("endpoint"), test.get("margin")
             if isinstance(endpoint, str) and isinstance(margin, int | float) and not isinstance(margin, bool):
-                found[endpoint] = min(margin, found.get(endpoint, margin))
-    return {endpoint: {"difference": margin, "because": "the margin of a test"} for endpoint, margin in found.items()}
+                margins[endpoint] = min(margin, margins.get(endpoint, margin))
+    return {endpoint: {"difference": margin, "because": "the margin of a test"} for endpoint, margin in margins.items()}
 
 
 def _tests(claim: Any) -> list[Mapping[str, Any]]:

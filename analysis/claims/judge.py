@@ -19,16 +19,16 @@ from minrl.analysis.claims.budgets import COMPARED, with_budget
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Request
 from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
 from minrl.analysis.claims.declared import confirmed
-from minrl.analysis.claims.measured import Measured, looks_of, measure
+from minrl.analysis.claims.measured import Measured, measure
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.claims.sensitivity import at_value, with_values
 from minrl.analysis.claims.study_size import units_to_decide, with_needed, with_widths
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
-from minrl.analysis.compare.estimator import Doubt, Method
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, estimates_of
+from minrl.analysis.compare.estimator import Doubt, Method, looks_of
 from minrl.analysis.compare.request import Options
 from minrl.analysis.compare.selection import Selection, check_settings, select
-from minrl.analysis.compare.values import Values, settled, values_of
+from minrl.analysis.compare.values import Values, values_of, with_common_endpoint
 from minrl.analysis.compare.width import Widths
 from minrl.analysis.measures.budget import has_logged
 from minrl.analysis.measures.x_axis import XAxis
@@ -57,9 +57,9 @@ def verdicts_on(
 ) -> list[ClaimVerdict]:
     """`judge`, with the next step for each undecided claim. is_thorough: also at other budgets and values of axes."""
     sources, budgets = drafts.settled(sources, "a verdict"), COMPARED if is_thorough else ()
-    judged = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
+    verdicts = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
     options = (f" --about {about}" if about else "") + (" --accept-differences" if accept else "")
-    return with_next_steps(judged, sources, catalogue, options)
+    return with_next_steps(verdicts, sources, catalogue, options)
 
 
 def with_next_steps(
@@ -121,26 +121,26 @@ def judge(
     refuse_tuning(pooled)
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
-    measured = partial(measure, looks=looks_of(sources), about=about)
+    measure_test = partial(measure, looks=looks_of(sources), about=about)
     runs, options = with_untrained(pooled, catalogue.roles.values()), Options(unpaired, accept)
-    verdicts_of = partial(_judge, runs, advice=Advice(sources, catalogue), measured=measured, families=families)
+    verdicts_of = partial(_judge, runs, advice=Advice(sources, catalogue), measure_test=measure_test, families=families)
     verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(options, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and has_logged(runs, budget):
             others = verdicts_of(options, catalogue.at_budget(budget), plans=False)
             verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
     for axis, values in averaged_axes(pooled).items() if by_value else ():
-        found = [(value, verdicts_of(options, at_value(catalogue, axis, value), plans=False)) for value in values]
+        at_values = [(value, verdicts_of(options, at_value(catalogue, axis, value), plans=False)) for value in values]
         verdicts = [
-            with_values(each, axis, [(value, others[row]) for value, others in found])
+            with_values(each, axis, [(value, others[row]) for value, others in at_values])
             for row, each in enumerate(verdicts)
         ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
         return verdicts
-    harsh = verdicts_of(replace(options, after_stop="zero"), catalogue)
+    with_zeros = verdicts_of(replace(options, after_stop="zero"), catalogue)
     return [
         replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
-        for verdict, other in zip(verdicts, harsh, strict=True)
+        for verdict, other in zip(verdicts, with_zeros, strict=True)
     ]
 
 
@@ -149,28 +149,26 @@ def _judge(
     options: Options,
     catalogue: Catalogue,
     advice: Advice,
-    measured: Measuring,
+    measure_test: Measuring,
     families: Mapping[str, int],
     plans: bool = True,
 ) -> list[ClaimVerdict]:
     """families: the number of claims in each question. plans: whether to calculate the units that claims need."""
-    found: dict[int, ClaimVerdict] = {}
-    finding = partial(_finding, runs, options, catalogue, measured)
+    by_id: dict[int, ClaimVerdict] = {}
+    finding = partial(_finding, runs, options, catalogue, measure_test)
     for question, claims in catalogue.by_question.items():
         findings = {claim.id: [finding(claim, test) for test in claim.tests] for claim in claims}
         tested = [claim for claim in claims if all(each.measured for each in findings[claim.id])]
-        estimates = [
-            [(each.comparison, each.measured.found) for each in findings[claim.id] if each.measured] for claim in tested
-        ]
+        estimates = [estimates_of(findings[claim.id]) for claim in tested]
         decision = decide(estimates, family=families[question]) if tested else None
         for claim in claims:
-            judged = (decision, tested.index(claim)) if decision and claim in tested else None
+            decided = (decision, tested.index(claim)) if decision and claim in tested else None
             beside = tuple(finding(claim, test) for test in claim.beside)
-            verdict = _verdict(claim, findings[claim.id], beside, runs, catalogue, judged, advice, families[question])
+            verdict = _verdict(claim, findings[claim.id], beside, runs, catalogue, decided, advice, families[question])
             if plans and verdict.status is ClaimStatus.undecided and verdict.doubt is None:
                 verdict = replace(verdict, needed=units_to_decide(verdict.findings, verdict.level))
-            found[claim.id] = verdict
-    return [found[claim.id] for claim in catalogue.claims]
+            by_id[claim.id] = verdict
+    return [by_id[claim.id] for claim in catalogue.claims]
 
 
 def _verdict(
@@ -179,22 +177,22 @@ def _verdict(
     beside: tuple[Finding, ...],
     runs: Runs,
     catalogue: Catalogue,
-    judged: tuple[Decision, int] | None,
+    decided: tuple[Decision, int] | None,
     advice: Advice,
     family: int,
 ) -> ClaimVerdict:
-    """judged: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
+    """decided: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
     pairs = [finding.pairs for finding in findings]
     status, p, p_opposite, level, doubt = ClaimStatus.not_tested, math.nan, math.nan, math.nan, None
-    if judged is not None:
-        decision, row = judged
+    if decided is not None:
+        decision, row = decided
         status, p = decision.status(row), as_float(decision.p[row])
         level = as_float(decision.level[row])
         doubt = _doubt(findings, status, family)
         p_opposite = _opposite(findings, level)
     ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), ["variant", "state", "sweep"]]
     states = {role: ended["state"][ended["variant"] == catalogue.roles[role]].tolist() for role in claim.roles}
-    known = {*runs.variants, *(trial["variant"] for trial in runs.missing)}
+    existing = {*runs.variants, *(trial["variant"] for trial in runs.missing)}
     verdict = ClaimVerdict(
         claim=claim,
         status=status,
@@ -202,10 +200,10 @@ def _verdict(
         beside=beside,
         p=p,
         needed=None,
-        diverged={role: (own.count("diverged"), len(own)) for role, own in states.items()},
-        stopped={role: (own.count("stopped"), len(own)) for role, own in states.items()},
+        diverged={role: (of_role.count("diverged"), len(of_role)) for role, of_role in states.items()},
+        stopped={role: (of_role.count("stopped"), len(of_role)) for role, of_role in states.items()},
         sweeps=tuple(dict.fromkeys(ended["sweep"].astype(str))),
-        kinds=tuple(kinds_of(runs, {catalogue.roles[role] for role in claim.roles} & known)),
+        kinds=tuple(kinds_of(runs, {catalogue.roles[role] for role in claim.roles} & existing)),
         to_run=advice.runs_for(claim, pairs),
         more_seeds=None,
         p_opposite=p_opposite,
@@ -219,12 +217,12 @@ def _verdict(
 
 
 def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Doubt | None:
-    """What takes away the verdict that the intervals alone would give; None if they give the same."""
-    doubts = [Doubt(check.doubt) for each in findings if each.measured for check in each.measured.found.checks]
+    """The doubt that changes the verdict; None if the intervals alone give the same verdict."""
+    estimates = estimates_of(findings)
+    doubts = [Doubt(check.doubt) for _, estimate in estimates for check in estimate.checks]
     if not doubts:
         return None
-    tests = [(each.comparison, each.measured.found.unchecked) for each in findings if each.measured]
-    if decide([tests], family).status(0) is status:
+    if decide([[(test, estimate.unchecked) for test, estimate in estimates]], family).status(0) is status:
         return None
     return Doubt.failed_runs if Doubt.failed_runs in doubts else doubts[0]
 
@@ -238,18 +236,18 @@ def selection_of(runs: Runs, catalogue: Catalogue, claim: Claim, test: Request, 
 
 
 def _finding(
-    runs: Runs, options: Options, catalogue: Catalogue, measured: Measuring, claim: Claim, test: Request
+    runs: Runs, options: Options, catalogue: Catalogue, measure_test: Measuring, claim: Claim, test: Request
 ) -> Finding:
     selection = selection_of(runs, catalogue, claim, test, options.accept)
-    test = settled(runs, selection, test, options)
+    test = with_common_endpoint(runs, selection, test, options)
     pairs = values_of(runs, selection, test, options)
     lacks_bases = pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST
     if missing := str(pairs.failure or "the runs form no pairs, and have too few base models" * lacks_bases):
         pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
     if not pairs.n:
         return Finding(test, pairs, ClaimStatus.not_tested)
-    found = measured(test, pairs)
-    return Finding(test, pairs, decide([[(test, found.found)]]).status(0), found)
+    measured = measure_test(test, pairs)
+    return Finding(test, pairs, decide([[(test, measured.found)]]).status(0), measured)
 
 
 def _opposite(findings: Sequence[Finding], level: float) -> float:

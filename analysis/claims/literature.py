@@ -22,7 +22,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import read_yaml
 
 DISAGREEMENTS = Path(__file__).with_name("disagreements.yaml")
-RATES = "learning_rate"  # the built-in sweep that trains four methods at several learning rates
+LEARNING_RATES = "learning_rate"  # the built-in sweep that trains four methods at several learning rates
 RANKING = "ranking"  # the built-in sweep that has the methods of several papers, so that they are tuned together
 
 
@@ -97,14 +97,14 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, TestedPaper]:
     Tuned runs of a claim's variants take precedence: those of its own sweeps, or else those of `RANKING`.
     If no claim names any of `sources`, they are pooled, and every claim whose variants they have is tested on them.
 
-    A verdict also lists the budgets that change it and, if the sweep `RATES` is given, the learning rates at which its
-    claim holds. Raises `ConfigError` if `sources` can test no claim.
+    A verdict also lists the budgets that change it. With the sweep `LEARNING_RATES`, it lists the learning rates at
+    which its claim holds. Raises `ConfigError` if `sources` can test no claim.
     """
     catalogues = {name: load_claims(path) for name, path in {"claims": CLAIMS_FILE, **of_other_papers()}.items()}
     for test in (_on_named_sweeps, _on_any_sweeps):
-        found = {name: test(catalogue, sources) for name, catalogue in catalogues.items()}
-        if any(judged.verdicts for judged in found.values()):
-            return found
+        papers = {name: test(catalogue, sources) for name, catalogue in catalogues.items()}
+        if any(paper.verdicts for paper in papers.values()):
+            return papers
     raise ConfigError(
         f"no built-in claim is about the variants of {', '.join(source.sweep for source in sources)}: "
         "give sweeps with variants such as grpo and raftpp"
@@ -116,7 +116,7 @@ def _on_named_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> TestedPap
     both = untuned | tuned
     verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
     replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}
-    return TestedPaper(catalogue, _with_rates(verdicts, catalogue, sources), replaced)
+    return TestedPaper(catalogue, _with_learning_rates(verdicts, catalogue, sources), replaced)
 
 
 def _on_any_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> TestedPaper:
@@ -135,20 +135,20 @@ def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, ClaimV
     claim's sweeps are missing, the other sweeps of the file may have its variants.
     """
     named = {sweep for claim in catalogue.claims for sweep in claim.sweeps}
-    given = named & {source.sweep for source in sources}
-    return _tested(catalogue, sources, lambda claim: claim.sweeps if given.issuperset(claim.sweeps) else given)
+    available = named & {source.sweep for source in sources}
+    return _tested(catalogue, sources, lambda claim: claim.sweeps if available.issuperset(claim.sweeps) else available)
 
 
 def _tuned_verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, ClaimVerdict]:
     """The verdicts on the claims that tuned sweeps can test, by id."""
-    given = {source.sweep for source in sources}
+    available = {source.sweep for source in sources}
 
     def sweeps_of(claim: Claim) -> Collection[str]:
-        own = {sweep + TUNED for sweep in claim.sweeps}
-        return own if own <= given else {RANKING + TUNED}
+        tuned = {sweep + TUNED for sweep in claim.sweeps}
+        return tuned if tuned <= available else {RANKING + TUNED}
 
-    found = _tested(catalogue, sources, sweeps_of)
-    return {number: verdict for number, verdict in found.items() if verdict.status is not ClaimStatus.not_tested}
+    by_id = _tested(catalogue, sources, sweeps_of)
+    return {number: verdict for number, verdict in by_id.items() if verdict.status is not ClaimStatus.not_tested}
 
 
 def _tested(
@@ -158,29 +158,29 @@ def _tested(
     tested_on: dict[frozenset[str], list[int]] = {}
     for claim in catalogue.claims:
         tested_on.setdefault(frozenset(sweeps_of(claim)), []).append(claim.id)
-    found: dict[int, ClaimVerdict] = {}
+    by_id: dict[int, ClaimVerdict] = {}
     for sweeps, ids in tested_on.items():
-        if own := [source for source in sources if source.sweep in sweeps]:
-            found |= {verdict.claim.id: verdict for verdict in _judged(own, catalogue, ids)}
-    return found
+        if matching := [source for source in sources if source.sweep in sweeps]:
+            by_id |= {verdict.claim.id: verdict for verdict in _judged(matching, catalogue, ids)}
+    return by_id
 
 
-def _with_rates(
+def _with_learning_rates(
     verdicts: Sequence[ClaimVerdict], catalogue: Catalogue, sources: Sequence[Runs]
 ) -> Sequence[ClaimVerdict]:
-    """Adds the verdicts at each learning rate to the claims whose variants the sweep `RATES` has."""
-    rates = [source for source in sources if source.sweep == RATES]
-    if not verdicts or not rates:
+    """Adds the verdicts at each learning rate to the claims whose variants the sweep `LEARNING_RATES` has."""
+    sweeps = [source for source in sources if source.sweep == LEARNING_RATES]
+    if not verdicts or not sweeps:
         return verdicts
-    trained = set(rates[0].runs["variant"])
+    trained = set(sweeps[0].runs["variant"])
     ids = [claim.id for claim in catalogue.claims if trained.issuperset(catalogue.roles[role] for role in claim.roles)]
-    found = {each.claim.id: each.by_value for each in judge(rates, catalogue, by_value=True, only=ids)} if ids else {}
-    return [replace(verdict, by_value=found.get(verdict.claim.id, {})) for verdict in verdicts]
+    by_id = {each.claim.id: each.by_value for each in judge(sweeps, catalogue, by_value=True, only=ids)} if ids else {}
+    return [replace(verdict, by_value=by_id.get(verdict.claim.id, {})) for verdict in verdicts]
 
 
-def disagreements(judged: Mapping[str, TestedPaper]) -> dict[str, list[Statement]]:
+def disagreements(papers: Mapping[str, TestedPaper]) -> dict[str, list[Statement]]:
     """For each question, the claims that answer it differently."""
     return {
-        entry["question"]: [judged[name].statements[number] for name, ids in entry["claims"].items() for number in ids]
+        entry["question"]: [papers[name].statements[number] for name, ids in entry["claims"].items() for number in ids]
         for entry in read_yaml(DISAGREEMENTS)
     }

@@ -1,4 +1,4 @@
-"""Estimates the difference of one comparison, before any decision."""
+"""Estimates the difference for one test of a claim, before any decision."""
 
 from __future__ import annotations
 
@@ -6,17 +6,14 @@ from dataclasses import dataclass
 
 from minrl.analysis.claims.catalogue import Request
 from minrl.analysis.claims.decision import PValues, evidence
-from minrl.analysis.compare.estimator import is_interim, looks_of
 from minrl.analysis.compare.values import Values
 from minrl.analysis.statistics.looks import Looks
 from minrl.analysis.statistics.means import About, Estimate, Heterogeneity, heterogeneity, subject
 
-__all__ = ["Measured", "is_interim", "looks_of", "measure"]
-
 
 @dataclass(frozen=True)
 class Measured:
-    """The result of one comparison: the estimate, what it applies to, and its uncorrected p-values.
+    """The result of one test: the estimate, what it applies to, and its uncorrected p-values.
 
     heterogeneity: how much the base models differ, if several of them have several seeds.
     without_collapsed: the estimate without the collapsed runs, if there are any. It is never tested.
@@ -32,7 +29,7 @@ class Measured:
 def measure(test: Request, pairs: Values, looks: Looks, about: About | None = None) -> Measured:
     """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
     about = (about or subject(pairs.bases)) if pairs.samples is None else pairs.samples.about
-    found = pairs.estimate(looks, about)
+    estimate = pairs.estimate(looks, about)
     spread = heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
     without = None if pairs.without is None else pairs.without.estimate(looks, about)
-    return Measured(found, about, evidence(test, found), spread, without)
+    return Measured(estimate, about, evidence(test, estimate), spread, without)

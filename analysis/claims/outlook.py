@@ -14,8 +14,8 @@ from functools import cached_property
 
 from minrl.analysis.claims.advice import Advice
 from minrl.analysis.claims.catalogue import Kind, Request
-from minrl.analysis.claims.decision import AT_ONCE
-from minrl.analysis.claims.verdicts import ClaimVerdict, Outlook
+from minrl.analysis.claims.decision import claim_level
+from minrl.analysis.claims.verdicts import ClaimVerdict, Outlook, estimates_of
 from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.more_seeds import (
     MORE,
@@ -28,7 +28,7 @@ from minrl.analysis.compare.more_seeds import (
     would_give,
 )
 from minrl.analysis.measures.endpoints import SHARE, STEPS, TOKENS
-from minrl.analysis.statistics.means import ALPHA, Estimate
+from minrl.analysis.statistics.means import Estimate
 from minrl.analysis.statistics.power import POWER
 
 HEADING = f"95% interval with {', '.join(map(str, MORE))} new seeds"
@@ -53,28 +53,25 @@ class Undecided:
 
     @cached_property
     def weakest(self) -> tuple[Request, Estimate]:
-        """The test with the least power. The claim can have no more."""
-        return min(self.tests, key=lambda each: self._with(each[0], each[1], max(MORE), 1, False).chance)
+        """The test with the least power, which limits the power of the claim."""
+        return min(self.tests, key=lambda each: self._forecast(each[0], each[1], max(MORE), 1, False).chance)
 
     def new_seeds(self, more: int, together: int, pooled: bool = False) -> NewSeeds:
         """What `more` seeds give for the weakest test, after correction for `together` claims."""
-        return self._with(*self.weakest, more, together, pooled)
+        return self._forecast(*self.weakest, more, together, pooled)
 
     def gains(self, more: int, together: int, power: float) -> bool:
         """Whether `more` seeds have this power, and a clearly narrower interval than the present runs."""
-        found = self.weakest[1]
-        narrows = is_narrower(design(found, more, bases=self.bases), found, _level(together), _level(self.family))
+        estimate = self.weakest[1]
+        new = design(estimate, more, bases=self.bases)
+        narrows = is_narrower(new, estimate, claim_level(together), claim_level(self.family))
         return narrows and not self.is_confirmation and self.new_seeds(more, together).chance >= power
 
-    def _with(self, test: Request, found: Estimate, more: int, together: int, pooled: bool) -> NewSeeds:
+    def _forecast(self, test: Request, estimate: Estimate, more: int, together: int, pooled: bool) -> NewSeeds:
         assert test.relevant is not None
-        new = design(found, more, pooled, self.bases)
-        power = new.power(test.relevant, _level(together), test.test is Kind.equivalence)
+        new = design(estimate, more, pooled, self.bases)
+        power = new.power(test.relevant, claim_level(together), test.test is Kind.equivalence)
         return NewSeeds(more, power, None, test.relevant, new.half_width())
-
-
-def _level(claims: int) -> float:
-    return ALPHA / claims / AT_ONCE
 
 
 def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
@@ -85,7 +82,7 @@ def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
     that it would have if it were added.
     """
     questions = {each.question for each in undecided}
-    chosen = [it for name in questions for it in _worth([each for each in undecided if each.question == name])]
+    chosen = [it for name in questions for it in _confirmable([each for each in undecided if each.question == name])]
     ids = {each.id for each in chosen}
     together = {it.id: len({it.id, *(each.id for each in chosen if each.question == it.question)}) for it in undecided}
     seeds = next((more for more in MORE if all(it.gains(more, together[it.id], POWER) for it in chosen)), max(MORE))
@@ -100,7 +97,7 @@ def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
     }
 
 
-def _worth(question: Sequence[Undecided]) -> list[Undecided]:
+def _confirmable(question: Sequence[Undecided]) -> list[Undecided]:
     """The largest set of a question's claims in which each has a power of `WORTH`, after correction for the set."""
     for size in range(len(question), 0, -1):
         able = [each for each in question if each.gains(max(MORE), size, WORTH)]
@@ -119,8 +116,8 @@ def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: Advice) -> list[Clai
         if not verdict.is_interim:
             groups.setdefault((id(advice.source(verdict)), verdict.is_about_recipe), []).append(undecided)
         elif undecided.bases == 1:  # looks count seeds, and a pooled estimate counts seeds times base models
-            test, found = undecided.weakest
-            more = max(found.looks.sizes) - verdict.deciding.n
+            test, estimate = undecided.weakest
+            more = max(estimate.looks.sizes) - verdict.deciding.n
             last = Outlook((undecided.new_seeds(more, verdict.family, pooled=True),), test, seeds=more)
             by_id[undecided.id] = replace(verdict, outlook=last.timed(advice.seconds([verdict], whole=True)))
     for group in groups.values():
@@ -134,8 +131,7 @@ def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: Advice) -> list[Clai
 
 def _undecided(verdict: ClaimVerdict) -> Undecided | None:
     """None if new seeds are no remedy, if another step comes first, or if no test has a spread."""
-    tests = [(it.comparison, it.measured.found) for it in verdict.findings if it.measured]
-    varying = [(test, found) for test, found in tests if has_spread(found)]
+    varying = [(test, estimate) for test, estimate in estimates_of(verdict.findings) if has_spread(estimate)]
     if not verdict.is_open or verdict.has_few_units or verdict.unfinished or not varying:
         return None
     bases = 1 if verdict.is_about_recipe else max(1, min(len(each.pairs.by_base) for each in verdict.findings))
@@ -156,7 +152,7 @@ def next_step(verdict: ClaimVerdict) -> str:
     if outlook is None and verdict.more_seeds:
         return f"Continue to the next planned look{run}"
     if outlook is None:
-        is_constant = verdict.is_open and not any(it.measured and it.measured.found.se for it in verdict.findings)
+        is_constant = verdict.is_open and not any(estimate.se for _, estimate in estimates_of(verdict.findings))
         return "Check that the seed changes the runs: their differences do not vary." * is_constant
     test = outlook.test
     which = f" in {test.measured.words} ({test.pair})" if len(verdict.findings) > 1 else ""
@@ -183,7 +179,7 @@ def cell(verdict: ClaimVerdict) -> str:
 
 
 def _widths(outlook: Outlook, options: Sequence[NewSeeds]) -> list[str]:
-    """Only the last one has the unit."""
+    """The half width of each option as text. Only the last one has the unit."""
     unit = outlook.test.measured.unit
     name = "points" if unit == SHARE else unit
     widths = [plus_minus(each.half_width, rounded(each.half_width, unit), name) for each in options]

@@ -40,21 +40,22 @@ TEST_KEYS = ("endpoint", "of", "against", "test", "direction", "at", "picture", 
 SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "questions", "claims")
 
 
-def find_claims(given: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
+def find_claims(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     """The claims file at this path, or the built-in one with this name.
 
-    Without `given`, it is the file of the sweep (also if tuned or a confirmation), if there is only one and it has
+    Without `name`, it is the file of the sweep (also if tuned or a confirmation), if there is only one and it has
     claims, or else that of arXiv 2504.11343. Raises `ConfigError` if the file does not exist.
     """
-    shipped = of_sweeps()
-    if given is None:
-        return shipped.get(first_sweep(sweeps[0]).removesuffix(TUNED), CLAIMS_FILE) if len(sweeps) == 1 else CLAIMS_FILE
-    path = local_path(given, "--claims")
+    built_in = of_sweeps()
+    if name is None:
+        sweep = first_sweep(sweeps[0]).removesuffix(TUNED) if len(sweeps) == 1 else ""
+        return built_in.get(sweep, CLAIMS_FILE)
+    path = local_path(name, "--claims")
     if path.is_file():
         return path
-    if str(given) not in shipped:
-        raise ConfigError(f"no claims file {given}{nearest(str(given), [*shipped])}; built-in: {', '.join(shipped)}")
-    return shipped[str(given)]
+    if str(name) not in built_in:
+        raise ConfigError(f"no claims file {name}{nearest(str(name), [*built_in])}; built-in: {', '.join(built_in)}")
+    return built_in[str(name)]
 
 
 def claims_option(file: Path | None, sweeps: Sequence[str]) -> str:
@@ -112,12 +113,12 @@ class _Reader:
                 raise ConfigError(f"{path}: roles {other} and {role} are both {label}: give each its own label")
         self.questions: dict[str, str] = _mapping(content.get("questions", {"": ""}), f"{path}: questions")
         self.reference = self._settings(content.get("reference", {}), f"{path}: reference")
-        self._own = {
+        self._custom = {
             name: self._endpoint(name, entry)
             for name, entry in _mapping(content.get("endpoints", {}), f"{path}: endpoints").items()
         }
         self._relevant = {
-            metric(name): self._difference(metric(name), entry)
+            metric(name): self._relevant_difference(metric(name), entry)
             for name, entry in _mapping(content["relevant"], f"{path}: relevant").items()
         }
 
@@ -128,10 +129,10 @@ class _Reader:
         if not str(entry["statement"] or "").strip():
             raise ConfigError(f"{place}: the statement is empty: write what the claim says")
         question = entry.get("question", next(iter(self.questions)))
-        _known(question, self.questions, f"{place}: question")
+        _check_known(question, self.questions, f"{place}: question")
         if type(entry.get("id", number)) is not int:
             raise ConfigError(f"{place}: id must be a whole number, not {entry['id']!r}")
-        tests = self._comparisons(entry["tests"], place)
+        tests = self._tests(entry["tests"], place)
         if not tests or any(test.test is Kind.description for test in tests):
             raise ConfigError(
                 f"{place}: tests needs at least one test, and a description is none: write it under beside"
@@ -141,7 +142,7 @@ class _Reader:
             id=entry.get("id", number),
             statement=str(entry["statement"]),
             tests=tests,
-            beside=self._comparisons(entry.get("beside", []), place),
+            beside=self._tests(entry.get("beside", []), place),
             where=str(entry.get("where", "")),
             paper=str(entry.get("paper", self._paper)),
             question=question,
@@ -149,15 +150,15 @@ class _Reader:
             may_differ=None if may_differ is None else tuple(map(str, _list(may_differ, f"{place}: may_differ"))),
         )
 
-    def _comparisons(self, entries: Any, place: str) -> tuple[Request, ...]:
+    def _tests(self, entries: Any, place: str) -> tuple[Request, ...]:
         numbered = enumerate(_list(entries, f"{place}: tests"), start=1)
-        return tuple(self._comparison(entry, f"{place}, test {number}") for number, entry in numbered)
+        return tuple(self._test(entry, f"{place}, test {number}") for number, entry in numbered)
 
-    def _comparison(self, entry: Any, place: str) -> Request:
+    def _test(self, entry: Any, place: str) -> Request:
         entry = _mapping(entry, place, ("endpoint", "of", "against", "test"), TEST_KEYS)
         endpoint = metric(str(entry["endpoint"]))
-        self._known_endpoint(endpoint, f"{place}: endpoint")
-        _known(entry["test"], list(Kind), f"{place}: test")
+        self._check_endpoint(endpoint, f"{place}: endpoint")
+        _check_known(entry["test"], list(Kind), f"{place}: test")
         kind = Kind(entry["test"])
         of, against = (self._side(entry[side], f"{place}: {side}") for side in ("of", "against"))
         if set(of) == set(against):
@@ -168,7 +169,7 @@ class _Reader:
             needs = "needs `direction: greater` or `direction: less`"
             raise ConfigError(f"{place}: {kind} {needs if kind is Kind.superiority else 'takes no direction'}")
         if kind is Kind.superiority:
-            _known(entry["direction"], list(Direction), f"{place}: direction")
+            _check_known(entry["direction"], list(Direction), f"{place}: direction")
         relevant = self._relevant.get(endpoint)
         if "margin" in entry:  # for this test only
             relevant = _above_0(entry["margin"], f"{place}: margin")
@@ -179,7 +180,7 @@ class _Reader:
             )
         return Request(
             endpoint=endpoint,
-            own=self._own.get(endpoint),
+            custom_endpoint=self._custom.get(endpoint),
             of=of,
             against=against,
             test=kind,
@@ -195,59 +196,59 @@ class _Reader:
             return XAxis.step
         place = f"{place}: budget"
         budget = budget_named(str(entry["budget"]), place)
-        if endpoint in PAIR_ENDPOINTS or not is_measurable(self._own.get(endpoint) or endpoint_of(endpoint)):
+        if endpoint in PAIR_ENDPOINTS or not is_measurable(self._custom.get(endpoint) or endpoint_of(endpoint)):
             raise ConfigError(f"{place}: {endpoint} has no value at other budgets: use score or accuracy_late")
         return budget
 
-    def _side(self, given: Any, place: str) -> tuple[str, ...]:
-        found = tuple(given) if isinstance(given, list) else (given,)
-        for role in found:
+    def _side(self, entry: Any, place: str) -> tuple[str, ...]:
+        roles = tuple(entry) if isinstance(entry, list) else (entry,)
+        for role in roles:
             if self.roles:
-                _known(role, self.roles, place)
-        if not found or len(set(found)) < len(found):
-            raise ConfigError(f"{place} must name each role once, not {given!r}")
-        return tuple(map(str, found))
+                _check_known(role, self.roles, place)
+        if not roles or len(set(roles)) < len(roles):
+            raise ConfigError(f"{place} must name each role once, not {entry!r}")
+        return tuple(map(str, roles))
 
     def _endpoint(self, name: str, entry: Any) -> Endpoint:
         place = f"{self._path}: endpoints: {name}"
         if name in ENDPOINTS or name in PAIR_ENDPOINTS or "/" in name:
             raise ConfigError(f"{place} is an endpoint or a metric already: give yours another name, without a slash")
-        return own_endpoint(_mapping(entry, place, FIELDS), self._path.parent, place)
+        return _custom_endpoint(_mapping(entry, place, FIELDS), self._path.parent, place)
 
-    def _known_endpoint(self, name: Any, place: str) -> None:
+    def _check_endpoint(self, name: Any, place: str) -> None:
         """Accepts the name of an endpoint, or of a metric, which contains a slash and stands for its late mean."""
         if "/" not in str(name):
-            _known(name, [*ENDPOINTS, *PAIR_ENDPOINTS, *self._own], place)
+            _check_known(name, [*ENDPOINTS, *PAIR_ENDPOINTS, *self._custom], place)
         elif (unknown := unlogged(str(name))) is not None:
             raise ConfigError(f"{place}: {unknown}")
 
-    def _difference(self, endpoint: str, entry: Any) -> float:
+    def _relevant_difference(self, endpoint: str, entry: Any) -> float:
         """A number above 0. It needs a reason, because readers must know what counts as a difference, and why."""
         place = f"{self._path}: relevant"
-        self._known_endpoint(endpoint, f"{place}: endpoint")
+        self._check_endpoint(endpoint, f"{place}: endpoint")
         entry = _mapping(entry, f"{place}: {endpoint}", ("difference", "because"))
         return _above_0(entry["difference"], f"{place}: {endpoint}: difference")
 
-    def _settings(self, given: Any, place: str) -> dict[str, Any]:
-        found = _mapping(given, place)
-        for key in found:
+    def _settings(self, entry: Any, place: str) -> dict[str, Any]:
+        settings = _mapping(entry, place)
+        for key in settings:
             if not str(key).startswith("task.params."):  # defined by a task
-                _known(key, defaults(), f"{place}: key")
-        return found
+                _check_known(key, defaults(), f"{place}: key")
+        return settings
 
 
 def _mapping(
-    given: Any, place: str, required: Collection[str] = (), optional: Collection[str] | None = None
+    entry: Any, place: str, required: Collection[str] = (), optional: Collection[str] | None = None
 ) -> dict[str, Any]:
-    if not isinstance(given, dict):
-        raise ConfigError(f"{place} must be a mapping, not {given!r}")
+    if not isinstance(entry, dict):
+        raise ConfigError(f"{place} must be a mapping, not {entry!r}")
     if required:
-        for key in given:  # check these first: a missing key may only be misspelt
-            _known(key, dict.fromkeys([*required, *(optional or ())]), f"{place}: key")
-    missing = [key for key in required if key not in given]
+        for key in entry:  # check these first: a missing key may only be misspelt
+            _check_known(key, dict.fromkeys([*required, *(optional or ())]), f"{place}: key")
+    missing = [key for key in required if key not in entry]
     if missing:
         raise ConfigError(f"{place} lacks {missing[0]}: add the line `{missing[0]}: ...`")
-    return given
+    return entry
 
 
 def _above_0(value: Any, place: str) -> float:
@@ -256,20 +257,20 @@ def _above_0(value: Any, place: str) -> float:
     return float(value)
 
 
-def _list(given: Any, place: str) -> list[Any]:
-    if not isinstance(given, list):
-        raise ConfigError(f"{place} must be a list, not {given!r}")
-    return given
+def _list(entry: Any, place: str) -> list[Any]:
+    if not isinstance(entry, list):
+        raise ConfigError(f"{place} must be a list, not {entry!r}")
+    return entry
 
 
-def _known(given: Any, known: Collection[str], place: str) -> None:
-    if given not in known:
-        near = difflib.get_close_matches(str(given), list(known), n=1)
-        hint = f"did you mean {near[0]!r}?" if near else f"one of {', '.join(known)}"
-        raise ConfigError(f"{place} {given!r} is not known: {hint}")
+def _check_known(name: Any, allowed: Collection[str], place: str) -> None:
+    if name not in allowed:
+        near = difflib.get_close_matches(str(name), list(allowed), n=1)
+        hint = f"did you mean {near[0]!r}?" if near else f"one of {', '.join(allowed)}"
+        raise ConfigError(f"{place} {name!r} is not known: {hint}")
 
 
-# --- own endpoints ----------------------------------------------------------------------------------------------------
+# --- custom endpoints -------------------------------------------------------------------------------------------------
 # Custom endpoints of a claims file: functions in a Python file next to it.
 #
 #     endpoints:
@@ -282,7 +283,7 @@ def _known(given: Any, known: Collection[str], place: str) -> None:
 FIELDS = ("metric", "measure", "words", "unit")
 
 
-def own_endpoint(entry: dict[str, Any], folder: Path, place: str) -> Endpoint:
+def _custom_endpoint(entry: dict[str, Any], folder: Path, place: str) -> Endpoint:
     """The endpoint that `entry` describes. Its function gets `Curves` and returns one number per run.
 
     Raises `ConfigError`, with `place` in the message, if there is no such function next to the claims file.
@@ -316,12 +317,12 @@ def _checked(measure: Callable[[Curves], Any], path: Path, place: str) -> Callab
 
     def checked(curves: Curves) -> Array:
         try:
-            found = np.asarray(measure(curves), dtype=float)
+            values = np.asarray(measure(curves), dtype=float)
         except Exception as error:
             raise ConfigError(f"{place}: its measure {_raised(error, path)}") from error
-        if found.shape != (runs := len(curves.values),):
-            raise ConfigError(f"{place}: its measure must return one number a run, {runs}, not {found.shape}")
-        return found
+        if values.shape != (runs := len(curves.values),):
+            raise ConfigError(f"{place}: its measure must return one number a run, {runs}, not {values.shape}")
+        return values
 
     return checked
 

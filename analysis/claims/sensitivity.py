@@ -6,15 +6,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Request
+from minrl.analysis.claims.catalogue import Catalogue, Request
 from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.sentences import holds_at
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.dependence import by_value
 from minrl.analysis.runs.frames import as_written
 from minrl.core.text_table import TextTable
-
-__all__ = ["at_value", "by_value", "depends_on", "values_tables", "with_values"]
 
 
 def at_value(catalogue: Catalogue, axis: str, value: Any) -> Catalogue:
@@ -27,15 +24,11 @@ def at_value(catalogue: Catalogue, axis: str, value: Any) -> Catalogue:
     return replace(catalogue, claims=tuple(claims))
 
 
-def depends_on(claim: Claim, axis: str) -> bool:
-    """Whether the claim says nothing about the axis, so that it may hold at some values and not at others."""
-    return not any(axis in test.at for test in claim.tests)
-
-
-def with_values(verdict: ClaimVerdict, axis: str, found: Sequence[tuple[Any, ClaimVerdict]]) -> ClaimVerdict:
+def with_values(verdict: ClaimVerdict, axis: str, at_values: Sequence[tuple[Any, ClaimVerdict]]) -> ClaimVerdict:
     """Adds the verdicts on the same claim at each value of `axis`, if it was tested at two or more."""
-    tested = {as_written(value): each.status for value, each in found if each.status is not ClaimStatus.not_tested}
-    if len(tested) < 2 or verdict.status is ClaimStatus.not_tested or not depends_on(verdict.claim, axis):
+    tested = {as_written(value): each.status for value, each in at_values if each.status is not ClaimStatus.not_tested}
+    names_a_value = any(axis in test.at for test in verdict.claim.tests)  # it is then not about the other values
+    if len(tested) < 2 or verdict.status is ClaimStatus.not_tested or names_a_value:
         return verdict
     return replace(verdict, by_value={**verdict.by_value, axis: tested})
 
@@ -49,13 +42,13 @@ def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> lis
         ]
         if not shown:
             continue
-        values = list(dict.fromkeys(value for _, found in shown for value in found))
+        values = list(dict.fromkeys(value for _, statuses in shown for value in statuses))
         usual = as_written(catalogue.reference[axis]) if axis in catalogue.reference else None
         used = usual if usual in values else "means"
         head = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
         rows = []
-        for claim, found in shown:
-            cells = [label(found[value], claim) if value in found else "-" for value in values]
-            rows.append([str(claim.id), *cells, holds_at(found)])
+        for claim, statuses in shown:
+            cells = [label(statuses[value], claim) if value in statuses else "-" for value in values]
+            rows.append([str(claim.id), *cells, holds_at(statuses)])
         tables.append(TextTable(head, rows, title=f"Verdicts that change with {axis} (above: {used}):"))
     return tables

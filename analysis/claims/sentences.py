@@ -28,13 +28,12 @@ def sentence(verdict: ClaimVerdict) -> str:
 def found(verdict: ClaimVerdict) -> str:
     """The deciding test with its numbers, or what an undecided claim shows, and what else readers must know."""
     if verdict.status is ClaimStatus.not_tested:
-        return (
-            f"Not tested: {'; '.join(verdict.missing)}. {verdict.to_run[:1].upper()}{verdict.to_run[1:]} would test it."
-        )
+        remedy = verdict.to_run[:1].upper() + verdict.to_run[1:]
+        return f"Not tested: {'; '.join(verdict.missing)}. {remedy} would test it."
     deciding = verdict.deciding
-    said = shown(verdict) if verdict.status is ClaimStatus.undecided else []
-    if said:
-        parts = [*(f"{_capital(each.text)}." for each in said), f"Joint intervals; {units(deciding)}."]
+    evidence = shown(verdict) if verdict.status is ClaimStatus.undecided else []
+    if evidence:
+        parts = [*(f"{_capital(each.text)}." for each in evidence), f"Joint intervals; {units(deciding)}."]
     else:
         weakest = "weakest" if verdict.status in (ClaimStatus.supported, ClaimStatus.undecided) else "clearest"
         which = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
@@ -62,13 +61,13 @@ def ended_early(verdict: ClaimVerdict) -> str:
 
 
 def _capital(text: str) -> str:
-    """Only for "the" before the name of a comparison, because names of variants keep their case."""
+    """Capitalises only "the" before the name of a test, because names of variants keep their case."""
     return f"The{text[3:]}" if text.startswith("the ") else text
 
 
-def holds_at(found: Mapping[str, ClaimStatus]) -> str:
+def holds_at(statuses: Mapping[str, ClaimStatus]) -> str:
     """``2 of 3``: at how many values of an axis a claim is supported."""
-    return f"{[*found.values()].count(ClaimStatus.supported)} of {len(found)}"
+    return f"{[*statuses.values()].count(ClaimStatus.supported)} of {len(statuses)}"
 
 
 def subject(finding: Finding) -> str:
@@ -84,17 +83,15 @@ def fact(finding: Finding) -> str:
 
     For example: ``RAFT++ is above GRPO in late training accuracy: +0.0202 (0.0149 to 0.0255; 5 seeds)``.
     """
-    comparison = finding.comparison
-    at = "".join(f" at {key.rsplit('.', 1)[-1]} = {value}" for key, value in comparison.at.items())
-    words = f"{comparison.measured.words}{at}"
-    if comparison.test is Kind.description:
-        return f"{comparison.pair}: {words} {number(finding.effect, finding)} ({units(finding)})"
+    test, words = finding.comparison, finding.comparison.endpoint_words
+    if test.test is Kind.description:
+        return f"{test.pair}: {words} {number(finding.effect, finding)} ({units(finding)})"
     spread = "" if math.isnan(finding.interval[0]) else f"{interval(finding)}; "
     size = f"{number(finding.effect, finding, signed=True)} ({spread}{units(finding)})"
-    if comparison.name is not None:
-        return f"the {comparison.name}, in {words}: {size}"
-    of, against = (" and ".join(side) for side in (comparison.of, comparison.against))
-    together = "is" if len(comparison.of) == 1 else "are together"
+    if test.name is not None:
+        return f"the {test.name}, in {words}: {size}"
+    of, against = (" and ".join(side) for side in (test.of, test.against))
+    together = "is" if len(test.of) == 1 else "are together"
     return f"{of} {together} {_relation(finding)} {against} in {words}: {size}{_relevance(finding)}"
 
 
@@ -112,8 +109,8 @@ def _relevance(finding: Finding) -> str:
     (low, high), relevant = finding.interval, finding.comparison.relevant or 0.0
     if _relation(finding) not in ("above", "below"):
         return ""
-    known = low >= relevant or high <= -relevant
-    return f", more than the relevant {relevant:g}" if known else f", perhaps by less than the relevant {relevant:g}"
+    size = "more than" if low >= relevant or high <= -relevant else "perhaps by less than"
+    return f", {size} the relevant {relevant:g}"
 
 
 def confirming(verdicts: Sequence[ClaimVerdict]) -> str:
@@ -136,13 +133,13 @@ def _signed(finding: Finding, value: float) -> str:
 
 def unusual(verdict: ClaimVerdict, write: Callable[[Finding, float], str] = _signed) -> list[str]:
     """Sentences on a test without pairs, and on what collapsed runs change. write: formats a difference."""
-    found = ["Welch's test: the runs are not paired."] if any(each.is_welch for each in verdict.findings) else []
+    sentences = ["Welch's test: the runs are not paired."] if any(each.is_welch for each in verdict.findings) else []
     for finding in verdict.findings:
         if finding.measured is not None and (without := finding.measured.without_collapsed) is not None:
             sizes = [write(finding, each) for each in (finding.effect, as_float(without.mean))]
             words = f"{finding.comparison.pair} in {finding.comparison.measured.words}"
-            found.append(f"{words} is {sizes[0]} with the collapsed runs, and {sizes[1]} without.")
-    return found
+            sentences.append(f"{words} is {sizes[0]} with the collapsed runs, and {sizes[1]} without.")
+    return sentences
 
 
 def method(verdicts: Sequence[ClaimVerdict]) -> str:
@@ -155,13 +152,13 @@ def method(verdicts: Sequence[ClaimVerdict]) -> str:
 
 def cautions(verdict: ClaimVerdict) -> list[str]:
     """What readers must know about the tests behind a verdict."""
-    found = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
+    sentences = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
     deciding, decided = verdict.deciding, verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
-    found += unusual(verdict)
+    sentences += unusual(verdict)
     if decided and deciding.n < FEW:
         runs = "runs on one side" if deciding.is_welch else "pairs of runs"
-        found.append(f"With {deciding.n} {runs}, this relies on normally distributed differences.")
-    return found + skewed(verdict)
+        sentences.append(f"With {deciding.n} {runs}, this relies on normally distributed differences.")
+    return sentences + skewed(verdict)
 
 
 def skewed(verdict: ClaimVerdict) -> list[str]:
@@ -183,8 +180,8 @@ def units(finding: Finding) -> str:
     several = len(finding.pairs.by_base)
     if several > 1 and several == finding.n:
         return f"{several} base models"
-    told = f"{finding.n} seed" + ("s" if finding.n != 1 else "")
-    return told + (f" on {several} base models" if several > 1 else "")
+    text = f"{finding.n} seed" + ("s" if finding.n != 1 else "")
+    return text + (f" on {several} base models" if several > 1 else "")
 
 
 def number(value: float, finding: Finding, signed: bool = False) -> str:

@@ -1,4 +1,4 @@
-"""Says what the tests of a claim show, also if the claim is undecided.
+"""Describes what the tests of a claim show, also if the claim is undecided.
 
 All statements come from joint intervals (`ClaimVerdict.joint`), which hold together for all tests of a question.
 """
@@ -23,18 +23,18 @@ class Evidence:
 
 
 def shown(verdict: ClaimVerdict) -> list[Evidence]:
-    """All tests of an undecided claim, those with a result first. Of other claims, the tests against them."""
+    """All tests of an undecided claim, those with a result first. Of a refuted claim, the tests that refute it."""
     if verdict.status in (ClaimStatus.not_tested, ClaimStatus.supported):
         return []
-    found = [(finding, verdict.joint(finding)) for finding in verdict.findings]
+    joints = [(finding, verdict.joint(finding)) for finding in verdict.findings]
     if verdict.status is not ClaimStatus.undecided:
-        found = [
+        joints = [
             (finding, joint)
-            for finding, joint in found
+            for finding, joint in joints
             if joint.status not in (ClaimStatus.supported, ClaimStatus.undecided)
         ]
-    said = [Evidence(joint, _text(finding, joint)) for finding, joint in found if math.isfinite(joint.high - joint.low)]
-    return sorted(said, key=lambda each: not each.joint.has_result)
+    evidence = [Evidence(joint, _text(it, joint)) for it, joint in joints if math.isfinite(joint.high - joint.low)]
+    return sorted(evidence, key=lambda each: not each.joint.has_result)
 
 
 def progress(verdict: ClaimVerdict) -> str:
@@ -56,8 +56,6 @@ def headline(verdict: ClaimVerdict) -> str:
 def _text(finding: Finding, joint: Joint) -> str:
     test = finding.comparison
     relevant, ends = test.relevant or 0.0, f"{_end(joint.low, test)} to {_end(joint.high, test)}"
-    at = "".join(f" at {key.rsplit('.', 1)[-1]} = {value}" for key, value in test.at.items())
-    words = f"{test.measured.words}{at}"
     if -relevant < joint.low and joint.high < relevant:
         relation = f"within {relevant:g} of"
     elif joint.direction:
@@ -65,12 +63,12 @@ def _text(finding: Finding, joint: Joint) -> str:
     elif _nearest(joint) < relevant:
         relation = f"at most {_end(_nearest(joint), test)} {'below' if joint.low > -relevant else 'above'}"
     else:
-        return f"{test.pair} in {words}: between {ends.replace(' to ', ' and ')}"
+        return f"{test.pair} in {test.endpoint_words}: between {ends.replace(' to ', ' and ')}"
     of, against = (" and ".join(side) for side in (test.of, test.against))
     if test.name is not None:
         of, against = f"the {test.name}", "0"
     verb = "is" if test.name is not None or len(test.of) == 1 else "are together"
-    text = f"{of} {verb} {relation} {against} in {words} ({ends})"
+    text = f"{of} {verb} {relation} {against} in {test.endpoint_words} ({ends})"
     is_open = joint.direction and joint.status is ClaimStatus.undecided and test.test is not Kind.superiority
     return text + (f"; a gap above {relevant:g} is not shown" if is_open and _nearest(joint) < relevant else "")
 

@@ -17,8 +17,8 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.claims.advice import Advice
-from minrl.analysis.claims.measured import is_interim
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.compare.estimator import is_interim
 from minrl.analysis.compare.width import RESPONSES, Widths
 from minrl.analysis.measures.cost import Cost, cost_of
 from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER
@@ -29,7 +29,8 @@ from minrl.core import keys
 
 OFFERED = (4, 16, RESPONSES, 256)  # responses to each problem
 REEVALUATED = (*ENDS, *EVALUATED_AFTER)  # endpoints that `minrl reevaluate` makes more precise
-_WIDE = 10.0  # relevant differences: with such a spread, the number of units is proportional to the variance
+# A standard deviation, in relevant differences. It is so large that the units needed are proportional to the variance.
+_WIDE = 10.0
 
 
 @dataclass(frozen=True)
@@ -45,14 +46,14 @@ def units_to_plan(findings: Sequence[Finding], level: float, noise: Sequence[Noi
 
     noise: for each test. None as in `units_to_decide`.
     """
-    k, found = len(findings), []
+    k, by_test = len(findings), []
     for finding, each in zip(findings, noise, strict=True):
         measured, relevant = finding.measured, finding.comparison.relevant
         if measured is None or not measured.found.is_shown or relevant is None:
             return None
         sd, df = as_float(measured.found.sd), measured.found.df
-        found.append(units_expected(relevant, sd, df, level / k, 1 - (1 - POWER) / k, each.variance, each.left))
-    return None if None in found else max(filter(None, found))
+        by_test.append(units_expected(relevant, sd, df, level / k, 1 - (1 - POWER) / k, each.variance, each.left))
+    return None if None in by_test else max(filter(None, by_test))
 
 
 def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int] | None:
@@ -64,7 +65,7 @@ def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int
     Returns None if 10,000 units are not enough, or if there are too few units to know the spread. For a claim with k
     tests, each test gets power 1 - 0.2 / k, so that all of them together have a power of at least 0.8.
     """
-    k, found = len(findings), []
+    k, by_test = len(findings), []
     for finding in findings:
         test, measured = finding.comparison, finding.measured
         if measured is None or not measured.found.is_shown or test.relevant is None:
@@ -72,9 +73,9 @@ def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int
         sd = as_float(measured.found.sd)
         spreads = (sd, upper_sd(sd, measured.found.df))
         nominal = _nominal(measured.found, finding.n, level / k)
-        found.append([units_to_tell(test.relevant, each, nominal, 1 - (1 - POWER) / k) for each in spreads])
-    least = max(each[0] or MOST_UNITS + 1 for each in found)
-    most = max(each[1] or MOST_UNITS for each in found)
+        by_test.append([units_to_tell(test.relevant, each, nominal, 1 - (1 - POWER) / k) for each in spreads])
+    least = max(each[0] or MOST_UNITS + 1 for each in by_test)
+    most = max(each[1] or MOST_UNITS for each in by_test)
     return None if least > MOST_UNITS else (least, most)
 
 
@@ -83,20 +84,20 @@ def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequen
 
     variances: this part, for each test. The result does not depend on the other parts, nor on any difference.
     """
-    k, found = len(findings), [0.0]
+    k, by_test = len(findings), [0.0]
     for finding, variance in zip(findings, variances, strict=True):
         measured, relevant = finding.measured, finding.comparison.relevant
         if measured is None or relevant is None:
             continue
         alpha = _nominal(measured.found, finding.n, level / k)
         units = units_to_tell(1.0, _WIDE, alpha, 1 - (1 - POWER) / k) or MOST_UNITS
-        found.append(units * variance / (relevant * _WIDE) ** 2)
-    return max(found)
+        by_test.append(units * variance / (relevant * _WIDE) ** 2)
+    return max(by_test)
 
 
-def _nominal(found: Estimate, n: int, alpha: float) -> float:
+def _nominal(estimate: Estimate, n: int, alpha: float) -> float:
     """The level of the test at each look, if more looks are planned after `n` units."""
-    return found.looks.nominal(alpha) if is_interim(found, n) else alpha
+    return estimate.looks.nominal(alpha) if is_interim(estimate, n) else alpha
 
 
 @dataclass(frozen=True, order=True)
@@ -143,17 +144,17 @@ def detectable(verdict: ClaimVerdict, source: Runs, cost: Cost, responses: int, 
 
     responses: as in `plan_with`. For several tests of final accuracy it is the largest difference; 0 without any.
     """
-    found = [0.0]
+    differences = [0.0]
     for test, finding in zip(verdict.claim.tests, verdict.findings, strict=True):
         if test.endpoint in REEVALUATED and finding.measured is not None:
             noise = _noise(finding, source, responses, cost.problems)
             variance = max(0.0, as_float(finding.measured.found.sd) ** 2 - noise.variance) + noise.variance * noise.left
-            found.append(math.sqrt(variance) * _detectable(units, verdict.level / len(verdict.findings)))
-    return max(found)
+            differences.append(math.sqrt(variance) * _detectable(units, verdict.level / len(verdict.findings)))
+    return max(differences)
 
 
 def _detectable(units: int, level: float) -> float:
-    """The same in standard deviations of a unit."""
+    """The difference that so many units detect, in standard deviations of a unit."""
     from scipy.optimize import brentq  # only here, because importing it takes half a second
 
     return float(brentq(lambda size: power_t(size, 1.0, units, level) - POWER, 0.0, 1000.0))
@@ -170,7 +171,7 @@ def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> N
     if responses:
         new = _Size(responses, problems or used.problems)
     else:
-        new = used if finding.comparison.endpoint == "score" else _own_size(source, used, problems)
+        new = used if finding.comparison.endpoint == "score" else _configured_size(source, used, problems)
     variance = parts.responses + parts.problems
     left = parts.responses * used.drawn / new.drawn + parts.problems * used.problems / new.problems
     return Noise(variance * finding.measured.found.n, left / variance if variance else 1.0)
@@ -188,19 +189,19 @@ class _Size:
         return self.responses * self.problems
 
 
-def _own_size(source: Runs, used: _Size, problems: float) -> _Size:
+def _configured_size(source: Runs, used: _Size, problems: float) -> _Size:
     """The evaluations behind the final accuracy of a new run, before `minrl reevaluate`; `used` if unknown."""
     names = ("evaluation.final_k", "evaluation.final_problems", "evaluation.k", "evaluation.every", "trainer.steps")
     first = source.runs.iloc[0]
-    final_k, final_problems, k, every, steps = (_known(first.get(name)) for name in names)
+    final_k, final_problems, k, every, steps = (_number(first.get(name)) for name in names)
     if final_k:
-        there = problems or used.problems
-        return _Size(final_k, min(final_problems or there, there))
+        available = problems or used.problems
+        return _Size(final_k, min(final_problems or available, available))
     late = steps // every - (1 - keys.LATE_SHARE) * steps // every if every else 0
-    return _Size(k * late or used.responses, _known(first.get("heldout")) or used.problems)
+    return _Size(k * late or used.responses, _number(first.get("heldout")) or used.problems)
 
 
-def _known(value: Any) -> float:
+def _number(value: Any) -> float:
     """A setting as a number; 0 if it is missing or null."""
     return 0.0 if pd.isna(value) else float(value)
 

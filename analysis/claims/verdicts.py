@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 
 from minrl.analysis.claims.catalogue import Claim, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus, PValues, decide, label
-from minrl.analysis.claims.measured import Measured, is_interim
+from minrl.analysis.claims.measured import Measured
 from minrl.analysis.compare.accounts import marks
-from minrl.analysis.compare.estimator import Doubt, Method
+from minrl.analysis.compare.estimator import Doubt, Method, is_interim
 from minrl.analysis.compare.more_seeds import NewSeeds
 from minrl.analysis.compare.selection import no_run_of, place
 from minrl.analysis.compare.values import Values
@@ -23,8 +23,9 @@ from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Estimate, Heter
 
 @dataclass(frozen=True)
 class Finding:
-    """The result of one comparison.
+    """The result of one test of a claim.
 
+    comparison: the test. pairs: the differences of its units.
     status: the verdict of this test alone, uncorrected. measured: None without pairs.
     width: the sources of the interval's width, if `with_widths` was used and they are known.
     """
@@ -52,13 +53,9 @@ class Finding:
     @property
     def interval(self) -> tuple[float, float]:
         """The 95% t interval of the effect; NaN for too few independent units."""
-        return self.interval_at(LEVEL)
-
-    def interval_at(self, level: float) -> tuple[float, float]:
-        """The t interval of the effect with this coverage."""
         if self.measured is None or not self.measured.found.is_shown:
             return math.nan, math.nan
-        low, high = self.measured.found.interval(level)
+        low, high = self.measured.found.interval(LEVEL)
         return as_float(low), as_float(high)
 
     @property
@@ -75,8 +72,8 @@ class Finding:
         """
         if self.measured is None:
             return math.nan
-        said = self.measured.evidence
-        sides = (said.holds, said.fails) if self.comparison.test is Kind.superiority else (said.holds,)
+        p_values = self.measured.evidence
+        sides = (p_values.holds, p_values.fails) if self.comparison.test is Kind.superiority else (p_values.holds,)
         return min(1.0, 2 * min(map(as_float, sides)))
 
     @property
@@ -150,7 +147,7 @@ class ClaimVerdict:
     by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
     tuned: the settings that `minrl tune` has chosen for each variant.
     unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
-    doubt: what takes away the verdict that the intervals alone would give.
+    doubt: why the claim does not have the verdict that the intervals alone would give.
     """
 
     claim: Claim
@@ -258,20 +255,25 @@ class ClaimVerdict:
         return told(self.kinds)
 
 
-def joint(test: Request, found: Estimate, several: int) -> Joint:
+def estimates_of(findings: Sequence[Finding]) -> list[tuple[Request, Estimate]]:
+    """The tests that have runs, each with its estimate."""
+    return [(each.comparison, each.measured.found) for each in findings if each.measured]
+
+
+def joint(test: Request, estimate: Estimate, several: int) -> Joint:
     """What a test shows after correction for `several` tests. The interval also covers those of its checks."""
     missed = ALPHA / several
     # Equal differences have a single point as their interval. It only counts if their p is small enough.
-    is_exact = as_float(found.se) > 0 or as_float(found.looks.corrected(0.5**found.n)) <= missed / 2
-    if not found.is_shown or not is_exact:
+    is_exact = as_float(estimate.se) > 0 or as_float(estimate.looks.corrected(0.5**estimate.n)) <= missed / 2
+    if not estimate.is_shown or not is_exact:
         return Joint()
-    low, high = map(as_float, found.interval(1 - missed))
-    for check in found.checks:
+    low, high = map(as_float, estimate.interval(1 - missed))
+    for check in estimate.checks:
         lower, higher = map(as_float, check.estimate.interval(1 - missed))
         if check.is_for_sign:  # its values may have another unit, so it only decides whether 0 is excluded
             lower, higher = low if lower > 0 else 0.0, high if higher < 0 else 0.0
         low, high = min(low, lower) if check.above else low, max(high, higher) if check.below else high
-    return Joint(low, high, decide([[(test, found)]], several).status(0))
+    return Joint(low, high, decide([[(test, estimate)]], several).status(0))
 
 
 def _evidence(finding: Finding) -> PValues:
@@ -300,5 +302,5 @@ def heading(verdicts: Sequence[ClaimVerdict]) -> str:
 
 
 def heading_for(runs: str) -> str:
-    """The same from a description of the runs. Results of a toy model are no evidence about other models."""
+    """`heading` from a description of the runs. Results of a toy model are no evidence about other models."""
     return "on the toy task" if runs.startswith("toy ") else "on these runs"

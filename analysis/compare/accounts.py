@@ -17,12 +17,12 @@ _WITH_STEP = (Status.diverged, Status.stopped, Status.ended_early, Status.on_tar
 
 @dataclass(frozen=True)
 class Account:
-    """One run of a comparison, or the place of one that does not exist (run_id is None).
+    """One run of a comparison, or a run that is missing from it (run_id is None).
 
     base: the base model; None if all runs have the same. step: the run's last one; None without a value.
     unused: "" if the run is used; otherwise its condition, `NO_PARTNER` or `NOT_MEASURED`.
-    gaps: it lacks values that the endpoint would use. thin: so many that readers must know.
-    length: the steps of a complete run. is_planned: whether the user has set them, as for minrl's trainer.
+    gaps: it lacks values that the endpoint would use. thin: it lacks so many that the notes name it.
+    length: the steps of a complete run. is_planned: whether this length is a setting, as in minrl's trainer.
     collapse: how far a complete run has fallen; None unless it has collapsed.
     reported: a status such as "failed" that its files give it, although it has all steps.
     """
@@ -64,12 +64,12 @@ def is_single(accounts: Sequence[Account]) -> bool:
 
 
 def _has_seeds(accounts: Sequence[Account]) -> bool:
-    """Single runs of another trainer need no seed to tell them apart, and often have none."""
+    """Whether texts name the seeds. Single runs of another trainer often have none, and need none."""
     return not is_single(accounts) or all(each.is_planned for each in accounts)
 
 
 def remarks(lines: Iterable[str]) -> list[str]:
-    """Those notes of comparisons that are not about single runs, each once."""
+    """The notes of differences that name no runs, without repetitions."""
     return [line for line in dict.fromkeys(lines) if not line.startswith((_LEFT_OUT, _USED, COLLAPSED))]
 
 
@@ -106,9 +106,9 @@ def collapsed(accounts: Sequence[Account]) -> tuple[str, ...]:
 
 def collapse_count(accounts: Iterable[Account], variant: str) -> str:
     """``1 of 5 collapsed``, or ``collapsed`` for a single run; "" if no run of the variant has."""
-    own = [each for each in accounts if each.variant == variant and each.run_id is not None]
-    number = sum(each.collapse is not None for each in own)
-    return "" if not number else COLLAPSED if len(own) == 1 else f"{number} of {len(own)} {COLLAPSED}"
+    runs = [each for each in accounts if each.variant == variant and each.run_id is not None]
+    number = sum(each.collapse is not None for each in runs)
+    return "" if not number else COLLAPSED if len(runs) == 1 else f"{number} of {len(runs)} {COLLAPSED}"
 
 
 def notes(accounts: Sequence[Account]) -> tuple[str, ...]:
@@ -123,21 +123,22 @@ def notes(accounts: Sequence[Account]) -> tuple[str, ...]:
 def mark(accounts: Sequence[Account], variant: str, partners: bool = True) -> str:
     """``2 diverged, 1 without a partner``, for the variant's row; "" if all of its runs are complete and used.
 
-    partners: also counts what concerns only this pair of variants. The baseline's row stands for many pairs.
+    partners: also counts runs that are left out of this pair of variants only. The baseline's row omits them, because
+    it belongs to many pairs.
     """
-    own = [each for each in accounts if each.variant == variant and (partners or each.condition != Status.not_run)]
-    complete = [each for each in own if each.condition == Status.complete]
+    runs = [each for each in accounts if each.variant == variant and (partners or each.condition != Status.not_run)]
+    complete = [each for each in runs if each.condition == Status.complete]
     reasons = [
         each.unused or each.flaw or "with gaps" * each.thin for each in complete if partners or each.thin or each.flaw
     ]
     others = (f"{reasons.count(reason)} {reason}" for reason in dict.fromkeys(reasons) if reason)
-    return ", ".join(filter(None, (counted(each.condition for each in own), *others, collapse_count(own, variant))))
+    return ", ".join(filter(None, (counted(each.condition for each in runs), *others, collapse_count(runs, variant))))
 
 
 def marks(accounts: Sequence[Account]) -> list[str]:
     """``raft: 2 diverged``, for each variant that has a `mark`."""
     variants = dict.fromkeys(each.variant for each in accounts)
-    return [f"{variant}: {told}" for variant in variants if (told := mark(accounts, variant))]
+    return [f"{variant}: {text}" for variant in variants if (text := mark(accounts, variant))]
 
 
 def described(reasons: Iterable[tuple[Account, str]], seeds: bool = True) -> tuple[str, ...]:
@@ -146,8 +147,8 @@ def described(reasons: Iterable[tuple[Account, str]], seeds: bool = True) -> tup
     for account, reason in reasons:
         groups.setdefault((account.point, reason), []).append(account)
     return tuple(
-        f"{point}{f' {_seeds(of)}' if seeds else ''} ({reason}{_steps(reason, of)})"
-        for (point, reason), of in groups.items()
+        f"{point}{f' {_seeds(runs)}' if seeds else ''} ({reason}{_steps(reason, runs)})"
+        for (point, reason), runs in groups.items()
     )
 
 
@@ -174,14 +175,14 @@ def _of_base(base: str | None, seeds: Iterable[int]) -> str:
 
 def merged(by_endpoint: Mapping[str, Iterable[str]]) -> list[str]:
     """The `notes` of several endpoints, each once. Those that apply only to some endpoints follow their names."""
-    where: dict[str, dict[str, None]] = {}
+    endpoints_by_line: dict[str, dict[str, None]] = {}
     for endpoint, lines in by_endpoint.items():
         for line in lines:
-            where.setdefault(line, {})[endpoint] = None
+            endpoints_by_line.setdefault(line, {})[endpoint] = None
     groups: dict[tuple[str, str], list[str]] = {}
-    for line, found in where.items():
+    for line, names in endpoints_by_line.items():
         kind, _, runs = line.partition(": ")
-        groups.setdefault((kind, "" if len(found) == len(by_endpoint) else f" in {listed([*found])}"), []).append(runs)
+        groups.setdefault((kind, "" if len(names) == len(by_endpoint) else f" in {listed([*names])}"), []).append(runs)
     return [f"{kind}{endpoints}: {'; '.join(runs)}".removesuffix(": ") for (kind, endpoints), runs in groups.items()]
 
 

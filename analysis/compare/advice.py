@@ -45,50 +45,50 @@ class NextStep:
 
 
 def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
-    """What would decide this difference; None if it is decided, or cannot be compared."""
-    found = ranked.difference
-    if any(run.condition in (Status.unfinished, Status.missing) for run in found.accounts):
-        return NextStep(Action.finish, f"finish the planned runs of {found.of} and {found.against}.")
-    if ranked.is_clear or found.found is None:
+    """What would decide this difference; None if it is decided, or cannot be compared. seconds: as in `forecast`."""
+    difference = ranked.difference
+    if any(run.condition in (Status.unfinished, Status.missing) for run in difference.accounts):
+        return NextStep(Action.finish, f"finish the planned runs of {difference.of} and {difference.against}.")
+    if ranked.is_clear or difference.found is None:
         return None
-    if found.failure is not None:
-        return NextStep(Action.evaluate, f"{found.failure.remedy}.")
-    if (broken := _broken(found)) and (found.is_tested or found.method is Method.repeats):
+    if difference.failure is not None:
+        return NextStep(Action.evaluate, f"{difference.failure.remedy}.")
+    if (broken := _failed_variants(difference)) and (difference.is_tested or difference.method is Method.repeats):
         return NextStep(Action.inspect, f"find out why runs of {broken} failed or collapsed, before you add seeds.")
-    if ranked.is_in_doubt and found.doubt is not None:
-        return NextStep(Action.inspect, f"the difference of {found.of} depends on {found.doubt}: {found.doubt.remedy}.")
-    if found.is_tested and is_interim(found.found, found.n):
+    if ranked.is_in_doubt and (doubt := difference.doubt) is not None:
+        return NextStep(Action.inspect, f"the difference of {difference.of} depends on {doubt}: {doubt.remedy}.")
+    if difference.is_tested and is_interim(difference.found, difference.n):
         return NextStep(Action.finish, "continue the sweep to its next planned look.")
-    options = forecast(found, seconds)
-    if not found.is_tested:
-        return NextStep(Action.repeat, repeats_needed(found), options)
+    options = forecast(difference, seconds)
+    if not difference.is_tested:
+        return NextStep(Action.repeat, repeats_needed(difference), options)
     if not options:
-        return NextStep(Action.inspect, f"check that the seed changes the runs of {found.of}: they do not vary.")
-    if per_point(found) is not None and 2 * found.half_width <= options[-1].difference:
-        return NextStep(Action.stop, f"report the interval of {found.of}: it is already narrow.", options)
-    if is_narrower(design(found.found, options[-1].seeds), found.found):
-        trained = dict.fromkeys(name for name in (found.of, found.against) if name != UNTRAINED)
-        gives = most_seeds(found, options, f"new seeds of {' and '.join(trained)}")
-        return NextStep(Action.new_seeds, f"{gives}. {ALONE}", options)
-    gives = most_seeds(found, options, "new seeds")
-    return NextStep(Action.stop, f"report the interval of {found.of}: {gives}.", options)
+        return NextStep(Action.inspect, f"check that the seed changes the runs of {difference.of}: they do not vary.")
+    if per_point(difference) is not None and 2 * difference.half_width <= options[-1].difference:
+        return NextStep(Action.stop, f"report the interval of {difference.of}: it is already narrow.", options)
+    if is_narrower(design(difference.found, options[-1].seeds), difference.found):
+        trained = dict.fromkeys(name for name in (difference.of, difference.against) if name != UNTRAINED)
+        sentence = most_seeds(difference, options, f"new seeds of {' and '.join(trained)}")
+        return NextStep(Action.new_seeds, f"{sentence}. {ALONE}", options)
+    sentence = most_seeds(difference, options, "new seeds")
+    return NextStep(Action.stop, f"report the interval of {difference.of}: {sentence}.", options)
 
 
-def _broken(found: PairedDifference) -> str:
-    variants = (run.variant for run in found.accounts if run.collapse or run.condition in FAILED)
+def _failed_variants(difference: PairedDifference) -> str:
+    variants = (run.variant for run in difference.accounts if run.collapse or run.condition in FAILED)
     return " and ".join(dict.fromkeys(variants))
 
 
-def repeats_needed(found: PairedDifference) -> str:
-    """The runs that add most to a comparison without a test."""
-    of, against = found.counts
-    trained = not any(run.is_untrained for run in found.accounts if run.variant == found.against)
+def repeats_needed(difference: PairedDifference) -> str:
+    """A sentence on which runs to add to a comparison that has too few for a test."""
+    of, against = difference.counts
+    trained = not any(run.is_untrained for run in difference.accounts if run.variant == difference.against)
     if min(of, against) >= LEAST:
-        return f"run {found.of} and {found.against} on the same base models."
+        return f"run {difference.of} and {difference.against} on the same base models."
     if against < LEAST and trained:
         gain = "gives a test" if of >= LEAST else "shows how much runs differ by chance, for all variants"
-        return f"repeat the baseline {found.against} {_times(LEAST - against)} with other seeds. This {gain}."
-    return f"repeat {found.of} {_times(LEAST - of)} with other seeds. This gives a test."
+        return f"repeat the baseline {difference.against} {_times(LEAST - against)} with other seeds. This {gain}."
+    return f"repeat {difference.of} {_times(LEAST - of)} with other seeds. This gives a test."
 
 
 def _times(number: int) -> str:
@@ -99,9 +99,9 @@ def most_useful(comparisons: Comparisons, ranked: Sequence[Ranked]) -> NextStep 
     """The most urgent kind of step, for the variant with the largest gain."""
     steps = []
     for each in ranked:
-        found = each.difference
-        if step := next_step(each, comparisons.seconds(*found.sides[0], *found.sides[1])):
-            gain = np.nan_to_num(found.effect) * (found.direction or 1)
+        difference = each.difference
+        if step := next_step(each, comparisons.seconds(*difference.sides[0], *difference.sides[1])):
+            gain = np.nan_to_num(difference.effect) * (difference.direction or 1)
             steps.append((([*Action].index(step.action), -gain), step))
     return min(steps, key=lambda each: each[0])[1] if steps else None
 

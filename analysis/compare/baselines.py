@@ -18,7 +18,7 @@ import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.provenance import problem_sets, provenance
-from minrl.analysis.compare.require import Fit, fit_for
+from minrl.analysis.compare.require import fit_for
 from minrl.analysis.imports.baseline_file import DESCRIBED, FORMAT, VERSION, is_baseline
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
 from minrl.analysis.measures.evaluation_words import counts_problems, counts_training, sets_evaluation
@@ -33,7 +33,8 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.values import few, plural
 
-_STATED = ("study_files", "main", "stated")  # from a study file
+_STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the plan
+_INCOMPLETE = "a baseline needs complete runs, and"
 
 
 def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: Sequence[str] = ()) -> list[str]:
@@ -45,42 +46,41 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     if path.suffix.lower() != ".json" or (path.exists() and not is_baseline(path)):
         raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
     runs = comparisons.runs.select([variant])
-    _check(runs, run_statuses(comparisons.histories), variant)
+    _check_runs(runs, run_statuses(comparisons.histories), variant)
     main = [*map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))])]
     for name in main:
         comparisons.measured(name)  # raises for an unknown metric
     shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
-    sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which end is compared
-    kept = [key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)]
-    kept = [key for key in runs.logged if (key in kept or sets_evaluation(key) or counts_training(key)) and key != MEAN]
+    sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which final score is compared
+    needed = {key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)}
+    needed |= {key for key in runs.logged if sets_evaluation(key) or counts_training(key)}
+    saved_keys = [key for key in runs.logged if key in needed and key != MEAN]
     content = {
         **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
         **{name: next(iter(runs.runs[name].dropna()), None) for name in DESCRIBED if name in runs.runs},
-        "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in kept},
+        "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in saved_keys},
         "benchmarks": imported_plan(runs).get("benchmarks", {}),
-        **{key: value for key in _STATED if (value := imported_plan(runs).get(key))},
+        **{key: value for key in _STUDY_FILE_KEYS if (value := imported_plan(runs).get(key))},
         "settings": _shared_settings(runs),
-        "runs": [_stored(row, runs, kept) for row in runs.runs.to_dict("records")],
+        "runs": [_run_record(row, runs, saved_keys) for row in runs.runs.to_dict("records")],
     }
     text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
     write_atomically(path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda it: json.dumps(json.loads(it[0])), text) + "\n")
-    saved = f"Saved {plural(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}: {few(kept, 6)}."
-    return [saved, *_margins(comparisons, variant, main[0], len(runs.runs))]
+    saved = f"Saved {plural(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}"
+    return [f"{saved}: {few(saved_keys, 6)}.", *_margin_lines(comparisons, variant, main[0], len(runs.runs))]
 
 
-def _check(runs: Runs, statuses: Mapping[str, Status], variant: str) -> None:
+def _check_runs(runs: Runs, statuses: Mapping[str, Status], variant: str) -> None:
     if runs.runs["point"].nunique() > 1:
         raise ConfigError(f"{variant} has runs at several values of {', '.join(runs.axes)}: choose one with --at")
-    own = pd.Series([statuses[run] for run in runs.runs["run_id"]], runs.runs["seed"])
-    if len(broken := own[own.isin([*FAILED, Status.unfinished])]):
-        told = few([f"seed {seed} ({condition})" for seed, condition in broken.items()], 5)
-        raise ConfigError(f"a baseline needs complete runs, and {variant} has {told}: repeat them, or use --only-seeds")
-    known = [provenance(runs)[run] for run in runs.runs["run_id"]]
-    if reported := next((each.reported for each in known if each.reported not in ("", "unfinished")), None):
-        raise ConfigError(
-            f"a baseline needs complete runs, and one of {variant} is marked as {reported}: use --only-seeds"
-        )
-    if len(own) < 2:
+    by_seed = pd.Series([statuses[run] for run in runs.runs["run_id"]], runs.runs["seed"])
+    if len(broken := by_seed[by_seed.isin([*FAILED, Status.unfinished])]):
+        runs_text = few([f"seed {seed} ({condition})" for seed, condition in broken.items()], 5)
+        raise ConfigError(f"{_INCOMPLETE} {variant} has {runs_text}: repeat them, or use --only-seeds")
+    provenances = [provenance(runs)[run] for run in runs.runs["run_id"]]
+    if reported := next((each.reported for each in provenances if each.reported not in ("", "unfinished")), None):
+        raise ConfigError(f"{_INCOMPLETE} one of {variant} is marked as {reported}: use --only-seeds")
+    if len(by_seed) < 2:
         raise ConfigError(f"{variant} has one run, which shows no spread: repeat it with other seeds, at least twice")
 
 
@@ -89,11 +89,11 @@ def _shared_settings(runs: Runs) -> dict[str, str]:
     return {name: value for name, value in first.items() if all(each.get(name) == value for each in others)}
 
 
-def _stored(row: Mapping[Any, Any], runs: Runs, kept: Sequence[str]) -> dict[str, Any]:
-    own = runs.metrics[(runs.metrics["run_id"] == row["run_id"]) & runs.metrics["key"].isin(kept)]
+def _run_record(row: Mapping[Any, Any], runs: Runs, saved_keys: Sequence[str]) -> dict[str, Any]:
+    rows = runs.metrics[(runs.metrics["run_id"] == row["run_id"]) & runs.metrics["key"].isin(saved_keys)]
     curves: dict[str, dict[str, Any]] = {
         str(key): {"steps": part["step"].tolist(), "values": [it if isfinite(it) else None for it in part["value"]]}
-        for key, part in own.groupby("key", observed=True)
+        for key, part in rows.groupby("key", observed=True)
     }
     for key, curve in curves.items():
         by_name: dict[str, list[int]] = {}
@@ -105,26 +105,26 @@ def _stored(row: Mapping[Any, Any], runs: Runs, kept: Sequence[str]) -> dict[str
     return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
 
 
-def _margins(comparisons: Comparisons, variant: str, endpoint: str, runs: int) -> list[str]:
+def _margin_lines(comparisons: Comparisons, variant: str, endpoint: str, runs: int) -> list[str]:
     sd, scale = comparisons.spread(variant, endpoint), comparisons.scale(endpoint)
     mean, spread = (number(each, scale, 3) for each in (comparisons.level(variant, endpoint), sd))
     lines = [f"{comparisons.measured(endpoint).words}: mean {mean}, standard deviation {spread}."]
-    own = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
+    table = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
     if fallen := [
-        str(seed) for run, seed in zip(own["run_id"], own["seed"], strict=True) if run in comparisons.collapses.found
+        str(seed)
+        for run, seed in zip(table["run_id"], table["seed"], strict=True)
+        if run in comparisons.collapses.found
     ]:
         lines.append(f"warning: seed {', '.join(fallen)} collapsed. This widens the spread, so losses go unnoticed.")
     if not sd > 0:
         return [*lines, "warning: the runs do not differ, so they can raise no alarm. Check that the seed is used."]
 
-    def told(new: Sequence[int], fit: Mapping[int, Fit]) -> str:
-        return ", ".join(f"{number(fit[n].margin, scale, 3)} with {plural(n, 'new run')}" for n in new)
+    def margin(new: int) -> str:
+        fit = fit_for(0.0, sd, sd * np.sqrt(1 / new + 1 / runs), runs - 1 if new < LEAST else min(new, runs) - 1)
+        return f"{number(fit.margin, scale, 3)} with {plural(new, 'new run')}"
 
-    fits = {
-        n: fit_for(0.0, sd, sd * np.sqrt(1 / n + 1 / runs), runs - 1 if n < LEAST else min(n, runs) - 1)
-        for n in (1, 2, 3, 5)
-    }
-    lines.append(f"A loss beyond the margin raises the alarm in 80% of jobs if it exceeds it by {told((1, 2), fits)}.")
+    excess = f"{margin(1)}, {margin(2)}"
+    lines.append(f"A loss beyond the margin raises the alarm in 80% of jobs if it exceeds it by {excess}.")
     if runs >= LEAST:
-        lines.append(f"An unchanged trainer passes 80% of jobs if the margin is {told((3, 5), fits)}.")
+        lines.append(f"An unchanged trainer passes 80% of jobs if the margin is {margin(3)}, {margin(5)}.")
     return lines

@@ -11,18 +11,17 @@ import pandas as pd
 
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons, NoPairError, Side, variants_of
-from minrl.analysis.compare.difference import PairedDifference, ratio_text, side_name, written
-from minrl.analysis.compare.methods import collapse_lines, condition_lines, method_lines
-from minrl.analysis.compare.ranking import (
+from minrl.analysis.compare.difference import (
     PLUS_MINUS,
-    SINGLE,
-    Ranked,
-    are_single,
-    main_rankings,
-    ranking,
-    sentences,
+    PairedDifference,
+    endpoint_words,
+    ratio_text,
+    side_name,
     size,
+    written,
 )
+from minrl.analysis.compare.methods import collapse_lines, condition_lines, method_lines
+from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, main_rankings, ranking, sentences
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.budget import explained, has_budget
@@ -32,19 +31,18 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core.text_table import TextTable
 
-LATE = headlines.LATE
 LATE_NOTE = "Late: mean over the last quarter of the steps."
 NO_HEADLINE = "No metric is known to be an accuracy or a reward: name the main one with --metric."
 MARKS = "runs"  # the heading of the column that marks rows
 COLUMNS = ["endpoint", "of", "against", "effect", "low", "high", "unit", "p", "n", "significant", "runs", "notes"]
 COLUMNS += ["method", "n_of", "n_against", "repeat_range", "problems_low", "problems_high", "without_collapsed"]
 COLUMNS += ["verdict", "ratio", "ratio_low", "ratio_high"]
-_LISTED = 20  # more metrics that are not shown are named by their sections
+_MOST_LISTED = 20  # above this number, `not_shown` lists sections such as perf/* instead of single metrics
 
 
 @dataclass(frozen=True)
 class Column:
-    """One endpoint: the baseline's mean, the differences of the other variants from it, and whether it sums them up.
+    """One endpoint: the baseline's mean, the differences of the other variants, and whether it is a main result.
 
     family: the number of columns that are corrected together with it, including itself.
     """
@@ -57,9 +55,9 @@ class Column:
 
     @property
     def words(self) -> str:
-        """What most rows measure. A pair without the final evaluation of the others is compared by another one."""
-        found = [each.difference for each in self.ranked]
-        counts = Counter(it.endpoint.removesuffix(it.budget.at_equal) for it in [it for it in found if it.n] or found)
+        """The endpoint of most rows. Rows can differ: variants without a final evaluation use the late ones."""
+        differences = [each.difference for each in self.ranked]
+        counts = Counter(map(endpoint_words, [each for each in differences if each.n] or differences))
         return counts.most_common(1)[0][0]
 
 
@@ -68,28 +66,28 @@ def beside(
 ) -> list[Column]:
     """The columns of all variants minus the baseline `against`, headlines first. Every variant is in every column.
 
-    endpoints: of which the first is the headline. By default they are chosen by meaning, and only a headline stays if
-    no variant can be compared in it. The columns of the main result are then corrected together.
-    of: one row with this side, which may be the mean of several variants, like `against`.
+    endpoints: the first is the headline. By default minrl chooses them. It then corrects the columns of the main result
+    together, and drops other columns in which no variant can be compared.
+    of: compares only this side. Like `against`, it may be the mean of several variants.
 
     Raises `NoPairError` if no variant has a pair of runs, and `ConfigError` if two variants are not comparable.
     """
     first = {*map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))}
     names = dict.fromkeys(map(comparisons.endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget)))
     main = {} if endpoints else main_rankings(comparisons, against, of)
-    found = []
+    columns = []
     for name in names:
         ranked, family = (main[name], len(main)) if name in main else (ranking(comparisons, against, name, of=of), 1)
         levels = [
             comparisons.level(each, name, against if isinstance(against, str) and not of else None)
             for each in variants_of(against)
         ]
-        found.append(Column(name, sum(levels) / len(levels), ranked, name in first, family))
-    if not any(map(_has_pairs, found)):
+        columns.append(Column(name, sum(levels) / len(levels), ranked, name in first, family))
+    if not any(map(_has_pairs, columns)):
         raise NoPairError(
-            "; ".join([f"no variant can be compared with {side_name(variants_of(against))}", *run_notes(found[:1])])
+            "; ".join([f"no variant can be compared with {side_name(variants_of(against))}", *run_notes(columns[:1])])
         )
-    return [column for column in found if endpoints or column.is_headline or _has_pairs(column)]
+    return [column for column in columns if endpoints or column.is_headline or _has_pairs(column)]
 
 
 def _has_pairs(column: Column) -> bool:
@@ -103,20 +101,20 @@ def shown_endpoints(runs: Runs, budget: XAxis = XAxis.step) -> Sequence[str]:
 
 def findings(columns: Sequence[Column], names: Mapping[str, str]) -> list[str]:
     """A sentence for each headline, or the advice to name one."""
-    found = sentences([column.ranked for column in columns if column.is_headline], names)
-    return found or [NO_HEADLINE, *([f"{SINGLE}."] if are_single(columns[0].ranked) else [])]
+    lines = sentences([column.ranked for column in columns if column.is_headline], names)
+    return lines or [NO_HEADLINE, *([f"{SINGLE}."] if are_single(columns[0].ranked) else [])]
 
 
 def note(columns: Sequence[Column]) -> str:
-    """Explains what the table of `beside` has, and nothing else."""
-    found = [each.difference for column in columns for each in column.ranked]
-    budget, is_tested = found[0].budget, any(each.is_tested for each in found)
+    """The legend below the table of `beside`. It explains only the methods and symbols that occur."""
+    differences = [each.difference for column in columns for each in column.ranked]
+    budget, is_tested = differences[0].budget, any(each.is_tested for each in differences)
     first = "values" if are_single([each for it in columns for each in it.ranked]) else "means over its runs"
     text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
     text = "\n".join(
         [
             *ratio_lines(columns),
-            *method_lines(found),
+            *method_lines(differences),
             *condition_lines(each.difference for each in columns[0].ranked),
             f"{text} from the baseline",
         ]
@@ -128,7 +126,7 @@ def note(columns: Sequence[Column]) -> str:
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
     if budget is not XAxis.step:
         return f"{text}. {explained(budget)}"
-    return f"{text}. {LATE_NOTE}" if any(each.endpoint.startswith("late ") for each in found) else f"{text}."
+    return f"{text}. {LATE_NOTE}" if any(each.endpoint.startswith("late ") for each in differences) else f"{text}."
 
 
 def ratio_lines(columns: Sequence[Column]) -> list[str]:
@@ -147,23 +145,23 @@ def run_notes(columns: Sequence[Column]) -> list[str]:
     return [*lines, *collapse_lines([each.difference for column in columns[:1] for each in column.ranked])]
 
 
-def run_notes_of(found: Sequence[PairedDifference]) -> list[str]:
-    """The same for any differences."""
+def run_notes_of(differences: Sequence[PairedDifference]) -> list[str]:
+    """The notes of these differences, merged over their endpoints."""
     lines: dict[str, list[str]] = {}
-    for each in found:
-        lines.setdefault(each.endpoint.removesuffix(each.budget.at_equal), []).extend(each.notes)
+    for each in differences:
+        lines.setdefault(endpoint_words(each), []).extend(each.notes)
     return accounts.merged(lines)
 
 
 def not_shown(comparisons: Comparisons, endpoints: Sequence[str], hint: str = "choose with --metric") -> str | None:
     """One line with the metrics that these endpoints do not measure, by the names that they were logged under."""
-    runs, theirs = comparisons.runs, {ours: name for name, ours in comparisons.names.items()}
+    runs, logged_as = comparisons.runs, {ours: name for name, ours in comparisons.names.items()}
     shown = [*endpoints, MEAN]
-    left = [theirs.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_shown_by(key, shown)]
-    if len(left) > _LISTED:
-        sections = Counter(key.partition("/")[0] for key in left if "/" in key)
-        left = [f"{part}/*" if sections[part := key.partition("/")[0]] > 1 else key for key in left]
-    return f"Not shown ({hint}): {', '.join(sorted({*left}))}." if left else None
+    hidden = [logged_as.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_shown_by(key, shown)]
+    if len(hidden) > _MOST_LISTED:
+        sections = Counter(key.partition("/")[0] for key in hidden if "/" in key)
+        hidden = [f"{part}/*" if sections[part := key.partition("/")[0]] > 1 else key for key in hidden]
+    return f"Not shown ({hint}): {', '.join(sorted({*hidden}))}." if hidden else None
 
 
 def everyone(sources: Sequence[Runs], against: str) -> list[str]:
@@ -184,44 +182,42 @@ def beside_frame(columns: Sequence[Column]) -> pd.DataFrame:
 
 
 def _record(ranked: Ranked) -> dict[str, object]:
-    found = ranked.difference
-    test = {"p": ranked.p} if found.n else dict.fromkeys(("low", "high", "p"), nan)
-    problems, without = found.over_problems, found.without_collapsed
-    return (
-        vars(found)
-        | test
-        | {
-            **{"significant": ranked.is_clear, "runs": found.mark, "notes": "; ".join(found.notes)},
-            **{"method": str(found.method) if found.n else "", "n_of": found.counts[0], "n_against": found.counts[1]},
-            **{"problems_low": problems.low if problems else nan, "problems_high": problems.high if problems else nan},
-            **{"without_collapsed": without.effect if without else nan, "verdict": ranked.verdict},
-            **dict(zip(("ratio", "ratio_low", "ratio_high"), found.ratio or (nan, nan, nan), strict=True)),
-        }
-    )
+    difference = ranked.difference
+    test = {"p": ranked.p} if difference.n else dict.fromkeys(("low", "high", "p"), nan)
+    problems, without, (n_of, n_against) = difference.over_problems, difference.without_collapsed, difference.counts
+    return {
+        **vars(difference),
+        **test,
+        **{"significant": ranked.is_clear, "runs": difference.mark, "notes": "; ".join(difference.notes)},
+        **{"method": str(difference.method) if difference.n else "", "n_of": n_of, "n_against": n_against},
+        **{"problems_low": problems.low if problems else nan, "problems_high": problems.high if problems else nan},
+        **{"without_collapsed": without.effect if without else nan, "verdict": ranked.verdict},
+        **dict(zip(("ratio", "ratio_low", "ratio_high"), difference.ratio or (nan, nan, nan), strict=True)),
+    }
 
 
 def marks(columns: Sequence[Column]) -> dict[str, str]:
-    """What the row of each variant must say about its runs, such as ``2 diverged``. Complete variants are left out.
+    """The mark of each variant's row, such as ``2 diverged``. Variants whose runs are all complete have none.
 
-    What concerns only some of the columns follows their headings.
+    A mark that applies to only some of the columns follows their headings.
     """
     against = columns[0].ranked[0].difference.against
     by_variant: dict[str, dict[str, list[str]]] = {}
     for column in columns:
-        own = {each.difference.of: _mark(each.difference, column) for each in column.ranked}
-        own[against] = accounts.mark(column.ranked[0].difference.accounts, against, partners=False)
-        for variant, mark in own.items():
+        in_column = {each.difference.of: _mark(each.difference, column) for each in column.ranked}
+        in_column[against] = accounts.mark(column.ranked[0].difference.accounts, against, partners=False)
+        for variant, mark in in_column.items():
             by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
-    found = {}
+    texts = {}
     for variant, (first, *others) in ((variant, [*each.items()]) for variant, each in by_variant.items()):
         further = [f"{accounts.listed(headings)}: {mark}" for mark, headings in others if mark]
-        found[variant] = "; ".join(filter(None, [first[0], *further]))
-    return {variant: mark for variant, mark in found.items() if mark}
+        texts[variant] = "; ".join(filter(None, [first[0], *further]))
+    return {variant: mark for variant, mark in texts.items() if mark}
 
 
-def _mark(found: PairedDifference, column: Column) -> str:
-    words = found.endpoint.removesuffix(found.budget.at_equal)
-    return ", ".join(filter(None, (found.mark, f"by {words}" if found.n and words != column.words else "")))
+def _mark(difference: PairedDifference, column: Column) -> str:
+    words = endpoint_words(difference)
+    return ", ".join(filter(None, (difference.mark, f"by {words}" if difference.n and words != column.words else "")))
 
 
 def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[list[str], list[list[str]]]:
@@ -237,7 +233,7 @@ def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[li
         for each in column.ranked:
             rows.setdefault(each.difference.of, []).append(difference_text(each))
     marked = marks(columns)
-    if first.budget is not XAxis.step and first.against not in marked:  # each pair of runs has its own level
+    if first.budget is not XAxis.step and first.against not in marked:  # the baseline's level differs by pair
         del rows[first.against]
     last = {variant: [marked.get(variant, "")] if marked else [] for variant in rows}
     return head + [MARKS] * bool(marked), [[names[variant], *row, *last[variant]] for variant, row in rows.items()]
@@ -260,8 +256,8 @@ def _in_order(column: Column, variants: Sequence[str]) -> Column:
 
 def _heading(column: Column, unit: bool = True) -> str:
     """The endpoint with its unit, which is left out for a share."""
-    found: PairedDifference = column.ranked[0].difference
-    return column.words if found.unit in ("", SHARE) or not unit else f"{column.words}, {found.unit}"
+    name = column.ranked[0].difference.unit
+    return column.words if name in ("", SHARE) or not unit else f"{column.words}, {name}"
 
 
 def difference_text(ranked: Ranked, digits: int = 4) -> str:

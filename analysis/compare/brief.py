@@ -1,4 +1,4 @@
-"""The short form of a comparison: the answer, one table of the main result, what these data add, and the next step."""
+"""The short form of a comparison: the answer, one table of the main result, its caveats, and the next step."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from minrl.analysis.compare.advice import most_useful
 from minrl.analysis.compare.beside import NO_HEADLINE, Column
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.dependence import caveat
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, ratio_text
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, endpoint_words, ratio_text
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.points import in_points, unit_of
 from minrl.analysis.compare.ranking import Ranked, are_single
@@ -24,7 +24,8 @@ from minrl.core.text_table import aligned
 from minrl.core.values import few, plural
 
 _NAMED = 3  # variants in the answer
-_ROWS, _DRAFTED = 20, 8
+_ROWS, _DRAFTED = 20, 8  # rows of the table, and of a draft's table
+_SIDES = (("higher", True), ("lower", False))
 
 
 @dataclass(frozen=True, repr=False)
@@ -42,7 +43,7 @@ class Brief:
 
 
 def brief(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
-    """columns: from `beside`. Those that are no headline only add a line if they clearly differ."""
+    """columns: from `beside`. Only headlines get a table. Clear differences in other columns get one line."""
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [each for column in main for each in column.ranked]
     if drafts.questions(comparisons.sources):
@@ -51,19 +52,20 @@ def brief(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
     names = {variant: variant for variant in comparisons.variants}
     is_plain = all(len(side) == 1 for each in ranked for side in each.difference.sides)
     at_tokens = caveat(comparisons, ranked[0].difference.against, names) if is_plain else None
-    caveats = [*_caveats(main, answer), at_tokens, _others([it for it in columns if it not in main])]
+    caveats = [*_caveats(main, answer), at_tokens, _other_metrics([it for it in columns if it not in main])]
     step = most_useful(comparisons, ranked)
     table = [line for column in main for line in ("", *_table(column))][1:]
     return Brief(answer, table, [*dict.fromkeys(filter(None, caveats))], step.text if step else None)
 
 
 def _draft(comparisons: Comparisons, column: Column) -> Brief:
-    """The questions, the description and the differences, without any test."""
-    found, sources = [each.difference for each in column.ranked], comparisons.sources
-    first = next((each for each in found if each.n), found[0])
+    """For files that allow several readings: the open questions, the assumed reading, and untested differences."""
+    differences, sources = [each.difference for each in column.ranked], comparisons.sources
+    first = next((each for each in differences if each.n), differences[0])
     level = _level(column, first)
-    rows = [[it.of, in_points(it, it.effect) if it.n else "-", plural(it.counts[0], "run")] for it in found[:_DRAFTED]]
-    rows += [[f"({len(found) - _DRAFTED} more)", "", ""]] * (len(found) > _DRAFTED)
+    shown = differences[:_DRAFTED]
+    rows = [[it.of, in_points(it, it.effect) if it.n else "-", plural(it.counts[0], "run")] for it in shown]
+    rows += [[f"({len(differences) - _DRAFTED} more)", "", ""]] * (len(differences) > _DRAFTED)
     how = f"{unit_of(first)} above" if unit_of(first) else "minus"
     title = f"{_as_title(column.words, first)}, {how} {first.against}{level}, not tested"
     table = [*drafts.descriptions(sources), "", title, *aligned(rows, "lrl")]
@@ -74,7 +76,7 @@ def _draft(comparisons: Comparisons, column: Column) -> Brief:
 
 
 def _answer(main: Sequence[Column]) -> str:
-    """Of several main results, the first that shows a difference."""
+    """One sentence. If there are several main results, it is about the first with a clear difference."""
     column = next((it for it in main if any(each.is_clear for each in it.ranked)), main[0])
     ranked, where = column.ranked, f" in {column.ranked[0].difference.endpoint}" * (len(main) > 1)
     compared = [each.difference for each in ranked if each.difference.n and not each.difference.failure]
@@ -83,7 +85,8 @@ def _answer(main: Sequence[Column]) -> str:
         return f"{_name(first, 0)} cannot be compared with {_name(first, 1)}, because {first.untested}."
     against = _name(compared[0], 1)
     if clear := [each for each in ranked if each.is_clear]:
-        parts = [_shown([each for each in clear if each.verdict == word], against) for word in _verdicts(clear)]
+        verdicts = dict.fromkeys(each.verdict for each in clear)
+        parts = [_clear_result([each for each in clear if each.verdict == word], against) for word in verdicts]
         return f"{'; '.join(parts)}{where} ({_runs([each.difference for each in clear])})."
     if doubted := [each.difference for each in ranked if each.is_in_doubt]:
         return f"The difference of {_names(doubted)} from {against}{where} depends on {doubted[0].doubt}."
@@ -94,66 +97,61 @@ def _answer(main: Sequence[Column]) -> str:
         allowed = f"; differences of up to {reach} remain possible" * (widest.low < 0 < widest.high)
         return f"{_runs(tested)} cannot tell {which} from {against}{where}{allowed}."
     if are_single(ranked):
-        return (
-            f"With one run each, {'the difference' if len(ranked) == 1 else 'any of these differences'} may be chance."
-        )
-    is_short = any(min(each.counts) < LEAST for each in compared)
-    return (
-        f"{_runs(compared)} are too few for a test." if is_short else "These runs have too few base models for a test."
-    )
+        which = "the difference" if len(ranked) == 1 else "any of these differences"
+        return f"With one run each, {which} may be chance."
+    if any(min(each.counts) < LEAST for each in compared):
+        return f"{_runs(compared)} are too few for a test."
+    return "These runs have too few base models for a test."
 
 
-def _verdicts(clear: Sequence[Ranked]) -> list[str]:
-    return [*dict.fromkeys(each.verdict for each in clear)]
-
-
-def _shown(ranked: Sequence[Ranked], against: str) -> str:
+def _clear_result(ranked: Sequence[Ranked], against: str) -> str:
     """``a and b are better than grpo by 3.5 to 3.7 points``."""
-    found = sorted((each.difference for each in ranked), key=lambda each: abs(each.effect))
-    if all(each.ratio for each in found):
-        sizes = sorted(max(it.value, 1 / it.value) for each in found if (it := each.ratio))
+    differences = sorted((each.difference for each in ranked), key=lambda each: abs(each.effect))
+    if all(each.ratio for each in differences):
+        sizes = sorted(max(it.value, 1 / it.value) for each in differences if (it := each.ratio))
         size = f"a factor of {' to '.join(dict.fromkeys(f'{it:.2f}' for it in (sizes[0], sizes[-1])))}"
     else:
-        ends = dict.fromkeys(in_points(each, abs(each.effect), "") for each in (found[0], found[-1]))
-        size = " to ".join(ends) + _unit(found[0])
+        ends = dict.fromkeys(in_points(each, abs(each.effect), "") for each in (differences[0], differences[-1]))
+        size = " to ".join(ends) + _unit(differences[0])
     names = _names([each.difference for each in ranked])
-    return f"{names} {'is' if len(found) == 1 else 'are'} {ranked[0].verdict} than {against} by {size}"
+    return f"{names} {'is' if len(differences) == 1 else 'are'} {ranked[0].verdict} than {against} by {size}"
 
 
-def _name(found: PairedDifference, side: int) -> str:
-    variants = found.sides[side]
+def _name(difference: PairedDifference, side: int) -> str:
+    variants = difference.sides[side]
     return variants[0] if len(variants) == 1 else f"the mean of {listed(variants)}"
 
 
-def _names(found: Sequence[PairedDifference]) -> str:
-    return listed(_name(each, 0) for each in found) if len(found) <= _NAMED else plural(len(found), "variant")
+def _names(differences: Sequence[PairedDifference]) -> str:
+    count = len(differences)
+    return listed(_name(each, 0) for each in differences) if count <= _NAMED else plural(count, "variant")
 
 
-def _unit(found: PairedDifference) -> str:
-    return f" {unit}" if (unit := unit_of(found)) else ""
+def _unit(difference: PairedDifference) -> str:
+    return f" {unit}" if (unit := unit_of(difference)) else ""
 
 
-def _runs(found: Sequence[PairedDifference]) -> str:
+def _runs(differences: Sequence[PairedDifference]) -> str:
     """``10 seeds``, or ``3 to 5 runs`` without pairs, with the number of collapses if there are any."""
-    counts = sorted({count for each in found for count in each.counts})
-    are_pairs = all(each.method is not Method.welch and len({*each.counts}) == 1 for each in found)
+    counts = sorted({count for each in differences for count in each.counts})
+    are_pairs = all(each.method is not Method.welch and len({*each.counts}) == 1 for each in differences)
     text = f"{' to '.join(map(str, dict.fromkeys((counts[0], counts[-1]))))} {'seeds' if are_pairs else 'runs'}"
-    collapsed = len({run.run_id for each in found for run in each.accounts if run.collapse})
+    collapsed = len({run.run_id for each in differences for run in each.accounts if run.collapse})
     text += f" with {plural(collapsed, 'collapse')}" if collapsed else ""
-    ends = [each.until for each in found if each.until is not None]
-    return text + (f"{', some' * (len(ends) < len(found))} up to step {min(ends)}" if ends else "")
+    ends = [each.until for each in differences if each.until is not None]
+    return text + (f"{', some' * (len(ends) < len(differences))} up to step {min(ends)}" if ends else "")
 
 
 # --- the table --------------------------------------------------------------------------------------------------------
 
 
 def _table(column: Column) -> list[str]:
-    found = [each.difference for each in column.ranked]
-    first = next((each for each in found if each.n), found[0])
-    is_ratio = all(each.ratio for each in found if each.n and not each.failure) and first.ratio is not None
+    differences = [each.difference for each in column.ranked]
+    first = next((each for each in differences if each.n), differences[0])
+    is_ratio = all(each.ratio for each in differences if each.n and not each.failure) and first.ratio is not None
     level = _level(column, first) if first.ratio is None else ""
     how = "times that of" if is_ratio else f"{unit_of(first)} above" if unit_of(first) else "minus"
-    interval = (", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%") * any(each.is_tested for each in found)
+    interval = (", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%") * any(each.is_tested for each in differences)
     words = column.words.removeprefix("ratio of ") + first.budget.at_equal
     title = f"{_as_title(words, first)}, {how} {_name(first, 1)}{level}{interval}"
     title += "; lower is better" * (first.direction < 0)
@@ -172,54 +170,55 @@ def _level(column: Column, first: PairedDifference) -> str:
     return f" ({in_points(first, column.level, '')})" if isfinite(column.level) and len(ends) < 2 else ""
 
 
-def _as_title(words: str, found: PairedDifference) -> str:
-    """The name of a metric keeps its letters."""
-    return words if words.startswith(found.metric.removeprefix(METRIC)) else words[:1].upper() + words[1:]
+def _as_title(words: str, difference: PairedDifference) -> str:
+    """With a capital first letter, unless it starts with the name of a metric."""
+    return words if words.startswith(difference.metric.removeprefix(METRIC)) else words[:1].upper() + words[1:]
 
 
-def _size(found: PairedDifference, is_ratio: bool) -> tuple[str, str]:
+def _size(difference: PairedDifference, is_ratio: bool) -> tuple[str, str]:
     """The difference and its interval."""
-    if not found.n or found.failure:
+    if not difference.n or difference.failure:
         return "-", ""
-    if is_ratio and found.ratio is not None:
-        return ratio_text(found)
-    return in_points(found, found.effect), f"{PLUS_MINUS} {in_points(found, found.half_width, '')}" * found.is_tested
+    if is_ratio and difference.ratio is not None:
+        return ratio_text(difference)
+    interval = f"{PLUS_MINUS} {in_points(difference, difference.half_width, '')}" * difference.is_tested
+    return in_points(difference, difference.effect), interval
 
 
 def _remark(ranked: Ranked, column: Column) -> str:
     """The verdict, or what there is in place of a test, and what is special about the row's runs."""
-    found = ranked.difference
-    if not found.n or found.failure:
+    difference = ranked.difference
+    if not difference.n or difference.failure:
         verdict = "not compared"
-    elif found.is_tested:
-        verdict = ranked.verdict or (f"depends on {found.doubt}" if ranked.is_in_doubt else "unclear")
-    elif found.n > 1 and found.has_pairs:
-        verdict = f"by seed: {few([in_points(found, each) for each in found.units['difference']], LEAST)}"
-    elif isfinite(found.half_width):
-        what = "other problems" if found.over_problems else f"repeats of {found.repeated}"
-        verdict = f"no test; {what} could move it by {in_points(found, found.half_width, '')}"
+    elif difference.is_tested:
+        verdict = ranked.verdict or (f"depends on {difference.doubt}" if ranked.is_in_doubt else "unclear")
+    elif difference.n > 1 and difference.has_pairs:
+        verdict = f"by seed: {few([in_points(difference, each) for each in difference.units['difference']], LEAST)}"
+    elif isfinite(difference.half_width):
+        what = "other problems" if difference.over_problems else f"repeats of {difference.repeated}"
+        verdict = f"no test; {what} could move it by {in_points(difference, difference.half_width, '')}"
     else:
         verdict = ""
-    other = found.n and found.endpoint.removesuffix(found.budget.at_equal) != column.words
-    return "; ".join(filter(None, (verdict, found.mark, f"in {found.endpoint}" if other else "")))
+    other = difference.n and endpoint_words(difference) != column.words
+    return "; ".join(filter(None, (verdict, difference.mark, f"in {difference.endpoint}" if other else "")))
 
 
 # --- caveats ----------------------------------------------------------------------------------------------------------
 
 
 def _caveats(main: Sequence[Column], answer: str) -> Iterator[str]:
-    found = [each.difference for column in main for each in column.ranked]
-    for each in (each for each in found if each.untested is not None and each.untested not in answer):
+    differences = [each.difference for column in main for each in column.ranked]
+    for each in (each for each in differences if each.untested is not None and each.untested not in answer):
         yield f"{_name(each, 0)} is not compared, because {each.untested}."
     for each in (each.difference for each in main[0].ranked if each.difference.without_collapsed is not None):
         yield _collapses(each)
     notes: dict[str, list[str]] = {}
-    for each in (each for each in found if each.n):
+    for each in (each for each in differences if each.n):
         for line in (line for line in each.notes if not line.startswith("not tested")):
             notes.setdefault(line, []).append(each.of)
     for line, variants in notes.items():
-        is_for_some = line in accounts.remarks([line]) and len({*variants}) < len({each.of for each in found})
-        if line.startswith(tuple(f"{name} " for each in found for name in (each.of, each.against))):
+        is_for_some = line in accounts.remarks([line]) and len({*variants}) < len({each.of for each in differences})
+        if line.startswith(tuple(f"{name} " for each in differences for name in (each.of, each.against))):
             yield f"{line}."
         elif is_for_some:
             yield f"{few([*dict.fromkeys(variants)], _NAMED)}: {line}."
@@ -227,34 +226,32 @@ def _caveats(main: Sequence[Column], answer: str) -> Iterator[str]:
             yield f"{line[:1].upper()}{line[1:]}."
 
 
-def _collapses(found: PairedDifference) -> str:
-    """The two questions: how much better is a run that does not collapse, and how many collapsed?"""
-    rest = found.without_collapsed
+def _collapses(difference: PairedDifference) -> str:
+    """A sentence on how many runs collapsed, and on the difference without them."""
+    rest = difference.without_collapsed
     assert rest is not None
     counts = [
         f"{name}: {count}"
-        for side in found.sides
+        for side in difference.sides
         for name in side
-        if (count := accounts.collapse_count(found.accounts, name))
+        if (count := accounts.collapse_count(difference.accounts, name))
     ]
     size = " ".join(filter(None, _size(rest, False)))
-    return f"Without collapsed runs ({'; '.join(counts)}), {_name(found, 0)} has {size}. The table has the mean of all."
+    name = _name(difference, 0)
+    return f"Without collapsed runs ({'; '.join(counts)}), {name} has {size}. The table has the mean of all."
 
 
-def _others(columns: Sequence[Column]) -> str | None:
+def _other_metrics(columns: Sequence[Column]) -> str | None:
     """The other metrics in which variants clearly differ."""
     parts = []
     for column in columns:
         clear = [each for each in column.ranked if each.is_clear and each.difference.budget is XAxis.step]
         sides = {word: [it.difference for it in clear if (it.difference.effect > 0) == up] for word, up in _SIDES}
-        said = [word + _for(found, len(column.ranked)) for word, found in sides.items() if found]
-        if said:
-            parts.append(f"{column.words.removeprefix('late ').removesuffix(' to the base')} is {listed(said)}")
+        if phrases := [word + _for_variants(side, len(column.ranked)) for word, side in sides.items() if side]:
+            parts.append(f"{column.words.removeprefix('late ').removesuffix(' to the base')} is {listed(phrases)}")
     return f"Also: {few(parts, _NAMED, '; ')}." if parts else None
 
 
-def _for(found: Sequence[PairedDifference], rows: int) -> str:
-    return "" if rows == 1 else f" for {_names(found) if len(found) == 1 else plural(len(found), 'variant')}"
-
-
-_SIDES = (("higher", True), ("lower", False))
+def _for_variants(differences: Sequence[PairedDifference], rows: int) -> str:
+    variants = _names(differences) if len(differences) == 1 else plural(len(differences), "variant")
+    return "" if rows == 1 else f" for {variants}"

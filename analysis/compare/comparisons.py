@@ -22,7 +22,7 @@ from minrl.analysis.compare.estimator import Method, looks_of
 from minrl.analysis.compare.over_problems import ByProblem
 from minrl.analysis.compare.request import Kind, Options, Request
 from minrl.analysis.compare.selection import check_settings, select
-from minrl.analysis.compare.values import Values, settled, values_of
+from minrl.analysis.compare.values import Values, values_of, with_common_endpoint
 from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
 from minrl.analysis.measures.budget import Budget, check_budget
@@ -90,7 +90,7 @@ def compare(
 
 
 class Comparisons:
-    """Makes many comparisons of the same runs, which are pooled and measured only once. So is each difference."""
+    """Compares any variants of the same runs. It pools the runs once, and computes each difference once."""
 
     def __init__(
         self,
@@ -106,51 +106,49 @@ class Comparisons:
         """variants: all by default, also those that are only planned.
 
         checks: whether to reject runs that differ in more than their sweeps vary, and those of `minrl tune`.
-        warns: only warns about the former, without accepting a condition that fails.
+        warns: differing settings cause a warning instead of an error. Unlike `accept`, it accepts no failed condition.
         The other arguments are those of `compare`.
         """
         pooled = pool(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
         runs = with_untrained(slices.at(pooled, at or {}), variants or ())
-        there = list(map(str, runs.runs["variant"].unique()))
+        present = list(map(str, runs.runs["variant"].unique()))
         if variants is not None:
             runs.check([name for name in variants if name not in {*pooled.runs["variant"], *planned}])
             missing = tuple(trial for trial in runs.missing if trial["variant"] in variants)
-            chosen = [name for name in there if name in variants]
+            chosen = [name for name in present if name in variants]
             runs = replace(runs.select(chosen or variants), known_missing=missing)
         runs = with_mean(runs)
         self.runs, self._checks = runs, checks
         others = [*pooled.runs["variant"].unique(), *planned]
-        self.variants = [name for name in dict.fromkeys(map(str, [*there, *others])) if name in (variants or [name])]
-        self._warns, self.options = (
-            accept or warns,
-            Options(unpaired, accept or any(it.accepts_differences for it in sources)),
-        )
+        self.variants = [name for name in dict.fromkeys(map(str, [*present, *others])) if name in (variants or [name])]
+        self._warns = accept or warns
+        self.options = Options(unpaired, accept or any(it.accepts_differences for it in sources))
         self.unpaired, self.histories = unpaired, Histories(runs)
-        self.budget, self.collapses = self._checked(budget), Collapses(self.histories)
+        self.budget, self.collapses = self._checked_budget(budget), Collapses(self.histories)
         self.sources, self.looks, self.names = sources, looks_of(sources), imported_names(sources)
         self._varied = studied(sources)
         self._widths = Widths(sources)
         self._by_problem = ByProblem(sources, self.histories)
         self._seconds: dict[str, float] = {}
         self._looked_up: dict[str, str] = {}
-        self._known: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
+        self._differences: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
 
     def at_budget(self, budget: XAxis) -> Comparisons:
         """The same runs at another budget than steps. Raises `ConfigError` if no run has logged it."""
-        found = copy(self)
-        found.budget, found._known = self._checked(budget), {}
-        return found
+        changed = copy(self)
+        changed.budget, changed._differences = self._checked_budget(budget), {}
+        return changed
 
     def with_options(self, **options: Any) -> Comparisons:
         """The same runs with other `Options`."""
-        found = copy(self)
-        found.options, found._known = replace(self.options, **options), {}
-        return found
+        changed = copy(self)
+        changed.options, changed._differences = replace(self.options, **options), {}
+        return changed
 
-    def _checked(self, budget: XAxis) -> XAxis:
+    def _checked_budget(self, budget: XAxis) -> XAxis:
         if budget is not XAxis.step:
-            Budget(self.histories, budget)
+            Budget(self.histories, budget)  # raises if no run has logged it
         return budget
 
     @property
@@ -160,7 +158,7 @@ class Comparisons:
 
     @cached_property
     def _benchmarks(self) -> tuple[dict[str, str], dict[str, str]]:
-        """At the end, and during training."""
+        """The metrics of the benchmarks after training, and those during training."""
         return final_benchmarks(self.runs), benchmarks(self.runs)
 
     def scale(self, endpoint: str) -> float:
@@ -168,14 +166,14 @@ class Comparisons:
         return self.runs.cached((Comparisons.scale, endpoint, self.budget), lambda: self._scale(endpoint))
 
     def _scale(self, endpoint: str) -> float:
-        found = self.measured(endpoint)
-        if found.is_share or found.unit == LOG_RATIO:
+        definition = self.measured(endpoint)
+        if definition.is_share or definition.unit == LOG_RATIO:
             return 1.0
         is_benchmark = endpoint in (MEAN, *self.benchmarks.values())
-        alike = [*map(self.measured, self.benchmarks.values())] if is_benchmark else [found]
+        alike = [*map(self.measured, self.benchmarks.values())] if is_benchmark else [definition]
         values = [value for each in alike for value in self.histories.values(each).tolist()]
-        scale = scale_of(values, is_benchmark or is_accuracy(meaning(found.key)))
-        return 1.0 if found.unit and scale >= TINY else scale
+        scale = scale_of(values, is_benchmark or is_accuracy(meaning(definition.key)))
+        return 1.0 if definition.unit and scale >= TINY else scale
 
     def level(self, variant: str, endpoint: str, against: str | None = None) -> float:
         """The mean of `values`, in the endpoint's unit; NaN if none was measured.
@@ -189,15 +187,15 @@ class Comparisons:
     def values(self, variant: str, endpoint: str, against: str | None = None) -> pd.Series[float]:
         """The endpoint of each finished run of a variant at equal steps, by run_id; NaN if it was not measured.
 
-        against: at the steps at which the variant is compared with this one. For `against` itself, these are the steps
-        of most of its comparisons.
+        against: measures the runs at the steps of their comparison with this baseline. The baseline's own runs get the
+        values that most of its comparisons use.
         """
-        run_ids, by_run = self._ended(variant), {}
+        run_ids, by_run = self._ended_runs(variant), {}
         if against is not None and self.budget is XAxis.step and not is_tuning(self.runs):
             others = [variant] if variant != against else [name for name in self.variants if name != against]
-            found = [each.by_run for name in others if (each := self.attempt(name, against, endpoint)).n]
-            own = Counter(tuple(np.nan_to_num([each[run] for run in run_ids], nan=np.inf)) for each in found)
-            by_run = dict(zip(run_ids, own.most_common(1)[0][0], strict=True)) if own else {}
+            by_comparison = [each.by_run for name in others if (each := self.attempt(name, against, endpoint)).n]
+            counts = Counter(tuple(np.nan_to_num([each[run] for run in run_ids], nan=np.inf)) for each in by_comparison)
+            by_run = dict(zip(run_ids, counts.most_common(1)[0][0], strict=True)) if counts else {}
         if not by_run:
             measured = self.measured(self.endpoint(self.endpoint(endpoint), variant))
             by_run = dict(zip(self.histories.run_ids, self.histories.values(measured), strict=True))
@@ -207,28 +205,28 @@ class Comparisons:
     def endpoint(self, name: str, variant: str | None = None) -> str:
         """The endpoint or metric that `name` stands for.
 
-        end_score and steady_score become the evaluation that all of the runs have, or all runs of `variant`. They stay
-        if only some variants share a better one. `attempt` then chooses it for each pair.
+        end_score and steady_score become the evaluation that all runs have, or all runs of `variant`. If only some
+        variants share a better evaluation, the name is returned unchanged, and `attempt` chooses for each pair.
         """
         if name not in self._looked_up:
             self._looked_up[name] = look_up(name, self.runs, self.names)
-        asked, name = name, self._looked_up[name]
-        if name in self._benchmarks[1].values() and asked.lower() != name.lower():  # a benchmark by its name
-            name = next((self.benchmarks[it] for it in self.benchmarks if it.lower() == asked.lower()), name)
+        typed, name = name, self._looked_up[name]
+        if name in self._benchmarks[1].values() and typed.lower() != name.lower():  # a benchmark by its name
+            name = next((self.benchmarks[it] for it in self.benchmarks if it.lower() == typed.lower()), name)
         if self.budget is not XAxis.step and name in ENDS:
             return "score"  # the final evaluation exists only at the end of a run
         check_budget(name, self.budget)
         if name not in ENDS or variant is not None:
-            return Ends(self.histories).endpoint(name, self._ended(variant)) if name in ENDS else name
+            return Ends(self.histories).endpoint(name, self._ended_runs(variant)) if name in ENDS else name
         return self.runs.cached((Comparisons.endpoint, name), lambda: self._common_end(name))
 
     def _common_end(self, name: str) -> str:
         ends = Ends(self.histories)
-        common, alone = ends.endpoint(name, self._ended(None)), self.runs.variants
-        others = [it for it in alone if self._ended(it) and ends.endpoint(name, self._ended(it)) != common]
+        common, alone = ends.endpoint(name, self._ended_runs(None)), self.runs.variants
+        others = [it for it in alone if self._ended_runs(it) and ends.endpoint(name, self._ended_runs(it)) != common]
         return name if len(others) > 1 and len(alone) > 2 else common
 
-    def _ended(self, variant: str | None) -> list[str]:
+    def _ended_runs(self, variant: str | None) -> list[str]:
         """The ids of the runs that have ended, of this variant or of all."""
         chosen = self.runs.variants if variant is None else [variant]
         return [run.run_id for run in select(self.runs, chosen, ()).runs if run.has_ended]
@@ -240,53 +238,48 @@ class Comparisons:
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged) and not is_mean:
             others = [*ENDPOINTS, *runs.logged, *WORDS, *self.names, *self.benchmarks]
             near = nearest(endpoint, others, most=3)
-            known = ", ".join(ENDPOINTS)
-            raise ConfigError(
-                f"{endpoint!r} is neither an endpoint nor a metric of these runs{near}; endpoints: {known}"
-            )
-        found = as_stated(self._mean() if is_mean else endpoint_of(endpoint), runs)
+            hint = f"{near}; endpoints: {', '.join(ENDPOINTS)}"
+            raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
+        definition = as_stated(self._mean() if is_mean else endpoint_of(endpoint), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
-            found = replace(found, words=at_end(endpoint, name))
+            definition = replace(definition, words=at_end(endpoint, name))
         # A final score has no early and late steps.
-        if runs.has_one_step or (is_imported(runs) and full_key(found.key, runs.logged) in runs.logged_once):
-            return replace(found, words=found.words.removeprefix("late "))
-        return found
+        if runs.has_one_step or (is_imported(runs) and full_key(definition.key, runs.logged) in runs.logged_once):
+            return replace(definition, words=definition.words.removeprefix("late "))
+        return definition
 
     def _mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
         return Endpoint(at_end(parts[0], f"mean of {len(parts)} benchmarks"), unit, MEAN, late, parts)
 
-    def difference(
-        self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
-    ) -> PairedDifference:
+    def difference(self, of: Side, against: Side, endpoint: str) -> PairedDifference:
         """Like `compare`, but raises `NoPairError` if no unit has both variants measured."""
-        found = self.attempt(of, against, endpoint, at)
-        if not found.n:
-            raise NoPairError(
-                f"{found.of} and {found.against} cannot be compared in {found.endpoint}: {found.untested}"
-            )
-        return found
+        difference = self.attempt(of, against, endpoint)
+        if not difference.n:
+            reason = f"cannot be compared in {difference.endpoint}: {difference.untested}"
+            raise NoPairError(f"{difference.of} and {difference.against} {reason}")
+        return difference
 
     def attempt(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
-        """Like `difference`, but without a pair of runs the result has n = 0, and the reason."""
+        """Like `difference`, but without a pair of runs it returns n = 0, with the reason in `untested`."""
         if both := [name for name in variants_of(of) if name in variants_of(against)]:
             raise ConfigError(f"{both[0]} is compared with itself: name two variants")
         if self._checks:
             refuse_tuning(self.runs)
-        asked = (of, against, self.endpoint(endpoint), *(at or {}).items())
-        if asked not in self._known:
-            comparison, values = self._values(of, against, endpoint, at)
-            measured, scale = self.measured(comparison.endpoint), self.scale(comparison.endpoint)
-            found = paired_difference(
-                comparison.of, comparison.against, measured, self.budget, values, self.looks, scale
+        key = (of, against, self.endpoint(endpoint), *(at or {}).items())
+        if key not in self._differences:
+            request, values = self._values(of, against, endpoint, at)
+            metric = request.endpoint
+            measured, scale = self.measured(metric), self.scale(metric)
+            sides = request.of, request.against
+            difference = paired_difference(*sides, measured, self.budget, values, self.looks, scale)
+            rest = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
+            difference = replace(
+                difference, metric=metric, is_checked=self.collapses.is_checked, without_collapsed=rest
             )
-            rest = found.without_collapsed and replace(found.without_collapsed, metric=comparison.endpoint)
-            found = replace(
-                found, metric=comparison.endpoint, is_checked=self.collapses.is_checked, without_collapsed=rest
-            )
-            self._known[asked] = self._over_problems(found, measured)
-        return self._known[asked]
+            self._differences[key] = self._over_problems(difference, measured)
+        return self._differences[key]
 
     def _values(
         self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
@@ -296,27 +289,28 @@ class Comparisons:
         selection = select(self.runs, *sides, at)
         if self._checks:
             check_settings(self.runs, selection, self._varied, self._warns)
-        asked = Request(self.endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
-        asked = settled(self.runs, selection, asked, self.options)
-        asked = replace(asked, own=self.measured(MEAN)) if asked.endpoint == MEAN else asked
-        return asked, values_of(self.runs, selection, asked, self.options)
+        request = Request(self.endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
+        request = with_common_endpoint(self.runs, selection, request, self.options)
+        request = replace(request, custom_endpoint=self.measured(MEAN)) if request.endpoint == MEAN else request
+        return request, values_of(self.runs, selection, request, self.options)
 
-    def _over_problems(self, found: PairedDifference, measured: Endpoint) -> PairedDifference:
+    def _over_problems(self, difference: PairedDifference, measured: Endpoint) -> PairedDifference:
         """Adds the interval over problems to the difference of two single runs."""
-        runs = {run.variant: str(run.run_id) for run in found.accounts if run.used}
-        trained = sum(run.used and not run.is_untrained for run in found.accounts)
+        runs = {run.variant: str(run.run_id) for run in difference.accounts if run.used}
+        trained = sum(run.used and not run.is_untrained for run in difference.accounts)
         if (
-            found.counts != (1, 1)
-            or found.failure is not None
+            difference.counts != (1, 1)
+            or difference.failure is not None
             or trained > 2
-            or {*runs} != {found.of, found.against}
+            or {*runs} != {difference.of, difference.against}
             or self.budget is not XAxis.step
         ):
-            return found
-        interval = self._by_problem.interval(runs[found.of], runs[found.against], measured)
+            return difference
+        interval = self._by_problem.interval(runs[difference.of], runs[difference.against], measured)
         if isinstance(interval, str):
-            return replace(found, notes=(*found.notes, f"no interval over problems: {found.of} ({interval})"))
-        return found if interval is None else replace(found, method=Method.problems, over_problems=interval)
+            note = f"no interval over problems: {difference.of} ({interval})"
+            return replace(difference, notes=(*difference.notes, note))
+        return difference if interval is None else replace(difference, method=Method.problems, over_problems=interval)
 
     def spread(self, variant: str, endpoint: str) -> float:
         """The standard deviation of a variant's runs at equal steps; NaN with fewer than two."""
@@ -325,8 +319,8 @@ class Comparisons:
     def seconds(self, *variants: str) -> float | None:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
         for name in {*variants} - {*self._seconds}:
-            own = [each for each in self.sources if name in {*each.runs["variant"]}]
-            self._seconds[name] = cost_of(own[0], [name], {*self.runs.runs["run_id"]}).training if own else 0.0
+            sources = [each for each in self.sources if name in {*each.runs["variant"]}]
+            self._seconds[name] = cost_of(sources[0], [name], {*self.runs.runs["run_id"]}).training if sources else 0.0
         trained = [name for name in variants if name != UNTRAINED]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 
@@ -344,8 +338,8 @@ class Comparisons:
 
     def width(self, of: str, against: str) -> Width | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
-        comparison, values = self._values(of, against, STEADY)
-        return self._widths.of(comparison.endpoint, values)
+        request, values = self._values(of, against, STEADY)
+        return self._widths.of(request.endpoint, values)
 
 
 def variants_of(side: Side) -> tuple[str, ...]:

@@ -12,7 +12,6 @@ from enum import StrEnum
 
 import numpy as np
 
-from minrl.analysis.compare import correctness
 from minrl.analysis.compare.provenance import NOT_SET, Provenance, guessed_axes, problem_sets, provenance
 from minrl.analysis.measures.endpoints import Endpoint
 from minrl.analysis.measures.evaluation_words import OF_PROBLEMS, counts_problems, counts_training, sets_evaluation
@@ -34,6 +33,7 @@ ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
 TOO_FEW_EVALUATIONS = "too few evaluations"
 _ACCEPT = "or add --accept-differences"
 _HELD_OUT_PROBLEMS = ("task.name", "task.params.eval*", "task.params.*heldout*", "evaluation.tuning")
+_VARIED = 8  # curves with fewer different values may be equal by chance
 
 
 class State(StrEnum):
@@ -59,6 +59,7 @@ class Condition:
         return f"{self.reason}: {self.remedy}" if self.state is State.fails else self.reason
 
     def accepting(self) -> Condition:
+        """The state with --accept-differences, which only applies if the remedy offers it."""
         return replace(self, state=State.accepted) if self.remedy.endswith(_ACCEPT) else self
 
 
@@ -87,36 +88,38 @@ class Compared:
         of_training = (Meaning.training_accuracy, Meaning.mean_reward, Meaning.other_accuracy)
         return bool(direction(self.endpoint)) and meaning(self.endpoint.key) not in of_training
 
-    def known(self, side: int) -> list[Provenance]:
-        found = provenance(self.histories.runs)
-        return [found[run] for run in self.sides[side] if run in found]
+    def provenances(self, side: int) -> list[Provenance]:
+        """side: 0 for `of`, 1 for `against`."""
+        by_run = provenance(self.histories.runs)
+        return [by_run[run] for run in self.sides[side] if run in by_run]
 
     def curves(self, key: str) -> dict[str, list[float]]:
         """All values of this metric, for each used run that has any."""
         rows = dict(zip(self.histories.run_ids, self.histories.logged(key, whole=True).values, strict=True))
-        return {run: own for side in self.sides for run in side if (own := rows[run][~np.isnan(rows[run])].tolist())}
+        by_run = {run: rows[run][~np.isnan(rows[run])].tolist() for side in self.sides for run in side}
+        return {run: values for run, values in by_run.items() if values}
 
     def both(self, of: Iterable[object], against: Iterable[object]) -> str:
-        """``new: 30, old: 200``."""
+        """The values of both sides as text: ``new: 30; old: 200``."""
         values = (few([*map(str, dict.fromkeys(each))], 3) for each in (of, against))
         return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
 
     def differing(self, is_chosen: Callable[[str], bool]) -> str | None:
         """The first of the chosen settings that both sides record, with other values: ``shots (new: 5; old: 0)``."""
-        sides = self.known(0), self.known(1)
+        sides = self.provenances(0), self.provenances(1)
         are_minrls = all(each.is_minrls for side in sides for each in side)
         for name in filter(is_chosen, dict.fromkeys(name for side in sides for each in side for name in each.settings)):
             absent = NOT_SET if are_minrls and name.startswith("task.params.") else ""
             of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
-            # A value that every run has for itself, such as the path of its checkpoint, only names the run.
-            is_own = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
-            is_own |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in it for it in (*of, *against))
-            if of and against and not is_own and {*map(_plain, of)} != {*map(_plain, against)}:
+            # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
+            is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
+            is_name |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in it for it in (*of, *against))
+            if of and against and not is_name and {*map(_normalised, of)} != {*map(_normalised, against)}:
                 return f"{name} ({self.both(of, against)})"
         return None
 
     def differing_numbers(self, names: Iterable[str]) -> str | None:
-        """The same for settings that a table has as columns of numbers, and that are therefore read as metrics."""
+        """Like `differing`, for settings that were imported as metrics because their columns hold numbers."""
         for name in (name for name in names if name not in self.metrics):
             last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
             if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
@@ -126,35 +129,35 @@ class Compared:
     @property
     def are_planned(self) -> bool:
         """Whether all runs are trials. Their sweep files then vary every setting in which they may differ."""
-        return all(each.is_planned for side in (0, 1) for each in self.known(side))
+        return all(each.is_planned for side in (0, 1) for each in self.provenances(side))
 
     @property
     def are_minrls(self) -> bool:
-        return all(each.is_minrls for side in (0, 1) for each in self.known(side))
+        return all(each.is_minrls for side in (0, 1) for each in self.provenances(side))
 
 
-def _plain(value: str) -> str:
+def _normalised(value: str) -> str:
     """A setting without its letter case. Of an absolute path, only the end is the same on other machines."""
     return "/".join(value.casefold().split("/")[-2 if value.startswith("/") else 0 :])
 
 
 def no_draft(runs: Compared) -> list[Condition]:
     """Only a draft has this condition, and fails it: its files allow another reading."""
-    asked = drafts.questions([runs.histories.runs])
-    return [
-        Condition(READING, State.fails, "the reading of the files is a draft", "check it", "draft") for _ in asked[:1]
-    ]
+    if not drafts.questions([runs.histories.runs]):
+        return []
+    return [Condition(READING, State.fails, "the reading of the files is a draft", "check it", "draft")]
 
 
 def same_measure(runs: Compared) -> Condition:
-    """The same definition and unit. Both sides have one metric, and so one direction."""
+    """Both sides define the metric in the same way, and log it in the same unit."""
 
     def defines(name: str) -> bool:
         if not runs.are_minrls:
             return runs.is_held_out and not _is_of_problems(name) and not counts_training(name)
         if name.startswith("evaluation.t"):
             return runs.is_held_out and name != "evaluation.tuning"
-        return any(map(correctness.is_score, runs.metrics)) and name.startswith(correctness.REWARD)
+        is_reward = any(key == keys.REWARD_MEAN or key.endswith(f"/{keys.SCORE}") for key in runs.metrics)
+        return is_reward and name.startswith(_REWARD)
 
     numbers = [name for name in runs.histories.runs.logged if runs.is_held_out and sets_evaluation(name)]
     if setting := runs.differing(defines) or runs.differing_numbers(numbers):
@@ -164,39 +167,70 @@ def same_measure(runs: Compared) -> Condition:
         return Condition(MEASURE, State.fails, mixed, f"write all in one unit, {_ACCEPT}", "other unit")
     if runs.are_minrls:
         return _same_correctness(runs) if direction(runs.endpoint) else Condition(MEASURE)
-    of, against = ([it.logged_as.get(key, key) for it in runs.known(side) for key in runs.metrics] for side in (0, 1))
+    sides = runs.provenances(0), runs.provenances(1)
+    of, against = ([it.logged_as.get(key, key) for it in side for key in runs.metrics] for side in sides)
     if of and against and {*of} != {*against}:
         return Condition(MEASURE, State.unknown, f"the metric was logged under other names ({runs.both(of, against)})")
     return Condition(MEASURE, State.unknown, "the files do not define the metric")
 
 
+# The settings that define a correct response in minrl's trainer, and the built-in values of `task.correct_by`.
+_REWARD, _REWARD_WEIGHTS, _REWARD_PARAMS = "task.reward", "task.reward_weights", "task.reward_params"
+_CORRECT_BY, _CORRECT_FROM = "task.correct_by", "task.correct_from"
+_BY_TASK, _BY_SCORE, _BY_ACC = "task", keys.SCORE, "acc"
+_ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
+
+
 def _same_correctness(runs: Compared) -> Condition:
     """Both sides count the same responses as correct, whatever rewards they are trained on."""
-    with_acc = runs.curves(correctness.ACC_METRIC) if correctness.ACC_METRIC in runs.histories.runs.logged else {}
-    known = provenance(runs.histories.runs)
+    with_acc = runs.curves(_ACC_METRIC) if _ACC_METRIC in runs.histories.runs.logged else {}
+    provenances = provenance(runs.histories.runs)
     of, against = (
-        sorted({correctness.decider(known[run].settings, run in with_acc) for run in side if run in known})
+        sorted({_correct_by(provenances[run].settings, run in with_acc) for run in side if run in provenances})
         for side in runs.sides
     )
     if not of or not against:
         return Condition(MEASURE)
     setting = (
-        f"{correctness.BY} ({runs.both(of, against)})"
+        f"{_CORRECT_BY} ({runs.both(of, against)})"
         if of != against
-        else runs.differing(lambda name: any(name.startswith(correctness.defining(by)) for by in of))
+        else runs.differing(lambda name: any(name.startswith(_defining(by)) for by in of))
     )
     if setting:
         reason = f"the runs count other responses as correct, because of {setting}"
-        remedy = f"train all with the same {correctness.BY}=FUNCTION and {correctness.FROM}, {_ACCEPT}"
+        remedy = f"train all with the same {_CORRECT_BY}=FUNCTION and {_CORRECT_FROM}, {_ACCEPT}"
         return Condition(MEASURE, State.fails, reason, remedy, "measured differently")
-    unsure = [start for by in of for start in correctness.perhaps_defining(by)]
-    if setting := runs.differing(lambda name: name != correctness.WEIGHTS and name.startswith((*unsure,))):
+    unsure = [start for by in of for start in _perhaps_defining(by)]
+    if setting := runs.differing(lambda name: name != _REWARD_WEIGHTS and name.startswith((*unsure,))):
         return Condition(MEASURE, State.unknown, f"{setting} may change {of[0]}, which decides what is correct")
     return Condition(MEASURE)
 
 
+def _correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
+    """The value of `task.correct_by` that a run has in effect."""
+    if settings.get(_REWARD, NOT_SET) == NOT_SET:
+        return _BY_TASK
+    named = settings.get(_CORRECT_BY, NOT_SET)
+    return named if named != NOT_SET else _BY_ACC if logs_acc else _BY_SCORE
+
+
+def _defining(correct_by: str) -> tuple[str, ...]:
+    """The prefixes of the settings that change which responses are correct."""
+    return {_BY_TASK: (), _BY_SCORE: (_CORRECT_FROM, _REWARD)}.get(correct_by, (_CORRECT_FROM,))
+
+
+def _perhaps_defining(correct_by: str) -> tuple[str, ...]:
+    """The prefixes of settings that may belong to the deciding reward function, or only to another one."""
+    if correct_by in (_BY_TASK, _BY_SCORE):
+        return ()
+    return (_REWARD_PARAMS,) if ":" in correct_by else (_REWARD_PARAMS, _REWARD)
+
+
 def _mixed_units(runs: Compared, key: str) -> str | None:
-    """Shares next to percentages. A score other than an accuracy may pass 1, so it must be many times as large."""
+    """The reason, if some runs seem to log shares and others percentages.
+
+    A score other than an accuracy can exceed 1, so its values must differ by a factor of 20.
+    """
     tops = {run: max(map(abs, values)) for run, values in runs.curves(key).items()}
     low, high = ([run for run, top in tops.items() if a < top <= b] for a, b in ((0, 1), (1, 100)))
     if not low or not high or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}:
@@ -210,7 +244,7 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
 
 
 def same_problems(runs: Compared) -> Condition:
-    """Shown by the ids of the problems, or by the settings of minrl's trainer. Their number can only disprove it."""
+    """Both sides have the same problems. Their ids or minrl's settings can show this; equal counts cannot."""
 
     def failure(evidence: str) -> Condition:
         reason = f"the runs were evaluated on different problems: {evidence}"
@@ -218,14 +252,14 @@ def same_problems(runs: Compared) -> Condition:
 
     have_ids = False
     for key in runs.metrics:
-        sets = {run: _sets_of(runs, key, run) for side in runs.sides for run in side}
+        sets = {run: _problem_sets_of(runs, key, run) for side in runs.sides for run in side}
         if any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
             sizes = ([each.partition(":")[0] for run in side for each in sorted(sets[run])] for side in runs.sides)
             return failure(f"results for other ids, or empty ones ({runs.both(*sizes)} problems)")
         have_ids = all(sets.values())
     if not direction(runs.endpoint):
         return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
-    if not runs.is_held_out and _choose_own_problems(runs):
+    if not runs.is_held_out and _step_chose_problems(runs):
         reason = "a step function chose the problems behind this training score"
         return Condition(PROBLEMS, State.fails, reason, f"compare held-out accuracy, {_ACCEPT}", "other problems")
     if evidence := _other_counts(runs) or runs.differing(lambda name: _chooses_problems(runs, name)):
@@ -238,12 +272,12 @@ def same_problems(runs: Compared) -> Condition:
 _NO_IDS = Condition(PROBLEMS, State.unknown, "the files do not name the problems")
 
 
-def _choose_own_problems(runs: Compared) -> bool:
+def _step_chose_problems(runs: Compared) -> bool:
     key = keys.GROUP_OTHER_PROBLEMS
     return key in runs.histories.runs.logged and any(map(any, runs.curves(key).values()))
 
 
-def _sets_of(runs: Compared, key: str, run: str) -> frozenset[str]:
+def _problem_sets_of(runs: Compared, key: str, run: str) -> frozenset[str]:
     """The sets of problems at the compared steps, or else the last one."""
     by_step = problem_sets(runs.histories.runs, key).get(run, {})
     steps = [int(step) for step in runs.measurements[run].steps if step in by_step] if run in runs.measurements else []
@@ -297,7 +331,7 @@ def _span(steps: Iterable[float]) -> str:
 
 
 def too_sparse(reason: str, remedy: str) -> Condition:
-    """At another budget than steps, the values are between evaluations that are too far apart."""
+    """The failed condition if values at a budget would be interpolated between distant evaluations."""
     return Condition(STEPS, State.fails, reason, remedy, TOO_FEW_EVALUATIONS)
 
 
@@ -311,7 +345,7 @@ def one_value_each(runs: Compared) -> Condition:
             remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
             return Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
     for side, name in enumerate(runs.names):
-        if runs.is_held_out and any(each.is_averaged for each in runs.known(side)):
+        if runs.is_held_out and any(each.is_averaged for each in runs.provenances(side)):
             reason = f"runs of {name} have several different results at one step"
             return Condition(ONE_VALUE, State.fails, reason, f"keep one row for each, {_ACCEPT}", "several values")
         curves = runs.curves(runs.metrics[0])
@@ -319,11 +353,11 @@ def one_value_each(runs: Compared) -> Condition:
         if not runs.are_planned and len({*varied}) < len(varied):
             reason = f"runs of {name} have identical curves, so they may be copies of one run"
             return Condition(ONE_VALUE, State.fails, reason, f"check that the seed is used, {_ACCEPT}", "copies")
-    return _of_values(runs) if runs.measurements and not runs.are_planned else Condition(ONE_VALUE)
+    return _plausible_values(runs) if runs.measurements and not runs.are_planned else Condition(ONE_VALUE)
 
 
-def _of_values(runs: Compared) -> Condition:
-    """Values that are no results of different runs."""
+def _plausible_values(runs: Compared) -> Condition:
+    """Fails for -1 as a placeholder of a missing result, and if all runs of each side have the same value."""
     sides = [
         [runs.measurements[run].value for run in side if run in runs.measurements and not run.endswith(MARK)]
         for side in runs.sides
@@ -344,11 +378,8 @@ def _of_values(runs: Compared) -> Condition:
     return Condition(ONE_VALUE)
 
 
-_VARIED = 8  # different values of a curve; fewer may agree by chance
-
-
 def not_positive() -> Condition:
-    """A ratio is asked for, and a run has no logarithm."""
+    """The failed condition if the endpoint is a ratio, and a run's value has no logarithm."""
     reason = "a run has a value that is not above 0, so there is no ratio"
     return Condition(ONE_VALUE, State.fails, reason, "compare the difference instead", "no ratio")
 
@@ -360,11 +391,9 @@ def all_runs(is_counted: bool, flaws: Sequence[str] = ()) -> Condition:
     """
     if flaws:
         return Condition(ALL_RUNS, State.fails, "; ".join(flaws), "find out why", "runs not complete")
-    return (
-        Condition(ALL_RUNS)
-        if is_counted
-        else Condition(ALL_RUNS, State.unknown, "the files do not list the planned runs")
-    )
+    if not is_counted:
+        return Condition(ALL_RUNS, State.unknown, "the files do not list the planned runs")
+    return Condition(ALL_RUNS)
 
 
 def failing(conditions: Iterable[Condition]) -> Condition | None:

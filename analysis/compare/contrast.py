@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, spread, written
+from minrl.analysis.compare.difference import PairedDifference, endpoint_words, interval_text, spread, written
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.methods import collapse_lines, collapsed_variants, condition_lines, method_lines
-from minrl.analysis.compare.ranking import Ranked, told
+from minrl.analysis.compare.ranking import Ranked, sentences
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.budget import explained
 from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE
@@ -26,24 +26,24 @@ from minrl.core.errors import ConfigError
 from minrl.core.text_table import Cell, Styled, TextTable
 
 # The rows of the table for minrl's trainer. For other runs, their headlines come first.
-TOLD = (
+TABLE_ROWS = (
     *("score_early", "end_score", "accuracy_early", "accuracy_late", "entropy_early", "entropy_late"),
     *("kl_early", "kl_late", "pass_at_k_early", "pass_at_k"),
 )
 
 
-def note(found: Sequence[PairedDifference]) -> str:
-    """Explains a table of this module with these differences."""
-    budget, is_tested = found[0].budget, any(each.is_tested for each in found)
+def note(differences: Sequence[PairedDifference]) -> str:
+    """The legend below a table of this module."""
+    budget, is_tested = differences[0].budget, any(each.is_tested for each in differences)
     windows = "Early, late: means over the first and last quarter of the steps."
     lines = ["p is not corrected for the number of rows."] * is_tested
-    lines += ["For KL, it is that of the ratio."] * any(each.ratio and each.is_tested for each in found)
+    lines += ["For KL, it is that of the ratio."] * any(each.ratio and each.is_tested for each in differences)
     legend = " ".join([*lines, windows if budget is XAxis.step else explained(budget)])
-    return "\n".join([*method_lines(found), *condition_lines(found[:1]), legend])
+    return "\n".join([*method_lines(differences), *condition_lines(differences[:1]), legend])
 
 
 def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:
-    """`of` minus `against`: first the headlines, then each other endpoint of `TOLD` that any run has.
+    """`of` minus `against`: first the headlines, then each other endpoint of `TABLE_ROWS` that any run has.
 
     Runs without `has_endpoints` begin with the columns of their table.
 
@@ -52,10 +52,10 @@ def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, Paire
     runs = comparisons.runs
     first = headlines.headlines(runs) if has_endpoints(runs) else headlines.columns(runs)
     first = [END if name == STEADY and comparisons.endpoint(name) != "averaged_score" else name for name in first]
-    tried = {name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*first, *TOLD])}
+    tried = {name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*first, *TABLE_ROWS])}
     if not any(each.n for each in tried.values()):
         comparisons.difference(of, against, next(iter(tried)))  # raises
-    logged = () if has_untrained(comparisons.runs) else comparisons.runs.logged  # it has no metrics of training
+    logged = () if has_untrained(runs) else runs.logged  # the untrained model has no metrics of training
     return {name: each for name, each in tried.items() if each.n or name in first or is_logged(name, logged)}
 
 
@@ -65,16 +65,16 @@ def is_described(comparisons: Comparisons) -> bool:
 
 
 def has_endpoints(runs: Runs) -> bool:
-    """Whether the rows of `TOLD` suit these runs. They need one main result. Imported runs need seeds and steps."""
+    """Whether `TABLE_ROWS` suit these runs. They need one main result. Imported runs need seeds and steps."""
     if is_imported(runs) and (runs.has_one_step or has_single_runs(runs)):
         return False
-    return len(headlines.leading(runs)) == 1 and any(is_logged(name, runs.logged) for name in TOLD)
+    return len(headlines.leading(runs)) == 1 and any(is_logged(name, runs.logged) for name in TABLE_ROWS)
 
 
-def run_notes(found: Mapping[str, PairedDifference]) -> list[str]:
+def run_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
-    notes = {each.endpoint.removesuffix(each.budget.at_equal): each.notes for each in found.values()}
-    return [*accounts.merged(notes), *collapse_lines([*found.values()][:1])]
+    notes = {endpoint_words(each): each.notes for each in by_endpoint.values()}
+    return [*accounts.merged(notes), *collapse_lines([*by_endpoint.values()][:1])]
 
 
 def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDifference]], list[str]]:
@@ -87,46 +87,49 @@ def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDiffere
     if not pairs:
         raise ConfigError(f"{no_switch(comparisons.runs)}; name any two by --of and --against")
     name = next(iter(headlines.headlines(comparisons.runs)), END)
-    found = [(pair, comparisons.attempt(pair.of, pair.against, name)) for pair in pairs]
-    if not any(each.n for _, each in found):
+    by_switch = [(pair, comparisons.attempt(pair.of, pair.against, name)) for pair in pairs]
+    if not any(each.n for _, each in by_switch):
         comparisons.difference(pairs[0].of, pairs[0].against, name)  # raises
-    lines = list(dict.fromkeys(line for _, each in found for line in each.notes))
+    lines = list(dict.fromkeys(line for _, each in by_switch for line in each.notes))
     named = {variant for pair in pairs for variant in (pair.of, pair.against)}
     if others := [variant for variant in comparisons.variants if variant not in named]:
         lines.append(f"not in such a pair: {', '.join(others)}. --against VARIANT compares all variants")
-    return sorted(found, key=lambda row: -abs(row[1].standardised) if _counts(row[1]) else 0.0), lines
+    return sorted(by_switch, key=lambda row: -_tested_size(row[1])), lines
 
 
-def _counts(found: PairedDifference) -> bool:
-    return found.is_tested and not found.is_in_doubt
+def _tested_size(difference: PairedDifference) -> float:
+    return abs(difference.standardised) if difference.is_tested and not difference.is_in_doubt else 0.0
 
 
-def sentence(found: Mapping[str, PairedDifference]) -> str:
+def sentence(by_endpoint: Mapping[str, PairedDifference]) -> str:
     """Summarises `contrast`: the headline endpoint, and which other late endpoints clearly differ."""
-    name, headline = next(iter(found.items()))
+    name, headline = next(iter(by_endpoint.items()))
     of, against = headline.of, headline.against
     if headline.untested is not None:
         return f"There is no test of {of} and {against} in {headline.endpoint}: {headline.untested}."
     names = {of: of, against: against}
     if not headline.is_tested:
-        return told([Ranked(headline, headline.p)], names)
+        return sentences([[Ranked(headline, headline.p)]], names)[0]
+    evidence = f"(95% interval {interval_text(headline)}, {_units(headline)})"
     if _is_clear(headline):
-        size = f"{written(headline, abs(headline.effect), sign='')} ({_interval(headline)}, {_units(headline)})"
+        size = f"{written(headline, abs(headline.effect), sign='')} {evidence}"
         text = f"{of} is {_side(headline, 'above', 'below')} {against} in {headline.endpoint} by {size}"
     else:
         text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
-        text += f": {written(headline, headline.effect)} ({_interval(headline)}, {_units(headline)})"
+        text += f": {written(headline, headline.effect)} {evidence}"
         text += f", because this depends on {headline.doubt}" if headline.is_in_doubt else ""
     if headline.method is Method.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [
         each
-        for key, each in found.items()
-        if key != name and key in TOLD and ("late" in each.endpoint or "final" in each.endpoint) and _is_clear(each)
+        for key, each in by_endpoint.items()
+        if key != name
+        and key in TABLE_ROWS
+        and ("late" in each.endpoint or "final" in each.endpoint)
+        and _is_clear(each)
     ]
     if others:
-        equal = headline.budget.at_equal  # is named once
-        changes = [f"{each.endpoint.removesuffix(equal)} is {_side(each, 'higher', 'lower')}" for each in others]
+        changes = [f"{endpoint_words(each)} is {_side(each, 'higher', 'lower')}" for each in others]
         text += f"; with {of} {', '.join(changes)}"
     return f"{'; '.join(filter(None, (text, collapsed_variants([headline], names))))}."
 
@@ -136,47 +139,47 @@ def settings_table(keys: Sequence[Difference], of: str, against: str) -> TextTab
     return TextTable(["setting", of, against], [(each.key, each.first, each.second) for each in keys])
 
 
-def in_order(found: Mapping[str, PairedDifference]) -> list[str]:
-    """The endpoints of a `contrast` and of `TOLD`, as tables list them."""
-    return [*(name for name in found if name not in TOLD), *TOLD]
+def in_order(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
+    """The endpoints of a `contrast` and of `TABLE_ROWS`, as tables list them."""
+    return [*(name for name in by_endpoint if name not in TABLE_ROWS), *TABLE_ROWS]
 
 
-def endpoints_table(found: Mapping[str, PairedDifference]) -> TextTable:
+def endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
     """One row per endpoint: the difference, its interval, p and the number of pairs; dashes if there is no pair."""
-    first, marked = next(iter(found.values())), _marked(found.values())
+    first, marked = next(iter(by_endpoint.values())), _marks_heading(by_endpoint.values())
     rows: list[Sequence[Cell]] = []
-    for name in in_order(found):
-        if (each := found.get(name)) is None:
+    for name in in_order(by_endpoint):
+        if (each := by_endpoint.get(name)) is None:
             rows.append([ENDPOINTS["score" if name == END else name].heading, *"----"])
             continue
-        words = each.endpoint.removesuffix(first.budget.at_equal)
+        words = endpoint_words(each)
         heading = words if each.unit in ("", SHARE) else f"{words}, {each.unit}"
         rows.append([heading, *_numbers(each), *[each.marks] * len(marked)])
     return TextTable([f"{first.of} - {first.against}{first.budget.at_equal}", *_NUMBERS, *marked], rows, "lrrrrl")
 
 
-def switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
+def switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
     """One row for each pair of `switched`, with its effect in standard deviations of the paired differences."""
-    marked = _marked(each for _, each in found)
+    marked = _marks_heading(each for _, each in by_switch)
     rows = []
-    for pair, each in found:
+    for pair, each in by_switch:
         size = f"{each.standardised:+.2f}" if each.is_tested else "-"
         rows.append([f"{pair.of} - {pair.against}", *_numbers(each), size, _change(pair), *[each.marks] * len(marked)])
     return TextTable(["variants", *_NUMBERS, "effect / sd", "setting", *marked], rows, "lrrrrrl")
 
 
-def narrow_switches_table(found: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
-    """The same for 80 columns: with the setting below the variants, and without the standardised effect."""
+def narrow_switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
+    """`switches_table` for 80 columns: with the setting below the variants, and no standardised effect."""
     rows: list[Sequence[Cell]] = []
-    for pair, each in found:
+    for pair, each in by_switch:
         rows += [[f"{pair.of} - {pair.against}", *_numbers(each)], [Styled(_change(pair), "dim")]]
         rows += [[each.marks]] if each.marks else []
     return TextTable(["variants and setting", *_NUMBERS], rows, "lr")
 
 
-def _marked(found: Iterable[PairedDifference]) -> tuple[str, ...]:
+def _marks_heading(differences: Iterable[PairedDifference]) -> tuple[str, ...]:
     """The heading of the column of marks, if any row has one."""
-    return ("runs",) if any(each.marks for each in found) else ()
+    return ("runs",) if any(each.marks for each in differences) else ()
 
 
 def _change(pair: Switch) -> str:
@@ -186,28 +189,24 @@ def _change(pair: Switch) -> str:
 _NUMBERS = ("difference", "95% interval", "p", "n")
 
 
-def _numbers(found: PairedDifference) -> tuple[str, str, str, str]:
-    tested = found.is_tested
-    interval = f"{written(found, found.low)} to {written(found, found.high)}" if tested else spread(found, 4) or "-"
-    n = ", ".join(map(str, dict.fromkeys(found.counts)))
-    return written(found, found.effect), interval, f"{found.p:.2g}" if tested else "-", n
+def _numbers(difference: PairedDifference) -> tuple[str, str, str, str]:
+    tested = difference.is_tested
+    interval = interval_text(difference) if tested else spread(difference, 4) or "-"
+    n = ", ".join(map(str, dict.fromkeys(difference.counts)))
+    return written(difference, difference.effect), interval, f"{difference.p:.2g}" if tested else "-", n
 
 
-def _is_clear(found: PairedDifference) -> bool:
-    return found.p < ALPHA
+def _is_clear(difference: PairedDifference) -> bool:
+    return difference.p < ALPHA
 
 
-def _side(found: PairedDifference, more: str, less: str) -> str:
-    return more if found.effect > 0 else less
+def _side(difference: PairedDifference, more: str, less: str) -> str:
+    return more if difference.effect > 0 else less
 
 
-def _interval(found: PairedDifference) -> str:
-    return f"95% interval {written(found, found.low)} to {written(found, found.high)}"
-
-
-def _units(found: PairedDifference) -> str:
+def _units(difference: PairedDifference) -> str:
     """``5 seeds``, or ``10 seeds on 2 bases``, where a seed counts once for each base model."""
-    if found.method is Method.welch:
-        return f"{found.counts[0]} and {found.counts[1]} runs"
-    several = len(found.by_base)
-    return f"{found.n} seeds" + (f" on {several} bases" if several > 1 else "")
+    if difference.method is Method.welch:
+        return f"{difference.counts[0]} and {difference.counts[1]} runs"
+    several = len(difference.by_base)
+    return f"{difference.n} seeds" + (f" on {several} bases" if several > 1 else "")

@@ -36,8 +36,8 @@ def pairs_of_runs(runs: Runs, reference: str, unpaired: bool = False) -> pd.Data
     If a point is compared without pairs, each of its runs has a row, with a tuple of all runs of `reference`.
     Runs without any logged value are left out.
     """
-    found = runs.cached((pairs_of_runs, reference, unpaired), lambda: _pairs(runs, reference, unpaired))
-    return found.copy(deep=False)
+    pairs = runs.cached((pairs_of_runs, reference, unpaired), lambda: _pairs(runs, reference, unpaired))
+    return pairs.copy(deep=False)
 
 
 def _pairs(runs: Runs, reference: str, unpaired: bool) -> pd.DataFrame:
@@ -48,23 +48,24 @@ def _pairs(runs: Runs, reference: str, unpaired: bool) -> pd.DataFrame:
             run._replace(has_ended=True) for run in select(runs, [variant], [reference]).runs if run.run_id in logged
         ]
         for axes in dict.fromkeys(run.place.axes for run in chosen if run.variant == variant):
-            there = tuple(run for run in chosen if run.place.axes == axes)
-            rows += _rows(Selection((variant,), (reference,), there), unpaired)
+            at_point = tuple(run for run in chosen if run.place.axes == axes)
+            rows += _rows(Selection((variant,), (reference,), at_point), unpaired)
     table = pd.DataFrame(rows, columns=PAIRS)
     return table.astype({"point": "string", "run_id": "string", "base": "int64", "seed": "int64"})
 
 
 def _rows(selection: Selection, unpaired: bool) -> list[tuple[object, ...]]:
-    """The rows of `PAIRS` for one point. Too few pairs for a test are still drawn as pairs if they use all runs."""
-    own, others = ([run for run in selection.runs if run.variant in side] for side in (selection.of, selection.against))
+    """The rows of `PAIRS` for one point. If every run has a partner, they are pairs even if too few for a test."""
+    of_runs = [run for run in selection.runs if run.variant in selection.of]
+    baseline_runs = [run for run in selection.runs if run.variant in selection.against]
     pairs, may_pair = selection.pairs, selection.may_pair(unpaired)
-    is_whole = len(pairs) == len(own) == len(others) and (may_pair or len(own) == 1)
+    all_paired = len(pairs) == len(of_runs) == len(baseline_runs) and (may_pair or len(of_runs) == 1)
     has_untrained = any(run.endswith(MARK) for run in selection.run_ids)
-    if selection.is_paired(pairs, unpaired) or is_whole or has_untrained or not others:
-        return [(own[0].point, *at.unit, *row) for at, row in pairs.items()]
-    if are_confounded(*([str(run.place.base) for run in side] for side in (own, others))):
+    if selection.is_paired(pairs, unpaired) or all_paired or has_untrained or not baseline_runs:
+        return [(of_runs[0].point, *at.unit, *row) for at, row in pairs.items()]
+    if are_confounded(*([str(run.place.base) for run in side] for side in (of_runs, baseline_runs))):
         return []
-    return [(run.point, *run.place.unit, run.run_id, tuple(each.run_id for each in others)) for run in own]
+    return [(run.point, *run.place.unit, run.run_id, tuple(each.run_id for each in baseline_runs)) for run in of_runs]
 
 
 def without_pairs(pairs: pd.DataFrame) -> dict[str, int]:
@@ -80,45 +81,45 @@ def single_differences(
 
     Differences from a mean also have its standard error (se, df), and what it applies to (about).
     """
-    tables, apart = [], without_pairs(pairs)
+    tables, unpaired = [], without_pairs(pairs)
     parts = {str(point): part for point, part in pairs.groupby("point", sort=False)}
     others = {
-        point: [*(part["against"].iloc[0] if point in apart else part["against"])] for point, part in parts.items()
+        point: [*(part["against"].iloc[0] if point in unpaired else part["against"])] for point, part in parts.items()
     }
     groups = ({*part["run_id"], *others[point]} for point, part in parts.items())
-    base_of = dict(zip(runs.runs["run_id"], map(str, bases_of_runs(runs)), strict=True)) if apart else {}
+    base_of = dict(zip(runs.runs["run_id"], map(str, bases_of_runs(runs)), strict=True)) if unpaired else {}
     for (point, part), values in zip(parts.items(), run_tables(runs, key, groups, x, window), strict=True):
         of, against = (values.reindex(columns=side).to_numpy(dtype=float) for side in (part["run_id"], others[point]))
-        if point in apart:
+        if point in unpaired:
             bases = [base_of[run] for run in others[point]]
             about = subject_of_both([base_of[run] for run in part["run_id"]], bases)
-            mean, se, df = _by_row(against, bases, about)
+            mean, se, df = _mean_by_row(against, bases, about)
             against = mean[:, None]
-        found = (of - against).T  # [pairs, x]
-        pair, at = np.nonzero(np.isfinite(found))
+        differences = (of - against).T  # [pairs, x]
+        pair, at = np.nonzero(np.isfinite(differences))
         columns = {name: part[name].array[pair] for name in ("point", "base", "seed")}
-        told = {**columns, "key": key, "x": values.index.to_numpy(dtype=float)[at], "value": found[pair, at]}
-        errors = {"se": se[at], "df": df[at], "about": about} if point in apart else {}
-        tables.append(pd.DataFrame({name: told[name] for name in SINGLE} | errors))
+        data = {**columns, "key": key, "x": values.index.to_numpy(dtype=float)[at], "value": differences[pair, at]}
+        errors = {"se": se[at], "df": df[at], "about": about} if point in unpaired else {}
+        tables.append(pd.DataFrame({name: data[name] for name in SINGLE} | errors))
     return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame(columns=SINGLE)
 
 
 def _patterns(values: Array) -> Iterator[tuple[npt.NDArray[np.bool_], npt.NDArray[np.bool_]]]:
-    """Masks of the rows [x] that have values in the same columns, and of these columns [runs]."""
-    there = np.isfinite(values)
-    patterns = {row.tobytes(): row for row in there}.values()
-    return (((there == pattern).all(axis=1), pattern) for pattern in patterns if pattern.any())
+    """Groups the rows of values [x, runs] by which runs have a value. Yields masks of the rows and of the runs."""
+    has_value = np.isfinite(values)
+    patterns = {row.tobytes(): row for row in has_value}.values()
+    return (((has_value == pattern).all(axis=1), pattern) for pattern in patterns if pattern.any())
 
 
-def _by_row(values: Array, bases: Sequence[str], about: About) -> Array:
+def _mean_by_row(values: Array, bases: Sequence[str], about: About) -> Array:
     """Mean, standard error and degrees of freedom [3, x] of values [x, runs]. Too few runs have no error."""
-    found = np.full((3, len(values)), np.nan)
+    estimates = np.full((3, len(values)), np.nan)
     for rows, pattern in _patterns(values):
         each = estimate(values[np.ix_(rows, pattern)], [*np.array(bases)[pattern]], about)
-        found[0, rows] = each.mean
+        estimates[0, rows] = each.mean
         if each.is_shown:
-            found[1, rows], found[2, rows] = each.se, each.df
-    return found
+            estimates[1, rows], estimates[2, rows] = each.se, each.df
+    return estimates
 
 
 def mean_differences(single: pd.DataFrame, looks: tuple[int, ...] = ()) -> pd.DataFrame:
@@ -143,16 +144,16 @@ def _means(part: pd.DataFrame, looks: Looks) -> dict[str, Any]:
     columns = [units.setdefault(unit, len(units)) for unit in names]
     bases = np.array([base for base, _ in units], dtype=object)
     x, rows_of = np.unique(part["x"].to_numpy(), return_inverse=True)
-    values, found = np.full((len(x), len(units)), np.nan), np.empty((3, len(x)))
+    values, intervals = np.full((len(x), len(units)), np.nan), np.empty((3, len(x)))
     values[rows_of, columns] = part["value"].to_numpy(dtype=float)
     if "about" in part and part["about"].notna().all():
-        theirs = part.groupby("x")[["se", "df"]].first().to_numpy(dtype=float).T
-        mean, *own = _by_row(values, list(map(str, bases)), About(part["about"].iloc[0]))
-        se, df = pooled_error([own[0], theirs[0]], [own[1], theirs[1]])
+        baseline_errors = part.groupby("x")[["se", "df"]].first().to_numpy(dtype=float).T
+        mean, *errors = _mean_by_row(values, list(map(str, bases)), About(part["about"].iloc[0]))
+        se, df = pooled_error([errors[0], baseline_errors[0]], [errors[1], baseline_errors[1]])
         half = se * stdtrit(df, (1 + looks.level(LEVEL)) / 2)
-        found[:] = mean, mean - half, mean + half
+        intervals[:] = mean, mean - half, mean + half
     else:
         for rows, pattern in _patterns(values):
-            found[:, rows] = paired_intervals(values[np.ix_(rows, pattern)], [*bases[pattern]], looks=looks)
-    mean, low, high = found
+            intervals[:, rows] = paired_intervals(values[np.ix_(rows, pattern)], [*bases[pattern]], looks=looks)
+    mean, low, high = intervals
     return {"x": x, "mean": mean, "low": low, "high": high, "seeds": (~np.isnan(values)).sum(axis=1)}

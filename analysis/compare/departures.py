@@ -11,7 +11,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.core import keys
 from minrl.core.values import few
 
-# The metrics that show it, each with its words for a mean over steps.
+# The metrics that record such a change, each with the text for its mean over the steps.
 _CHANGES = {
     keys.BATCH_EXTRA_RESPONSES: "samples {size:.3g} {more} responses per step",
     keys.BATCH_EXTRA_UPDATES: "takes {size:.3g} {more} updates per step",
@@ -20,8 +20,8 @@ _CHANGES = {
 _START = "trainer.start_from"
 
 
-def departures(runs: Compared, budget: object) -> Iterator[str]:
-    """budget: at what the runs are compared."""
+def departures(runs: Compared, budget: XAxis) -> Iterator[str]:
+    """The notes for both sides. Extra data favours a variant at equal steps, so they then suggest equal tokens."""
     for name, side in zip(runs.names, runs.sides, strict=True):
         if changes := [*_changes(runs, side)]:
             advice = "; also compare at equal tokens, with --budget generated_tokens" * (budget is XAxis.step)

@@ -19,38 +19,39 @@ from minrl.analysis.runs.slices import averaged_axes
 from minrl.core.text_table import TextTable
 from minrl.core.values import few
 
-# These show whether a difference moves. The final evaluation has no value at another budget, so its own noise would
+# The endpoints that are compared across budgets. The final evaluation exists only at equal steps, so its noise would
 # look like a change.
 _ENDPOINTS = ("score", "accuracy_late")
+_BUDGET = XAxis.generated_tokens
 
 
-def changes(comparisons: Comparisons, against: str, budget: XAxis = XAxis.generated_tokens) -> str | None:
-    """The variants whose difference from the baseline has another sign or significance at equal `budget` than steps.
+def changes(comparisons: Comparisons, against: str) -> str | None:
+    """A line on the variants whose difference has another sign or significance at equal tokens than at equal steps.
 
-    None if no variant changes, if `comparisons` are not at equal steps, or if no run has logged the budget.
+    None if no variant changes, if `comparisons` are not at equal steps, or if no run has logged its tokens.
     """
-    pairs = _changed(comparisons, against, budget)
-    found = [f"{each.difference.of} {_size(each)} \N{RIGHTWARDS ARROW} {_size(other)}" for each, other in pairs]
-    if not found:
+    pairs = _changed(comparisons, against)
+    parts = [f"{each.difference.of} {_size(each)} \N{RIGHTWARDS ARROW} {_size(other)}" for each, other in pairs]
+    if not parts:
         return None
-    return f"Results change{budget.at_equal} (--budget {budget}): {', '.join(found)} (*: significant)."
+    return f"Results change{_BUDGET.at_equal} (--budget {_BUDGET}): {', '.join(parts)} (*: significant)."
 
 
 def caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> str | None:
-    """`changes` without numbers, to follow a finding. `names` are those of the variants."""
-    found = [names[each.difference.of] for each, _ in _changed(comparisons, against, XAxis.generated_tokens)]
-    if not found:
+    """`changes` without numbers, to follow a finding. names: the displayed name of each variant."""
+    variants = [names[each.difference.of] for each, _ in _changed(comparisons, against)]
+    if not variants:
         return None
-    return f"At equal generated tokens instead of steps, the result changes for {few(found, 3)}."
+    return f"At equal generated tokens instead of steps, the result changes for {few(variants, 3)}."
 
 
-def _changed(comparisons: Comparisons, against: str, budget: XAxis) -> list[tuple[Ranked, Ranked]]:
-    """Each difference that changes, at equal steps and at equal `budget`."""
+def _changed(comparisons: Comparisons, against: str) -> list[tuple[Ranked, Ranked]]:
+    """Each difference that changes, at equal steps and at equal tokens."""
     logged = comparisons.runs.logged
     endpoint = next((name for name in _ENDPOINTS if is_logged(name, logged)), None)
-    if comparisons.budget is not XAxis.step or budget.key not in logged or endpoint is None:
+    if comparisons.budget is not XAxis.step or _BUDGET.key not in logged or endpoint is None:
         return []
-    others = {each.difference.of: each for each in ranking(comparisons.at_budget(budget), against, endpoint)}
+    others = {each.difference.of: each for each in ranking(comparisons.at_budget(_BUDGET), against, endpoint)}
     # Users read the result of the final evaluation first, which can be significant where the late one is not.
     finals = {each.difference.of: each for each in ranking(comparisons, against, STEADY)} if endpoint == "score" else {}
     changed = []
@@ -80,8 +81,8 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
     tables = []
     for axis, values in averaged_axes(comparisons.runs).items():
         ranked = [ranking(comparisons, against, endpoint, {axis: value}) for value in values]
-        found = [{each.difference.of: each for each in at_one if each.difference.n} for at_one in ranked]
-        variants = dict.fromkeys(name for at_one in found for name in at_one)
+        by_variant = [{each.difference.of: each for each in at_one if each.difference.n} for at_one in ranked]
+        variants = dict.fromkeys(name for at_one in by_variant for name in at_one)
         if not variants:
             continue
         words = next(each.difference.endpoint for at_one in ranked for each in at_one)
@@ -90,20 +91,20 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
         title = f"{words[:1].upper()}{words[1:]}, by {axis}{' (*: significant)' * has_stars}"
         rows = []
         for variant in variants:
-            cells = [at_one.get(variant) for at_one in found]
+            cells = [at_one.get(variant) for at_one in by_variant]
             count = _count([each for each in cells if each is not None])
             rows.append([variant, *map(_cell, cells), *[count] * has_stars])
         tables.append(TextTable(head + ["significant"] * has_stars, rows, f"l{'r' * len(values)}l", title))
     return tables
 
 
-def _cell(found: Ranked | None) -> str:
-    return "-" if found is None else written(found.difference, found.difference.effect, 3) + " *"[found.is_clear]
+def _cell(ranked: Ranked | None) -> str:
+    return "-" if ranked is None else written(ranked.difference, ranked.difference.effect, 3) + " *"[ranked.is_clear]
 
 
-def _count(found: Sequence[Ranked]) -> str:
+def _count(ranked: Sequence[Ranked]) -> str:
     """``above at 3 of 3``."""
-    clear = [each.difference.effect > 0 for each in found if each.is_clear]
+    clear = [each.difference.effect > 0 for each in ranked if each.is_clear]
     sides = {"above": clear.count(True), "below": clear.count(False)}
-    told = " and ".join(f"{side} at {number}" for side, number in sides.items() if number)
-    return f"{told or '0'} of {len(found)}"
+    text = " and ".join(f"{side} at {number}" for side, number in sides.items() if number)
+    return f"{text or '0'} of {len(ranked)}"

@@ -1,4 +1,4 @@
-"""Which estimate: the result of one comparison, as all tables, figures and Python users get it."""
+"""The last step of a comparison: estimates the mean difference, as all tables, figures and Python users get it."""
 
 from __future__ import annotations
 
@@ -149,8 +149,8 @@ class PairedDifference:
     @property
     def mark(self) -> str:
         """``2 diverged``: the runs of `of` that are not complete or not used, for its row. Raises nothing."""
-        own = dict.fromkeys(each.variant for each in self.accounts if each.variant in self.sides[0])
-        marks = [accounts.mark(self.accounts, variant) for variant in own]
+        variants = dict.fromkeys(each.variant for each in self.accounts if each.variant in self.sides[0])
+        marks = [accounts.mark(self.accounts, variant) for variant in variants]
         return ", ".join(filter(None, (*marks, self.failure.mark if self.failure else None)))
 
     @property
@@ -182,47 +182,58 @@ class PairedDifference:
         """One line for a terminal or a notebook."""
         unit = f" {self.unit}" if self.unit else ""
         unit += f", {TIMES}{self.ratio.value:.2f}" if self.ratio else ""
-        told = f"{self.of} - {self.against}, {self.endpoint}: {written(self, self.effect)}{unit}"
+        text = f"{self.of} - {self.against}, {self.endpoint}: {written(self, self.effect)}{unit}"
         if self.is_tested:
             doubt = f" (it depends on {self.doubt})" if self.is_in_doubt else ""
-            told += f" (95% {written(self, self.low)} to {written(self, self.high)}), p = {self.p:.2g}{doubt}"
+            text += f" (95% {interval_text(self)}), p = {self.p:.2g}{doubt}"
         elif self.untested is None:
-            told += f" ({spread(self, 4) or f'fewer than {LEAST} pairs have no interval'})"
+            text += f" ({spread(self, 4) or f'fewer than {LEAST} pairs have no interval'})"
         is_paired = self.method is not Method.welch and len({*self.counts}) == 1
         n = str(self.n) if is_paired else " and ".join(map(str, self.counts)) + " (Welch)" * self.is_tested
-        return "; ".join([f"{told}, n = {n}", *self.notes])
+        return "; ".join([f"{text}, n = {n}", *self.notes])
 
 
-def written(found: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
+def written(difference: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
     """A number of this comparison as text. A share gets `digits` decimals."""
-    return number(value, found.scale, digits, sign)
+    return number(value, difference.scale, digits, sign)
 
 
-def size(found: PairedDifference, digits: int = 3) -> str:
+def size(difference: PairedDifference, digits: int = 3) -> str:
     """``+0.018 ± 0.008``, with half of the 95% interval if there is one, or else its `spread`; a dash without runs."""
-    if not found.n:
+    if not difference.n:
         return "-"
-    if found.is_tested:
-        return f"{written(found, found.effect, digits)} {_half(found, found.high - found.low, digits)}"
-    return written(found, found.effect, digits) + (f" ({told})" if (told := spread(found, digits)) else "")
+    effect = written(difference, difference.effect, digits)
+    if difference.is_tested:
+        return f"{effect} {_plus_minus(difference, digits)}"
+    return f"{effect} ({stand_in})" if (stand_in := spread(difference, digits)) else effect
 
 
-def ratio_text(found: PairedDifference) -> tuple[str, str]:
+def interval_text(difference: PairedDifference) -> str:
+    """``+0.0149 to +0.0255``."""
+    return f"{written(difference, difference.low)} to {written(difference, difference.high)}"
+
+
+def endpoint_words(difference: PairedDifference) -> str:
+    """The endpoint without its budget, for texts that name the budget only once."""
+    return difference.endpoint.removesuffix(difference.budget.at_equal)
+
+
+def ratio_text(difference: PairedDifference) -> tuple[str, str]:
     """The ratio and its interval, which is "" without a test."""
-    assert found.ratio is not None
-    value, low, high = found.ratio
-    return f"{TIMES}{value:.2f}", f"({low:.2f} to {high:.2f})" * found.is_tested
+    assert difference.ratio is not None
+    value, low, high = difference.ratio
+    return f"{TIMES}{value:.2f}", f"({low:.2f} to {high:.2f})" * difference.is_tested
 
 
-def spread(found: PairedDifference, digits: int = 3) -> str:
+def spread(difference: PairedDifference, digits: int = 3) -> str:
     """``repeats ± 0.031`` or ``problems ± 0.020``: what stands in for the interval of a test; "" if nothing does."""
-    if found.over_problems is not None:
-        return f"problems {_half(found, found.over_problems.high - found.over_problems.low, digits)}"
-    return f"repeats {_half(found, 2 * found.repeat_range, digits)}" if isfinite(found.repeat_range) else ""
+    if difference.over_problems is not None:
+        return f"problems {_plus_minus(difference, digits)}"
+    return f"repeats {_plus_minus(difference, digits)}" if isfinite(difference.repeat_range) else ""
 
 
-def _half(found: PairedDifference, width: float, digits: int) -> str:
-    return f"{PLUS_MINUS} {written(found, width / 2, digits, '')}"
+def _plus_minus(difference: PairedDifference, digits: int) -> str:
+    return f"{PLUS_MINUS} {written(difference, difference.half_width, digits, '')}"
 
 
 def paired_difference(
@@ -234,30 +245,30 @@ def paired_difference(
     looks: Looks,
     scale: float = 1.0,
 ) -> PairedDifference:
-    """The result for these differences. Without any, the effect is NaN, and `untested` has the reason."""
-    found, failure = values.estimate(looks) if len(values.values) else None, values.failure
-    of_logs = found if endpoint.unit == LOG_RATIO else values.ratio.estimate(looks) if values.ratio else None
+    """The estimate from the units' differences. Without any, the effect is NaN, and `untested` has the reason."""
+    estimated, failure = values.estimate(looks) if len(values.values) else None, values.failure
+    of_logs = estimated if endpoint.unit == LOG_RATIO else values.ratio.estimate(looks) if values.ratio else None
     low, high, p, unchecked, doubt = -inf, inf, 1.0, 1.0, None
-    if found is not None and found.is_shown and failure is None:
-        tested = of_logs if of_logs is not None and of_logs.mean * found.mean > 0 else found
-        (low, high), p, unchecked = map(as_float, found.interval()), two_sided(tested), two_sided(tested.unchecked)
+    if estimated is not None and estimated.is_shown and failure is None:
+        tested = of_logs if of_logs is not None and of_logs.mean * estimated.mean > 0 else estimated
+        (low, high), p, unchecked = map(as_float, estimated.interval()), two_sided(tested), two_sided(tested.unchecked)
         doubt = doubt_of(tested, two_sided)
     ratio = None
     if of_logs is not None and failure is None:
         ratio = Ratio(*map(exp, map(as_float, (of_logs.mean, *(of_logs.interval() if isfinite(low) else (low, high))))))
     names = side_name(of), side_name(against)
     repeat_range, repeated = nan, None
-    if found is not None and values.method is Method.repeats and values.samples is not None and failure is None:
-        repeat_range = as_float(found.interval()[1] - found.mean)
+    if estimated is not None and values.method is Method.repeats and values.samples is not None and failure is None:
+        repeat_range = as_float(estimated.interval()[1] - estimated.mean)
         repeated = names[values.samples.sides[0].n <= values.samples.sides[1].n]
-    lowered = [each.estimate for each in (found.checks if found else ()) if each.above and not each.below]
+    lowered = [each.estimate for each in (estimated.checks if estimated else ()) if each.above and not each.below]
     notes = values.notes if failure is None else (f"not tested: {failure}", *values.notes)
     without = None
     if values.without is not None:
         without = paired_difference(of, against, endpoint, budget, values.without, looks, scale)
     return PairedDifference(
         *(*names, endpoint.words + budget.at_equal, endpoint.unit),
-        *(nan if found is None else as_float(found.mean), low, high, p),
+        *(nan if estimated is None else as_float(estimated.mean), low, high, p),
         n=values.n,
         units=pd.DataFrame({"base": list(values.bases), "seed": list(values.seeds), "difference": values.values}),
         left_out=(*values.lost, *accounts.thin(values.accounts)),
@@ -267,7 +278,7 @@ def paired_difference(
         doubt=doubt,
         worst=as_float(lowered[0].mean) if lowered and more_is_better(endpoint) else nan,
         accounts=values.accounts,
-        found=found,
+        found=estimated,
         scale=scale,
         method=values.method,
         counts=values.counts,

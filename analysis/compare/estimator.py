@@ -40,7 +40,7 @@ class Sample:
     seeds: tuple[int, ...]
 
     def as_one(self, bases: Sequence[str]) -> Sample:
-        """One value for the untrained model, which is only copied for each seed: the mean on these base models."""
+        """The mean on these base models as a single unit. For the untrained model, whose seeds are only copies."""
         chosen = [at for at, base in enumerate(self.bases) if base in bases] or list(range(len(self.bases)))
         return Sample(self.values[chosen].mean(keepdims=True), (self.bases[chosen[0]],), (self.seeds[chosen[0]],))
 
@@ -81,7 +81,7 @@ class Samples:
 
 
 class Doubt(StrEnum):
-    """What a result may depend on."""
+    """A reason why a significant difference may be wrong. A test must also hold for the doubt's `Alternative`."""
 
     failed_runs = "failed runs"
     interpolation = "values between evaluations"
@@ -113,20 +113,20 @@ class Alternative:
     samples: Samples | None = None
 
 
-def two_sided(found: Estimate) -> float:
+def two_sided(estimated: Estimate) -> float:
     """The p-value for a mean other than 0."""
-    return min(1.0, 2 * min(as_float(found.above()), as_float(found.below())))
+    return min(1.0, 2 * min(as_float(estimated.above()), as_float(estimated.below())))
 
 
-def doubt_of(found: Estimate, p_value: Callable[[Estimate], float | Array]) -> Doubt | None:
+def doubt_of(estimated: Estimate, p_value: Callable[[Estimate], float | Array]) -> Doubt | None:
     """The doubt that raises this p-value most; None if no check raises it."""
-    doubt = found.doubt(p_value)
+    doubt = estimated.doubt(p_value)
     return None if doubt is None else Doubt(doubt)
 
 
-def is_interim(found: Estimate, n: int) -> bool:
+def is_interim(estimated: Estimate, n: int) -> bool:
     """Whether more looks are planned after `n` units."""
-    return n < max(found.looks.sizes, default=0)
+    return n < max(estimated.looks.sizes, default=0)
 
 
 def looks_of(sources: Sequence[Runs]) -> Looks:

@@ -23,13 +23,13 @@ class Gate:
 
     _comparisons: Comparisons
     _against: str
-    _judged: Sequence[TestedRequirement]
+    _tested: Sequence[TestedRequirement]
     _warnings: Sequence[str]
 
     @property
     def exit_code(self) -> int:
         """0: shown. 3: the opposite is shown, a condition fails, or runs have failed or collapsed. 4: undecided."""
-        return int(overall(self._judged))
+        return int(overall(self._tested))
 
     @property
     def passed(self) -> bool:
@@ -44,12 +44,12 @@ class Gate:
     @property
     def differences(self) -> list[PairedDifference]:
         """The new variant minus the baseline, for each requirement."""
-        return [each.difference for each in self._judged]
+        return [each.difference for each in self._tested]
 
     @cached_property
     def record(self) -> Record:
         """What `minrl compare --require --json` prints. docs/gate.md describes its fields."""
-        return of_requirements(self._comparisons, self._against, self._judged, self._warnings)
+        return of_requirements(self._comparisons, self._against, self._tested, self._warnings)
 
     def __bool__(self) -> bool:
         return self.passed
@@ -59,18 +59,18 @@ class Gate:
 
     def text(self, details: bool = False) -> str:
         """The answers, then what is special about the runs, and what cannot be checked. details: also the methods."""
-        compared = [each.difference for each in self._judged if not each.flaws]
+        compared = [each.difference for each in self._tested if not each.flaws]
         notes = [line for each in compared for line in (*each.notes, *collapse_lines([each]))]
-        said = [line for each in self._judged for line in lines(each)]
-        notes = [line for line in notes if not any(line.partition(": ")[2] in each for each in said)]
-        unknown = [each for found in compared for each in found.conditions if each.state is State.unknown]
-        names = unchecked(dict.fromkeys(unknown)) if details else ", ".join(dict.fromkeys(map(_short, unknown)))
+        answers = [line for each in self._tested for line in lines(each)]
+        notes = [line for line in notes if not any(line.partition(": ")[2] in each for each in answers)]
+        unknown = [each for difference in compared for each in difference.conditions if each.state is State.unknown]
+        names = unchecked(dict.fromkeys(unknown)) if details else ", ".join(dict.fromkeys(map(_short_name, unknown)))
         after = [*notes, names and f"Cannot be checked in these files: {names}.", *method_lines(compared * details)]
-        return "\n".join([*said, *dict.fromkeys(filter(None, after))])
+        return "\n".join([*answers, *dict.fromkeys(filter(None, after))])
 
 
-def _short(condition: Condition) -> str:
-    """With the reason only if it says more than that the files lack something."""
+def _short_name(condition: Condition) -> str:
+    """The condition's name. The reason is added unless it only states that the files lack the information."""
     return condition.name if condition.reason.startswith("the files ") else unchecked([condition])
 
 

@@ -12,9 +12,9 @@ from minrl.analysis.statistics.means import LEAST
 from minrl.core.values import few
 
 
-def method_lines(found: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
+def method_lines(differences: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
     """One line for each method. If there are several, each line names its variants, or its endpoints."""
-    compared = [each for each in found if each.n]
+    compared = [each for each in differences if each.n]
     explained = {each.of for each in compared if each.method is not Method.numbers}
     compared = [each for each in compared if each.method is not Method.numbers or each.of not in explained]
     groups: dict[tuple[Method, bool], list[PairedDifference]] = {}
@@ -27,9 +27,9 @@ def method_lines(found: Iterable[PairedDifference], names: Mapping[str, str] | N
     return lines
 
 
-def condition_lines(found: Iterable[PairedDifference]) -> list[str]:
+def condition_lines(differences: Iterable[PairedDifference]) -> list[str]:
     """One line on the conditions that cannot be checked, if there are any. Those that fail are in the notes."""
-    unknown = unchecked(dict.fromkeys(condition for each in found for condition in each.conditions))
+    unknown = unchecked(dict.fromkeys(condition for each in differences for condition in each.conditions))
     return [f"Cannot be checked: {unknown}."] if unknown else []
 
 
@@ -38,16 +38,16 @@ def _members(members: Sequence[PairedDifference], every: Sequence[PairedDifferen
     named = few([names.get(name, name) for name in variants], 4)
     if sum(each.of in variants for each in every) == len(members):
         return named
-    is_whole = sum(each.endpoint in endpoints for each in every) == len(members)
-    return few(endpoints, 2) if is_whole else f"{named} in {few(endpoints, 2)}"
+    covers_endpoints = sum(each.endpoint in endpoints for each in every) == len(members)
+    return few(endpoints, 2) if covers_endpoints else f"{named} in {few(endpoints, 2)}"
 
 
-def _method(method: Method, found: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
-    first = found[0]
+def _method(method: Method, differences: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
+    first = differences[0]
     against = names.get(first.against, first.against)
-    of_runs, against_runs = (_span(each.counts[side] for each in found) for side in (0, 1))
+    of_runs, against_runs = (_span(each.counts[side] for each in differences) for side in (0, 1))
     if method is Method.paired:
-        has_more = any(run.unused == NO_PARTNER for each in found for run in each.accounts)
+        has_more = any(run.unused == NO_PARTNER for each in differences for run in each.accounts)
         hint = " The flag --unpaired of compare also uses the runs without a partner." * has_more
         return f"paired t test, over {of_runs} pairs of runs with the same seed and base model.{hint}"
     if method is Method.welch:
@@ -59,7 +59,7 @@ def _method(method: Method, found: Sequence[PairedDifference], names: Mapping[st
             'at most the number after "repeats", in 95% of cases.'
         )
     if method is Method.problems:
-        intervals = [each.over_problems for each in found if each.over_problems]
+        intervals = [each.over_problems for each in differences if each.over_problems]
         order = ", matched by their order" * any(each.by_position for each in intervals)
         return (
             f"95% t interval over {_span(each.problems for each in intervals)} problems{order}. It is about these two "
@@ -73,19 +73,19 @@ def _span(numbers: Iterable[int]) -> str:
     return f"{low} to {others[-1]}" if others else str(low)
 
 
-def collapse_lines(found: Sequence[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
+def collapse_lines(differences: Sequence[PairedDifference]) -> list[str]:
     """The differences of one endpoint with and without their collapsed runs."""
-    told = [
-        f"{(names or {}).get(each.of, each.of)} {size(each)} with them, {size(each.without_collapsed)} without"
-        for each in found
+    parts = [
+        f"{each.of} {size(each)} with them, {size(each.without_collapsed)} without"
+        for each in differences
         if each.without_collapsed is not None
     ]
-    return [f"effect of collapsed runs on {found[0].endpoint}: {'; '.join(told)}"] if told else []
+    return [f"effect of collapsed runs on {differences[0].endpoint}: {'; '.join(parts)}"] if parts else []
 
 
-def collapsed_variants(found: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
+def collapsed_variants(differences: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
     """``runs of new (1 of 5) and old (2 of 5) collapsed``; "" if no run has."""
-    counts = {name: collapse_count(each.accounts, name) for each in found for name in (each.of, each.against)}
+    counts = {name: collapse_count(each.accounts, name) for each in differences for name in (each.of, each.against)}
     counts = {name: count.removesuffix("collapsed").strip() for name, count in counts.items() if count}
     named = [names[name] + (f" ({count} runs)" if count else "") for name, count in counts.items()]
     return f"{listed(named) if len(named) <= 3 else f'runs of {len(named)} variants'} collapsed" if named else ""

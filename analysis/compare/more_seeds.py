@@ -25,9 +25,9 @@ from minrl.analysis.statistics.power import power_t, power_tost
 from minrl.core.durations import rough_duration
 
 MORE = (3, 5, 10)  # the numbers of new seeds that minrl considers
-WORTH = 0.5  # the power at a margin from which new seeds are advised
+WORTH = 0.5  # new seeds are advised only if they have at least this power
 NARROWER = 0.8  # they must also shrink the interval to this share; otherwise they are only a second try
-POINTS = 2  # the stated difference of an accuracy without a margin
+POINTS = 2  # without a margin, the power for an accuracy is calculated at a difference of this many points
 
 
 @dataclass(frozen=True)
@@ -47,7 +47,7 @@ class NewSeeds:
 
 @dataclass(frozen=True)
 class Design:
-    """A study before its results: the standard error that it has in truth, its degrees of freedom, and its looks."""
+    """A planned study: its true standard error, its degrees of freedom, and its looks."""
 
     se: float
     df: float
@@ -58,7 +58,7 @@ class Design:
         return float(stdtrit(self.df, 1 - self.looks.nominal(alpha))) * self.se * _bias(self.df)
 
     def power(self, difference: float, alpha: float, is_equivalence: bool = False) -> float:
-        """Of a one-sided test at this true difference, or of showing equivalence within it if there is none."""
+        """The power of a one-sided test at this true difference. For equivalence it is the margin; the truth is 0."""
         n, alpha = round(self.df) + 1, self.looks.nominal(alpha)
         sd = self.se * sqrt(n)
         return power_tost(0.0, sd, difference, n, alpha) if is_equivalence else power_t(difference, sd, n, alpha)
@@ -69,40 +69,44 @@ def _bias(df: float) -> float:
     return sqrt(2 / df) * exp(lgamma((df + 1) / 2) - lgamma(df / 2))
 
 
-def has_spread(found: Estimate) -> bool:
+def has_spread(estimate: Estimate) -> bool:
     """Whether the runs show how much new ones would vary."""
-    return found.df >= LEAST - 1 and bool(found.se)
+    return estimate.df >= LEAST - 1 and bool(estimate.se)
 
 
-def design(found: Estimate, more: int, pooled: bool = False, bases: int = 1) -> Design:
-    """`more` new seeds that vary like the units of `found`, each on this many fixed base models.
+def design(estimate: Estimate, more: int, pooled: bool = False, bases: int = 1) -> Design:
+    """`more` new seeds that vary like the units of `estimate`, each on this many fixed base models.
 
     pooled: they are tested together with the old ones, at a planned look.
     """
-    sd = as_float(found.sd) / _bias(found.df)
+    sd = as_float(estimate.sd) / _bias(estimate.df)
     if pooled:
-        return Design(sd / sqrt(found.n + more * bases), found.df + more * bases, found.looks)
+        return Design(sd / sqrt(estimate.n + more * bases), estimate.df + more * bases, estimate.looks)
     return Design(sd / sqrt(more * bases), (more - 1) * bases)
 
 
-def is_narrower(new: Design, found: Estimate, alpha: float = ALPHA / 2, alpha_now: float = ALPHA / 2) -> bool:
+def is_narrower(new: Design, estimate: Estimate, alpha: float = ALPHA / 2, alpha_now: float = ALPHA / 2) -> bool:
     """Whether the new interval is clearly narrower than the present one, each at the level of its own test."""
-    return new.half_width(alpha) <= NARROWER * as_float(found.interval(1 - 2 * alpha_now)[1] - found.mean)
+    return new.half_width(alpha) <= NARROWER * as_float(estimate.interval(1 - 2 * alpha_now)[1] - estimate.mean)
 
 
 def forecast(
-    found: PairedDifference, seconds: float | None, margin: float = 0.0, alpha: float = ALPHA / 2, pooled: bool = False
+    difference: PairedDifference,
+    seconds: float | None,
+    margin: float = 0.0,
+    alpha: float = ALPHA / 2,
+    pooled: bool = False,
 ) -> tuple[NewSeeds, ...]:
     """For each number of `MORE` seeds; empty if the spread is not known. seconds: for one seed of both sides.
 
     The stated difference is the `margin`. Without one, it is `POINTS` for an accuracy, and otherwise the standard
     deviation of a pair's difference. alpha: the level of the one-sided test.
     """
-    if found.found is None or not has_spread(found.found):
+    if difference.found is None or not has_spread(difference.found):
         return ()
-    point = per_point(found)
-    stated = abs(margin) or (as_float(found.found.sd) if point is None else POINTS * point)
-    designs = {more: design(found.found, more, pooled) for more in MORE}
+    point = per_point(difference)
+    stated = abs(margin) or (as_float(difference.found.sd) if point is None else POINTS * point)
+    designs = {more: design(difference.found, more, pooled) for more in MORE}
     return tuple(
         NewSeeds(more, new.power(stated, alpha), seconds * more if seconds else None, stated, new.half_width())
         for more, new in designs.items()
@@ -121,7 +125,7 @@ def plus_minus(half_width: float, written: str, unit: str) -> str:
     return f"{PLUS_MINUS} {exp(half_width) - 1:.0%}" if unit == LOG_RATIO else f"{PLUS_MINUS} {written} {unit}".strip()
 
 
-def most_seeds(found: PairedDifference, options: Sequence[NewSeeds], what: str) -> str:
+def most_seeds(difference: PairedDifference, options: Sequence[NewSeeds], what: str) -> str:
     """`would_give` for the largest of the options of a comparison."""
     half = options[-1].half_width
-    return would_give(options[-1:], [plus_minus(half, in_points(found, half, ""), unit_of(found))], what)
+    return would_give(options[-1:], [plus_minus(half, in_points(difference, half, ""), unit_of(difference))], what)

@@ -34,7 +34,7 @@ class ByProblem:
         self._results, self._histories = ProblemResults(sources), histories
 
     def interval(self, of: str, against: str, endpoint: Endpoint) -> OverProblems | str | None:
-        """The interval for two run_ids, or why their problems give none. None without results that differ."""
+        """The interval for two run_ids, or why they have none. None if results are missing, too few or constant."""
         parts: list[Estimate] = []
         keys = endpoint.parts or (endpoint.key,)
         for key in keys if endpoint.measure is late else ():
@@ -51,12 +51,12 @@ class ByProblem:
             parts.append(estimate(first - second))
         if not parts or min(part.n for part in parts) < LEAST:
             return None
-        found = mean_of(parts)
-        if not found.se:
+        overall = mean_of(parts)
+        if not overall.se:
             return None
         by_position = any(self._results.matched_by(of, key) == "position" for key in keys)
-        low, high = map(as_float, found.interval())
-        return OverProblems(low, high, found.n, by_position)
+        low, high = map(as_float, overall.interval())
+        return OverProblems(low, high, overall.n, by_position)
 
     def _of_run(self, run: str, key: str, measured: Measurement) -> pd.Series[float] | None:
         """The results whose mean is the run's compared value: those of its late steps, or of its final result."""

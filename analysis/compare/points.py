@@ -10,25 +10,25 @@ from minrl.analysis.measures.headlines import is_accuracy, meaning
 from minrl.analysis.measures.metric_words import words_of
 
 
-def per_point(found: PairedDifference) -> float | None:
+def per_point(difference: PairedDifference) -> float | None:
     """The size of one point: 0.01 for an accuracy as a share, and 1 for one in percent. None for other metrics."""
-    if found.unit == SHARE:
+    if difference.unit == SHARE:
         return 0.01
-    if found.unit or not is_accuracy(meaning(endpoint_of(found.metric).key)):
+    if difference.unit or not is_accuracy(meaning(endpoint_of(difference.metric).key)):
         return None
-    largest = max((abs(value) for value in found.by_run.values() if isfinite(value)), default=0.0)
-    if largest <= 1 and ("%" in found.metric or words_of(found.metric) & {"pct", "percent"}):
+    largest = max((abs(value) for value in difference.by_run.values() if isfinite(value)), default=0.0)
+    if largest <= 1 and ("%" in difference.metric or words_of(difference.metric) & {"pct", "percent"}):
         return None  # small percentages, or shares such as ``accuracy_at_1pct``
     return 0.01 if largest <= 1 else 1.0 if largest <= 100 else None
 
 
-def unit_of(found: PairedDifference) -> str:
+def unit_of(difference: PairedDifference) -> str:
     """The unit of `in_points`; "" if the metric has none."""
-    return found.unit if per_point(found) is None else "points"
+    return difference.unit if per_point(difference) is None else "points"
 
 
-def in_points(found: PairedDifference, value: float, sign: str = "+") -> str:
+def in_points(difference: PairedDifference, value: float, sign: str = "+") -> str:
     """A number of this comparison with one decimal, or with two if it would look like 0. Others keep their unit."""
-    if (point := per_point(found)) is None:
-        return written(found, value, 3, sign)
+    if (point := per_point(difference)) is None:
+        return written(difference, value, 3, sign)
     return f"{value / point:{sign}.{2 if 0.005 <= abs(value / point) < 0.05 else 1}f}"

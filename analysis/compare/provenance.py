@@ -17,7 +17,7 @@ from minrl.analysis.runs.stores.points import matches
 
 NOT_SET = as_written(None)
 # minrl's settings that decide which problems there are, how responses are sampled in evaluations, and how they count.
-_OWN = (
+_SETTINGS = (
     *("task.name", "task.params.*", "task.reward*", "task.correct_*"),
     *("evaluation.temperature", "evaluation.top_p", "evaluation.tuning", "heldout"),
 )
@@ -51,27 +51,27 @@ def provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 
 def _of_source(source: Runs) -> dict[str, Provenance]:
-    plan, is_own = imported_plan(source), not is_imported(source) and not is_custom(source)
-    names = [name for name in source.runs.columns if (matches(name, _OWN) if is_own else _is_described(name))]
+    plan, is_minrls = imported_plan(source), not is_imported(source) and not is_custom(source)
+    names = [name for name in source.runs.columns if (matches(name, _SETTINGS) if is_minrls else _is_described(name))]
     logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
     rows = zip(source.runs["run_id"], *(source.runs[name].tolist() for name in names), strict=True)
-    found = {}
+    by_run = {}
     for run, *values in rows:
-        known = {
-            name: as_written(value) for name, value in zip(names, values, strict=True) if is_own or pd.notna(value)
+        settings = {
+            name: as_written(value) for name, value in zip(names, values, strict=True) if is_minrls or pd.notna(value)
         }
         flags = plan.get("reported", {}).get(run, ""), run in plan.get("averaged", ())
-        found[run] = Provenance(
-            {**known, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
+        by_run[run] = Provenance(
+            {**settings, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
             not is_imported(source),
             logged_as,
             *flags,
         )
-    return found
+    return by_run
 
 
 def _is_described(name: str) -> bool:
-    """For another tool's runs. Pooling adds some of minrl's settings to them."""
+    """Whether another tool's setting describes the evaluation. Settings that minrl adds when pooling do not count."""
     return (
         name not in NOT_CONFIGURATION
         and not matches(name, ("evaluation.*", "program.*"))
@@ -88,7 +88,7 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
     """For imported runs, the problems behind a metric by run_id and step, as ``200:3f2a9c1d``: number and hash."""
 
     def read() -> dict[str, dict[int, str]]:
-        found = {
+        by_run = {
             run: {int(step): name for name, steps in by_key[key].items() for step in steps}
             for source in pool.pooled_from or (pool,)
             for run, by_key in imported_plan(source).get("problem_sets", {}).items()
@@ -98,8 +98,8 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
         for (run, step), ids in rows[rows["key"] == key].groupby(["run_id", "step"])["problem_id"]:
             unique = sorted({*ids})
             digest = hashlib.sha256("\n".join(unique).encode(errors="replace")).hexdigest()
-            found.setdefault(str(run), {})[int(str(step))] = f"{len(unique)}:{digest[:8]}"
-        return found
+            by_run.setdefault(str(run), {})[int(str(step))] = f"{len(unique)}:{digest[:8]}"
+        return by_run
 
     return pool.cached((problem_sets, key), read) if is_imported(pool) else {}
 

@@ -42,9 +42,9 @@ class Ranked:
     @property
     def verdict(self) -> str:
         """better or worse; higher or lower if it is not known which is better; "" unless the difference is clear."""
-        found = self.difference
-        words = ("better", "worse")[:: found.direction] if found.direction else ("higher", "lower")
-        return words[found.effect < 0] if self.is_clear else ""
+        difference = self.difference
+        words = ("better", "worse")[:: difference.direction] if difference.direction else ("higher", "lower")
+        return words[difference.effect < 0] if self.is_clear else ""
 
 
 def ranking(
@@ -73,9 +73,9 @@ def rankings(
             f"{len(others) + 1:,} variants are above the limit of {VARIANTS:,} in one table. Compare two with "
             "--of and --against, or name the column of variants with --variant if these are problems or runs"
         )
-    found = iter(corrected([comparisons.attempt(it, against, name, at) for name in endpoints for it in others]))
+    ranked = iter(corrected([comparisons.attempt(it, against, name, at) for name in endpoints for it in others]))
     return {
-        name: sorted((next(found) for _ in others), key=lambda each: -_place(each.difference)) for name in endpoints
+        name: sorted((next(ranked) for _ in others), key=lambda each: -_gain(each.difference)) for name in endpoints
     }
 
 
@@ -84,37 +84,33 @@ def main_rankings(comparisons: Comparisons, against: Side, of: Side | None = Non
     return rankings(comparisons, against, [*dict.fromkeys(map(comparisons.endpoint, leading(comparisons.runs)))], of=of)
 
 
-def corrected(found: Sequence[PairedDifference]) -> list[Ranked]:
+def corrected(differences: Sequence[PairedDifference]) -> list[Ranked]:
     """The differences in the same order, corrected for the number of those that have a pair of runs."""
-    compared = [each for each in found if each.n]
+    compared = [each for each in differences if each.n]
     both = zip(holm([each.p for each in compared]), holm([each.unchecked_p for each in compared]), strict=True)
     ranked = []
-    for each in found:
+    for each in differences:
         p, unchecked = next(both) if each.n else (1.0, 1.0)
         ranked.append(Ranked(each, float(p), each.doubt is not None and unchecked < ALPHA <= p))
     return ranked
 
 
-def _place(found: PairedDifference) -> float:
-    if not found.n or found.failure:
+def _gain(difference: PairedDifference) -> float:
+    if not difference.n or difference.failure:
         return -inf
-    return (found.direction or 1) * found.effect if isnan(found.worst) else found.worst
+    return (difference.direction or 1) * difference.effect if isnan(difference.worst) else difference.worst
 
 
-def told(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool = False) -> str:
-    """Summarises a `ranking` in a sentence, with the variants' names from `names`.
+def sentences(by_endpoint: Sequence[Sequence[Ranked]], names: Mapping[str, str], intervals: bool = False) -> list[str]:
+    """Summarises each `ranking` in a sentence, with the variants' names from `names`.
 
-    It names differences that are significant after the correction, and variants that could not be tested fairly.
+    It names differences that are significant after the correction, and variants that could not be tested fairly. If
+    several rankings have too few runs for a test, only the last of them mentions it.
     intervals: adds half of the 95% interval to each difference, for a sentence without its table.
     """
-    return sentences([ranked], names, intervals)[0]
-
-
-def sentences(found: Sequence[Sequence[Ranked]], names: Mapping[str, str], intervals: bool = False) -> list[str]:
-    """`told` for several rankings. Only the last one that has too few runs for a test says so."""
-    both = [_sentence(ranked, names, intervals) for ranked in found]
-    last = max((at for at, (_, limit) in enumerate(both) if limit), default=None)
-    return [f"{text} {limit}." if at == last else text for at, (text, limit) in enumerate(both)]
+    with_limits = [_sentence(ranked, names, intervals) for ranked in by_endpoint]
+    last = max((at for at, (_, limit) in enumerate(with_limits) if limit), default=None)
+    return [f"{text} {limit}." if at == last else text for at, (text, limit) in enumerate(with_limits)]
 
 
 def are_single(ranked: Sequence[Ranked]) -> bool:
@@ -132,19 +128,17 @@ def _sentence(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: boo
     fallen = [*filter(None, [collapsed_variants([each.difference for each in ranked], names)])]
     short = [each for each in plain if not each.difference.is_tested]
     if plain and not any(each.difference.is_tested for each in ranked):
-        text = f"In {endpoint}, {'; '.join([_both_sides(plain, names), *_beyond(plain, names), *exceptions, *fallen])}."
-        return text, SINGLE if are_single(plain) else TOO_FEW
+        parts = [_both_sides(plain, names), *_beyond_noise(plain, names), *exceptions, *fallen]
+        return f"In {endpoint}, {'; '.join(parts)}.", SINGLE if are_single(plain) else TOO_FEW
     clear = [each for each in tested if each.is_clear]
     sides = {
         "above": [each for each in clear if each.difference.effect > 0],
         "below": [each for each in clear if each.difference.effect < 0],
     }
-    shown = [f"{_named(of, names, intervals)} {_are(of)} {side} {against}" for side, of in sides.items() if of]
+    shown = [f"{_named(of, names, intervals)} {_are(len(of))} {side} {against}" for side, of in sides.items() if of]
     parts, rest = [", and ".join(shown)] if shown else [], len(tested) - len(clear)
     if rest and (clear or exceptions):
-        others = (
-            f"{rest} more {'is' if rest == 1 else 'are'} not clearly different{'' if clear else f' from {against}'}"
-        )
+        others = f"{rest} more {_are(rest)} not clearly different{'' if clear else f' from {against}'}"
         parts = [*parts, *exceptions, others]
     elif rest:
         one = _named(tested, names, intervals) if intervals else names[tested[0].difference.of]
@@ -154,14 +148,14 @@ def _sentence(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: boo
         parts += exceptions
     sized = {it.of: f"{names[it.of]} ({written(it, it.effect, 3)})" for it in (each.difference for each in short)}
     untested = [f"{len(short)} more {'has' if len(short) == 1 else 'have'} too few runs for a test"] if short else []
-    return f"In {endpoint}, {'; '.join([*parts, *untested, *_beyond(short, sized), *fallen])}.", ""
+    return f"In {endpoint}, {'; '.join([*parts, *untested, *_beyond_noise(short, sized), *fallen])}.", ""
 
 
-def _beyond(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:
-    """Which differences without a test are larger than those of repeats, or than the choice of problems explains."""
-    found, parts = [each.difference for each in ranked], []
-    ranges = [(each.of, abs(each.effect) > each.repeat_range) for each in found if each.repeated]
-    models = [(each.of, it.low > 0 or it.high < 0) for each in found if (it := each.over_problems)]
+def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:
+    """For differences without a test: which exceed the spread of repeats, or their interval over problems."""
+    differences, parts = [each.difference for each in ranked], []
+    ranges = [(each.of, abs(each.effect) > each.repeat_range) for each in differences if each.repeated]
+    models = [(each.of, it.low > 0 or it.high < 0) for each in differences if (it := each.over_problems)]
     for members, than in ((ranges, "repeats do"), (models, "the choice of problems explains")):
         if far := [names[variant] for variant, is_far in members if is_far]:
             named = listed(far) if len(far) <= _NAMED + 1 else few(far, _NAMED)
@@ -174,44 +168,42 @@ def _beyond(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:
 
 def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> list[str]:
     """Names the differences in doubt, and the variants that have no test for another reason than few runs."""
-    against, found = names[ranked[0].difference.against], []
+    against, parts = names[ranked[0].difference.against], []
     for doubt in dict.fromkeys(each.difference.doubt for each in ranked if each.is_in_doubt):
         of = [each for each in ranked if each.is_in_doubt and each.difference.doubt is doubt]
         differences = f"difference{'s' * (len(of) > 1)} of {_named(of, names, intervals)}"
-        found.append(f"the {differences} depend{'s' * (len(of) == 1)} on {doubt}")
+        parts.append(f"the {differences} depend{'s' * (len(of) == 1)} on {doubt}")
     untested = [each.difference for each in ranked if each.difference.untested is not None]
     for mark in dict.fromkeys(each.failure.mark for each in untested if each.failure):
         failed = [names[each.of] for each in untested if each.failure and each.failure.mark == mark]
-        found.append(f"there is no test of {listed(failed)} ({mark})")
+        parts.append(f"there is no test of {listed(failed)} ({mark})")
     if alone := [names[each.of] for each in untested if not each.n]:
-        found.append(f"{listed(alone)} cannot be compared with {against}")
-    return found
+        parts.append(f"{listed(alone)} cannot be compared with {against}")
+    return parts
 
 
 def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str]) -> str:
     """The variants above and below the baseline, with the largest differences first."""
     against, parts = names[ranked[0].difference.against], []
-    found = sorted((each.difference for each in ranked), key=lambda each: -abs(each.effect))
+    differences = sorted((each.difference for each in ranked), key=lambda each: -abs(each.effect))
     for side, sign in (("above", 1), ("equal to", 0), ("below", -1)):
-        if of := [each for each in found if _sign(each) == sign]:
+        if of := [each for each in differences if _sign(each) == sign]:
             named = [names[each.of] + (f" ({written(each, each.effect, 3)})" if sign else "") for each in of]
             named = named if len(of) <= _NAMED + 1 else [*named[:_NAMED], f"{len(of) - _NAMED} more"]
-            parts.append(f"{listed(named)} {'is' if len(of) == 1 else 'are'} {side} {against}")
+            parts.append(f"{listed(named)} {_are(len(of))} {side} {against}")
     return "; ".join(parts)
 
 
-def _sign(found: PairedDifference) -> int:
+def _sign(difference: PairedDifference) -> int:
     """0 if the difference is written as 0."""
-    rounded = float(written(found, found.effect, 3))
+    rounded = float(written(difference, difference.effect, 3))
     return (rounded > 0) - (rounded < 0)
 
 
-def _named(found: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> str:
-    differences = [each.difference for each in found]
-    return listed(
-        [f"{names[each.of]} ({size(each) if intervals else written(each, each.effect, 3)})" for each in differences]
-    )
+def _named(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> str:
+    differences = [each.difference for each in ranked]
+    return listed(f"{names[it.of]} ({size(it) if intervals else written(it, it.effect, 3)})" for it in differences)
 
 
-def _are(found: Sequence[Ranked]) -> str:
-    return "is" if len(found) == 1 else "are"
+def _are(count: int) -> str:
+    return "is" if count == 1 else "are"

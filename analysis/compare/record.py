@@ -26,30 +26,31 @@ Record = dict[str, Any]
 
 
 def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequence[str]) -> Record:
-    """Every variant minus the baseline, from `beside`. The first of the comparisons are those of the main result."""
+    """Every variant minus the baseline, from `beside`. In "comparisons", the main result comes first."""
     against = columns[0].ranked[0].difference.against
     main = [each for column in columns if column.is_headline for each in column.ranked] or columns[0].ranked
-    found = []
+    entries = []
     for column in columns:
         for each in column.ranked:
             step = next_step(each, comparisons.seconds(*each.difference.sides[0], *each.difference.sides[1]))
-            told = {"verdict": _verdict(each), "metric": each.difference.metric, "is_main": column.is_headline}
+            heading = {"verdict": _verdict(each), "metric": each.difference.metric, "is_main": column.is_headline}
             corrected = {"p_corrected": each.p if each.difference.is_tested else None}
             corrected["is_better"] = {"better": True, "worse": False}.get(each.verdict)
-            found.append(told | _difference(comparisons, each.difference) | corrected | {"next_step": _step(step)})
+            entries.append(heading | _difference(comparisons, each.difference) | corrected | {"next_step": _step(step)})
     verdict = _verdict(main[0]) if len(main) == 1 else None
-    return _document(verdict, 0, comparisons, against, found, most_useful(comparisons, main), warnings)
+    return _document(verdict, 0, comparisons, against, entries, most_useful(comparisons, main), warnings)
 
 
 def of_requirements(
-    comparisons: Comparisons, against: str, judged: Sequence[TestedRequirement], warnings: Sequence[str]
+    comparisons: Comparisons, against: str, tested: Sequence[TestedRequirement], warnings: Sequence[str]
 ) -> Record:
-    """One comparison for each requirement."""
-    answer = overall(judged)
-    deciding = next(each for each in judged if each.answer is answer)
-    warnings = [*warnings, *(line for each in judged for line in require.warnings(each))]
-    found = [_requirement(comparisons, each) for each in judged]
-    return _document(_answer(deciding), int(answer), comparisons, against, found, require.next_step(deciding), warnings)
+    """The record of the gate, with one entry in "comparisons" for each requirement."""
+    answer = overall(tested)
+    deciding = next(each for each in tested if each.answer is answer)
+    warnings = [*warnings, *(line for each in tested for line in require.warnings(each))]
+    entries = [_requirement(comparisons, each) for each in tested]
+    step = require.next_step(deciding)
+    return _document(_answer(deciding), int(answer), comparisons, against, entries, step, warnings)
 
 
 def _document(
@@ -57,14 +58,14 @@ def _document(
     exit_code: int,
     comparisons: Comparisons,
     against: str,
-    found: Sequence[Record],
+    entries: Sequence[Record],
     step: NextStep | None,
     warnings: Sequence[str],
 ) -> Record:
     return {
         **{"format": FORMAT, "version": VERSION, "verdict": verdict, "exit_code": exit_code, "against": against},
         **{"budget": str(comparisons.budget), "next_step": _step(step), "warnings": [*dict.fromkeys(warnings)]},
-        "comparisons": list(found),
+        "comparisons": list(entries),
         "draft": drafts.questions(comparisons.sources),
         "choices": drafts.choices(comparisons.sources),
         "study_files": [*imported_plan(comparisons.runs).get("study_files", ())],
@@ -72,61 +73,63 @@ def _document(
 
 
 def _verdict(ranked: Ranked) -> str:
-    found = ranked.difference
+    difference = ranked.difference
     if ranked.is_clear:
-        return "above" if found.effect > 0 else "below"
-    return "undecided" if found.is_tested else "untested" if found.n else "not_compared"
+        return "above" if difference.effect > 0 else "below"
+    return "undecided" if difference.is_tested else "untested" if difference.n else "not_compared"
 
 
-def _answer(found: TestedRequirement) -> str:
-    if found.answer is not Answer.opposite:
-        return found.answer.name
-    if found.flaws or found.collapses:
-        return "incomplete" if found.flaws else "collapsed"
-    return "not_comparable" if found.difference.failure else "opposite" if found.difference.is_tested else "alarm"
+def _answer(tested: TestedRequirement) -> str:
+    if tested.answer is not Answer.opposite:
+        return tested.answer.name
+    if tested.flaws or tested.collapses:
+        return "incomplete" if tested.flaws else "collapsed"
+    return "not_comparable" if tested.difference.failure else "opposite" if tested.difference.is_tested else "alarm"
 
 
-def _requirement(comparisons: Comparisons, found: TestedRequirement) -> Record:
-    asked = found.requirement
+def _requirement(comparisons: Comparisons, tested: TestedRequirement) -> Record:
+    requirement = tested.requirement
     return {
-        **{"verdict": _answer(found), "metric": found.difference.metric, "requirement": str(asked)},
-        **_difference(comparisons, found.difference),
-        **{"alarm_at": found.alarm, "incomplete": list(found.flaws)},
-        "unchanged_passes": found.fit.passing if found.fit and found.difference.is_tested else None,
-        "next_step": _step(require.next_step(found)),
+        **{"verdict": _answer(tested), "metric": tested.difference.metric, "requirement": str(requirement)},
+        **_difference(comparisons, tested.difference),
+        **{"alarm_at": tested.alarm, "incomplete": list(tested.flaws)},
+        "unchanged_passes": tested.fit.passing if tested.fit and tested.difference.is_tested else None,
+        "next_step": _step(require.next_step(tested)),
     }
 
 
-def _difference(comparisons: Comparisons, found: PairedDifference) -> Record:
-    problems, without, made_up = found.over_problems, found.without_collapsed, without_seed(comparisons.runs)
-    ids = [each.run_id for each in found.accounts if each.run_id]
+def _difference(comparisons: Comparisons, difference: PairedDifference) -> Record:
+    problems, without, made_up = difference.over_problems, difference.without_collapsed, without_seed(comparisons.runs)
+    ids = [each.run_id for each in difference.accounts if each.run_id]
     falls = Collapses(comparisons.histories.among(ids)).falls if ids else {}
-    runs = [_run(each, falls.get(str(each.run_id)), each.run_id in made_up) for each in found.accounts]
-    own = [each for each in found.accounts if each.variant in found.sides[0] and each.run_id]
-    collapsed = sum(each.collapse is not None for each in own)
+    runs = [_run(each, falls.get(str(each.run_id)), each.run_id in made_up) for each in difference.accounts]
+    of_runs = [each for each in difference.accounts if each.variant in difference.sides[0] and each.run_id]
+    collapsed, ratio = sum(each.collapse is not None for each in of_runs), difference.ratio
     return {
-        **{"of": found.of, "against": found.against, "endpoint": found.endpoint, "unit": found.unit},
-        **{"method": str(found.method) if found.n else None, **_estimate(found)},
-        **{"p": found.p if found.is_tested else None, "n_of": found.counts[0], "n_against": found.counts[1]},
-        "repeat_range": _number(found.repeat_range),
+        **{"of": difference.of, "against": difference.against},
+        **{"endpoint": difference.endpoint, "unit": difference.unit},
+        **{"method": str(difference.method) if difference.n else None, **_estimate(difference)},
+        "p": difference.p if difference.is_tested else None,
+        **{"n_of": difference.counts[0], "n_against": difference.counts[1]},
+        "repeat_range": _number(difference.repeat_range),
         "over_problems": problems and {"interval": [problems.low, problems.high], "problems": problems.problems},
-        **{
-            "collapsed": collapsed,
-            "collapse_rate_at_most": highest_rate(collapsed, len(own)) if found.is_checked else None,
-        },
+        "collapsed": collapsed,
+        "collapse_rate_at_most": highest_rate(collapsed, len(of_runs)) if difference.is_checked else None,
         "without_collapsed": without and _estimate(without),
         "left_out": [run for run in runs if not run["used"]],
         "runs": [run for run in runs if run["used"]],
-        "notes": list(found.notes),
-        "conditions": [{"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in found.conditions],
-        "direction": {1: "higher is better", -1: "lower is better"}.get(found.direction),
-        "ratio": found.ratio
-        and {"value": found.ratio.value, "interval": [*found.ratio[1:]] if found.is_tested else None},
+        "notes": list(difference.notes),
+        "conditions": [
+            {"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in difference.conditions
+        ],
+        "direction": {1: "higher is better", -1: "lower is better"}.get(difference.direction),
+        "ratio": ratio and {"value": ratio.value, "interval": [*ratio[1:]] if difference.is_tested else None},
     }
 
 
-def _estimate(found: PairedDifference) -> Record:
-    return {"difference": _number(found.effect), "interval": [found.low, found.high] if found.is_tested else None}
+def _estimate(difference: PairedDifference) -> Record:
+    interval = [difference.low, difference.high] if difference.is_tested else None
+    return {"difference": _number(difference.effect), "interval": interval}
 
 
 def _run(run: Account, fall: Fall | None, is_made_up: bool) -> Record:

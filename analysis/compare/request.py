@@ -48,8 +48,9 @@ class Direction(StrEnum):
 
 @dataclass(frozen=True)
 class Request:
-    """One test of a claim: the mean of `of` minus the mean of `against` for each unit. Roles are the paper's names.
+    """Asks for the mean of `of` minus the mean of `against` in each unit. It holds no results.
 
+    of, against: variants. In a claim's test they are roles: the paper's names, which the claims file maps to variants.
     relevant: the smallest difference that matters, in the endpoint's unit; None for a description.
     budget: what the compared runs have spent equally (`analysis.measures.budget`).
     """
@@ -63,7 +64,7 @@ class Request:
     at: Mapping[str, Any] = field(default_factory=dict)
     picture: bool = False  # the paper's figure, where it contradicts the text
     name: str | None = None
-    own: Endpoint | None = None  # if the claims file defines the endpoint
+    custom_endpoint: Endpoint | None = None  # if `endpoint` is not built in, such as one from a claims file
     budget: XAxis = XAxis.step
 
     @property
@@ -71,8 +72,8 @@ class Request:
         """The endpoint. Its description names the budget, unless it is the step."""
         if self.endpoint in PAIR_ENDPOINTS:
             return PAIR_ENDPOINTS[self.endpoint]
-        found = self.own or endpoint_of(self.endpoint)
-        return replace(found, words=found.words + self.budget.at_equal)
+        endpoint = self.custom_endpoint or endpoint_of(self.endpoint)
+        return replace(endpoint, words=endpoint.words + self.budget.at_equal)
 
     @property
     def of_one_run(self) -> Endpoint:
@@ -89,7 +90,7 @@ class Request:
     def at_budget(self, budget: XAxis) -> Request:
         """The same test at equal `budget`, unless it already has one. The final evaluation exists only at equal steps.
 
-        Endpoints that compare two runs at a common level of their own keep it.
+        A `PairEndpoint` is not changed, because it defines where its two runs are compared.
         """
         if self.budget is not XAxis.step or budget is XAxis.step or self.endpoint in PAIR_ENDPOINTS:
             return self
@@ -102,8 +103,12 @@ class Request:
     @property
     def words(self) -> str:
         """``late held-out accuracy: RAFT++ - RAFT > 0``."""
-        place = "".join(f" at {key.rsplit('.', 1)[-1]} = {value}" for key, value in self.at.items())
-        return f"{self.measured.words}{place}: {self.pair} {self.wanted}".rstrip()
+        return f"{self.endpoint_words}: {self.pair} {self.wanted}".rstrip()
+
+    @property
+    def endpoint_words(self) -> str:
+        """``late held-out accuracy at lr = 0.001``."""
+        return self.measured.words + "".join(f" at {key.rsplit('.', 1)[-1]} = {it}" for key, it in self.at.items())
 
     @property
     def pair(self) -> str:

@@ -24,7 +24,7 @@ from minrl.analysis.compare.accounts import NO_PARTNER, Account, collapsed, desc
 from minrl.analysis.compare.advice import ALONE, Action, NextStep, repeats_needed
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.conditions import ALL_RUNS, all_runs
-from minrl.analysis.compare.difference import PairedDifference, spread, written
+from minrl.analysis.compare.difference import PairedDifference, interval_text, spread, written
 from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, is_interim
 from minrl.analysis.compare.more_seeds import WORTH, NewSeeds, design, forecast, is_narrower, most_seeds
 from minrl.analysis.compare.points import per_point
@@ -39,7 +39,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import plural
 
 _WIDE = 25  # points; such a margin was probably meant as 0.25 points
-_VITAL = re.compile(r"(\w+/)?(loss|grad_norm|reward)(/mean)?")  # they have a value until training breaks down
+_TRAINING_METRIC = re.compile(r"(\w+/)?(loss|grad_norm|reward)(/mean)?")  # logged until training breaks down
 _FORM = re.compile(r"\s*(?P<metric>.+?)\s*(?P<sign>>=|<=)\s*(?P<margin>[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?)\s*")
 
 
@@ -65,9 +65,9 @@ class Requirement:
 
 @dataclass(frozen=True)
 class Fit:
-    """What a job of this size does if the new runs vary like the baseline's, whose standard deviation is `sd`.
+    """How well a margin suits a CI job, if its new runs have the baseline's standard deviation `sd`.
 
-    passing: the chance that an unchanged trainer passes a test. margin: with which this chance is 80%.
+    passing: the chance that an unchanged trainer passes a test. margin: the one that raises this chance to 80%.
     noticed: the loss that fails the job with a chance of 80%.
     """
 
@@ -88,7 +88,7 @@ class TestedRequirement:
     chances: what further seeds would give. adds: whether they are added to the runs, because more looks are planned.
     Otherwise they form a new comparison.
     flaws: the runs of the new variant that have failed or are missing. collapses: those that have collapsed.
-    cautions: about the margin.
+    cautions: warnings about a margin that is probably a mistake.
     doubt: what keeps it undecided, although the interval would decide it.
     alarm: without a test, the difference beyond which the answer is `opposite`; None if the spread is not known.
     fit: how the margin suits the baseline. is_counted: whether the number of new runs is known in advance.
@@ -110,14 +110,14 @@ class TestedRequirement:
 
 def parse(text: str) -> Requirement:
     """Raises `ConfigError` if the text has another form."""
-    found = _FORM.fullmatch(text)
-    if found is None:
+    match = _FORM.fullmatch(text)
+    if match is None:
         raise ConfigError(f"--require {text!r} must be METRIC >= NUMBER or METRIC <= NUMBER, as in 'accuracy >= -0.01'")
-    return Requirement(found["metric"], found["sign"] == ">=", float(found["margin"]))
+    return Requirement(match["metric"], match["sign"] == ">=", float(match["margin"]))
 
 
 def judge(
-    comparisons: Comparisons, of: str, against: str, asked: Sequence[Requirement], runs: int | None = None
+    comparisons: Comparisons, of: str, against: str, requirements: Sequence[Requirement], runs: int | None = None
 ) -> list[TestedRequirement]:
     """Tests every requirement on `of` minus `against`.
 
@@ -127,85 +127,86 @@ def judge(
     Raises `ConfigError` if `of` has more runs than that, if there is no pair of runs although none has failed, and for
     a margin that does not suit the metric's unit.
     """
-    comparisons, found = comparisons.with_options(trusts_names=False), []
-    own = [each for each in comparisons.sources if of in set(each.runs["variant"])]
-    is_counted = runs is not None or all("trials" in (each.plan or {}) for each in own)
-    for each in asked:
+    comparisons, results = comparisons.with_options(trusts_names=False), []
+    sources = [each for each in comparisons.sources if of in set(each.runs["variant"])]
+    is_counted = runs is not None or all("trials" in (each.plan or {}) for each in sources)
+    for each in requirements:
         difference = comparisons.attempt(of, against, each.metric)
-        absent = [(run, run.flaw) for run in _own(difference) if run.condition is Status.not_run and not is_counted]
-        if any(run.unused == NO_PARTNER for run in _own(difference)):  # pairs would leave out new runs
+        new = _new_runs(difference)
+        absent = [(run, run.flaw) for run in new if run.condition is Status.not_run and not is_counted]
+        if any(run.unused == NO_PARTNER for run in new):  # pairs would leave out new runs
             difference = comparisons.with_options(unpaired=True).attempt(of, against, each.metric)
-        flaws = (*_count(difference, runs), *described([*absent, *_flaws(comparisons, difference, each.metric)]))
+        flaws = (*_wrong_count(difference, runs), *described([*absent, *_flaws(comparisons, difference, each.metric)]))
         if not flaws or not (difference.n or _has_failed(difference)):
             comparisons.difference(of, against, each.metric)  # raises if nothing can be compared
         _check_margin(each, difference)
         others = (it for it in difference.conditions if it.name != ALL_RUNS)
         conditions = (*others, all_runs(is_counted, flaws))
-        judged = TestedRequirement(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
-        judged = replace(judged, collapses=collapsed(_own(difference)), is_counted=is_counted)
-        if not judged.collapses and judged.difference.failure is None:
-            judged = _with_chances(
-                decided(each, judged.difference, len(asked)), len(asked), comparisons.seconds(of, against)
-            )
+        tested = TestedRequirement(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
+        tested = replace(tested, collapses=collapsed(_new_runs(difference)), is_counted=is_counted)
+        if not tested.collapses and tested.difference.failure is None:
+            tested = decided(each, tested.difference, len(requirements))
+            tested = _with_chances(tested, len(requirements), comparisons.seconds(of, against))
             fit = fit_of(each, difference, comparisons.spread(against, each.metric))
-            judged = replace(judged, fit=fit, is_counted=is_counted, cautions=tuple(_cautions(each, difference, asked)))
-        found.append(judged)
-    return found
+            cautions = tuple(_cautions(each, difference, requirements))
+            tested = replace(tested, fit=fit, is_counted=is_counted, cautions=cautions)
+        results.append(tested)
+    return results
 
 
-def _own(found: PairedDifference) -> list[Account]:
-    return [each for each in found.accounts if each.variant == found.of]
+def _new_runs(difference: PairedDifference) -> list[Account]:
+    return [each for each in difference.accounts if each.variant == difference.of]
 
 
-def _range(found: PairedDifference) -> float | None:
+def _value_range(difference: PairedDifference) -> float | None:
     """1 for shares and 100 for percentages, whose differences cannot be larger. None if the values have no limit."""
-    if (point := per_point(found)) is not None:
+    if (point := per_point(difference)) is not None:
         return 100 * point
-    values = [value for value in found.by_run.values() if not np.isnan(value)]
-    is_score = found.direction > 0 or (found.direction < 0 and words_of(found.metric) & {"rate", "error", "wer"})
+    values = [value for value in difference.by_run.values() if not np.isnan(value)]
+    is_error_rate = difference.direction < 0 and words_of(difference.metric) & {"rate", "error", "wer"}
+    is_score = difference.direction > 0 or is_error_rate
     return 1.0 if is_score and values and min(values) >= 0 and max(values) <= 1 else None
 
 
-def _check_margin(asked: Requirement, found: PairedDifference) -> None:
-    if (size := _range(found)) is not None and abs(asked.margin) >= size and found.failure is None:
-        advice = (
-            f"write {asked.margin / 100:g} for {abs(asked.margin):g} points" if size == 1 else "choose a smaller one"
-        )
-        raise ConfigError(
-            f"--require '{asked}' tests nothing, because {asked.metric} is between 0 and {size:g} here: {advice}"
-        )
+def _check_margin(requirement: Requirement, difference: PairedDifference) -> None:
+    size, margin = _value_range(difference), requirement.margin
+    if size is not None and abs(margin) >= size and difference.failure is None:
+        advice = f"write {margin / 100:g} for {abs(margin):g} points" if size == 1 else "choose a smaller one"
+        reason = f"{requirement.metric} is between 0 and {size:g} here"
+        raise ConfigError(f"--require '{requirement}' tests nothing, because {reason}: {advice}")
 
 
-def _cautions(asked: Requirement, found: PairedDifference, every: Sequence[Requirement]) -> Iterator[str]:
+def _cautions(requirement: Requirement, difference: PairedDifference, every: Sequence[Requirement]) -> Iterator[str]:
     """Margins that are valid, but probably not meant."""
-    sides = {each.at_least for each in every if each.metric == asked.metric}
-    if found.direction and sides == {found.direction < 0}:
-        better, sign = ("lower", "<=") if found.direction < 0 else ("higher", ">=")
-        yield f"{better} is better for {asked.metric}, so any harm passes: did you mean {sign} {-asked.margin:g}?"
-    if (point := per_point(found)) == 1 and 0 < abs(asked.margin) < 0.1:
-        yield f"{asked.metric} is in percent, so the margin is {abs(asked.margin):g} points."
-    elif point is not None and abs(asked.margin) >= _WIDE * point:
-        yield f"the margin is {abs(asked.margin) / point:g} points."
+    metric, margin = requirement.metric, requirement.margin
+    sides = {each.at_least for each in every if each.metric == metric}
+    if difference.direction and sides == {difference.direction < 0}:
+        better, sign = ("lower", "<=") if difference.direction < 0 else ("higher", ">=")
+        yield f"{better} is better for {metric}, so any harm passes: did you mean {sign} {-margin:g}?"
+    if (point := per_point(difference)) == 1 and 0 < abs(margin) < 0.1:
+        yield f"{metric} is in percent, so the margin is {abs(margin):g} points."
+    elif point is not None and abs(margin) >= _WIDE * point:
+        yield f"the margin is {abs(margin) / point:g} points."
 
 
-def _has_failed(found: PairedDifference) -> bool:
-    usual = (Status.complete, Status.not_run)
-    return any(each.variant == found.of and each.condition not in usual for each in found.accounts)
+def _has_failed(difference: PairedDifference) -> bool:
+    return any(run.condition not in (Status.complete, Status.not_run) for run in _new_runs(difference))
 
 
-def _count(found: PairedDifference, expected: int | None) -> list[str]:
-    there = sum(each.variant == found.of and each.run_id is not None for each in found.accounts)
-    if expected is not None and there > expected:  # old runs could hide a missing one
-        raise ConfigError(f"--expect-runs {expected}, but {found.of} has {there} runs: remove the runs of earlier jobs")
-    return [] if expected in (None, there) else [f"{found.of} has {plural(there, 'run')} instead of {expected}"]
+def _wrong_count(difference: PairedDifference, expected: int | None) -> list[str]:
+    of, count = difference.of, sum(run.run_id is not None for run in _new_runs(difference))
+    if expected is not None and count > expected:  # old runs could hide a missing one
+        raise ConfigError(f"--expect-runs {expected}, but {of} has {count} runs: remove the runs of earlier jobs")
+    return [] if expected in (None, count) else [f"{of} has {plural(count, 'run')} instead of {expected}"]
 
 
-def _flaws(comparisons: Comparisons, found: PairedDifference, metric: str) -> Iterator[tuple[Account, str]]:
-    """The runs of the new variant that are not as they should be, each with the reason."""
-    length = max((each.length for each in found.accounts if each.variant == found.against), default=0)
-    usual = min((each.reported for each in found.accounts if each.variant == found.against and each.run_id), default="")
-    unevaluated, lacking = _without_final(comparisons, found, metric), _lacking(comparisons, found)
-    for each in (each for each in found.accounts if each.variant == found.of):
+def _flaws(comparisons: Comparisons, difference: PairedDifference, metric: str) -> Iterator[tuple[Account, str]]:
+    """The runs of the new variant that have failed, are not used or lack values, each with the reason."""
+    baseline = [each for each in difference.accounts if each.variant == difference.against]
+    length = max((each.length for each in baseline), default=0)
+    usual = min((each.reported for each in baseline if each.run_id), default="")
+    unevaluated, lacking = _without_final(comparisons, difference, metric), _lacking(comparisons, difference)
+    for each in _new_runs(difference):
         if each.condition is Status.not_run:
             continue
         if each.flaw not in ("", Status.on_target) and not each.reported == usual == "unfinished":
@@ -215,31 +216,31 @@ def _flaws(comparisons: Comparisons, found: PairedDifference, metric: str) -> It
         elif each.gaps or each.thin:
             yield each, "lacks values"
         elif (1 + CLOSE) * each.length < length and not each.is_planned:
-            yield each, f"{each.length} steps, and {found.against} has {length}"
+            yield each, f"{each.length} steps, and {difference.against} has {length}"
         elif each.run_id in lacking:
             yield each, lacking[each.run_id]
         elif each.run_id in unevaluated:
             yield each, "no final evaluation; the metric `score` needs none"
 
 
-def _lacking(comparisons: Comparisons, found: PairedDifference) -> dict[str | None, str]:
+def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str | None, str]:
     """New runs of another trainer that lack a benchmark of the baseline, or whose loss or reward ends early."""
     old, new = (
-        [str(it.run_id) for it in found.accounts if it.variant == name and it.run_id]
-        for name in (found.against, found.of)
+        [str(it.run_id) for it in difference.accounts if it.variant == name and it.run_id]
+        for name in (difference.against, difference.of)
     )
-    if not new or any(each.is_planned for each in _own(found)):
+    if not new or any(each.is_planned for each in _new_runs(difference)):
         return {}
-    histories, endpoint = comparisons.histories.among([*old, *new]), comparisons.measured(found.metric)
+    histories, endpoint = comparisons.histories.among([*old, *new]), comparisons.measured(difference.metric)
     reasons: dict[str | None, str] = {}
     parts = {full_key(part.key, comparisons.runs.logged) for part in endpoint.each_part}
     logged_as = {theirs for theirs, ours in comparisons.names.items() if ours in parts}
     kinds = {key.rpartition("/")[2] for key in parts | logged_as}
     for key in comparisons.runs.logged:
         is_benchmark = (
-            "/" in key and key.rpartition("/")[2] in kinds and found.metric not in comparisons.benchmarks.values()
+            "/" in key and key.rpartition("/")[2] in kinds and difference.metric not in comparisons.benchmarks.values()
         )
-        if is_benchmark or _VITAL.fullmatch(key):
+        if is_benchmark or _TRAINING_METRIC.fullmatch(key):
             status = statuses(histories, endpoint_of(METRIC + key))
             is_due = is_benchmark and all(status[run] is Status.complete for run in old)
             broken = (Status.ended_early, Status.diverged, *[Status.no_value] * is_due)
@@ -247,71 +248,74 @@ def _lacking(comparisons: Comparisons, found: PairedDifference) -> dict[str | No
     return reasons
 
 
-def _without_final(comparisons: Comparisons, found: PairedDifference, metric: str) -> set[str | None]:
+def _without_final(comparisons: Comparisons, difference: PairedDifference, metric: str) -> set[str | None]:
     """New runs that lack a final evaluation which they should have. Without it, another measure would be tested."""
-    if comparisons.endpoint(metric) != "score" or comparisons.endpoint(metric, found.against) not in EVALUATED_AFTER:
+    of, against = difference.of, difference.against
+    if comparisons.endpoint(metric) != "score" or comparisons.endpoint(metric, against) not in EVALUATED_AFTER:
         return set()
-    final = [each for each in comparisons.attempt(found.of, found.against, "final_score").accounts if each.run_id]
-    new = {each.run_id: each.condition is Status.complete for each in final if each.variant == found.of}
+    final = [each for each in comparisons.attempt(of, against, "final_score").accounts if each.run_id]
+    new = {each.run_id: each.condition is Status.complete for each in final if each.variant == of}
     table = comparisons.runs.runs
-    planned = table[table["variant"] == found.of].get("evaluation.final_k")
+    planned = table[table["variant"] == of].get("evaluation.final_k")
     is_due = any(new.values()) or (planned is not None and planned.notna().any())
     return {run for run, has in new.items() if is_due and not has}
 
 
-def overall(found: Sequence[TestedRequirement]) -> Answer:
+def overall(tested: Sequence[TestedRequirement]) -> Answer:
     """All requirements must hold. One whose opposite holds is enough to fail."""
-    answers = {each.answer for each in found}
+    answers = {each.answer for each in tested}
     return next((each for each in (Answer.opposite, Answer.undecided) if each in answers), Answer.shown)
 
 
-def decided(asked: Requirement, difference: PairedDifference, several: int = 1) -> TestedRequirement:
+def decided(requirement: Requirement, difference: PairedDifference, several: int = 1) -> TestedRequirement:
     """The answer for complete runs. several: the number of requirements."""
-    found = difference.found
-    assert found is not None
+    estimate = difference.found
+    assert estimate is not None
+    tested, tests = TestedRequirement(requirement, difference, Answer.undecided), _tests(requirement, several)
     if not (difference.is_tested or difference.method is Method.repeats):
-        return TestedRequirement(asked, difference, Answer.undecided)
-    judged, tests = TestedRequirement(asked, difference, Answer.undecided), _tests(asked, several)
+        return tested
     if not difference.is_tested:
-        beyond = as_float(found.interval(1 - 2 * ALPHA / several)[1] - found.mean)
-        judged = replace(judged, alarm=asked.margin + (-beyond if asked.at_least else beyond))
+        beyond = as_float(estimate.interval(1 - 2 * ALPHA / several)[1] - estimate.mean)
+        tested = replace(tested, alarm=requirement.margin + (-beyond if requirement.at_least else beyond))
         del tests[Answer.shown]
     for answer, p_value in tests.items():
-        if p_value(found) <= ALPHA:
-            return replace(judged, answer=answer)
-        if p_value(found.unchecked) <= ALPHA:
-            return replace(judged, doubt=doubt_of(found, p_value))
-    return judged
+        if p_value(estimate) <= ALPHA:
+            return replace(tested, answer=answer)
+        if p_value(estimate.unchecked) <= ALPHA:
+            return replace(tested, doubt=doubt_of(estimate, p_value))
+    return tested
 
 
-def _tests(asked: Requirement, several: int) -> dict[Answer, Callable[[Estimate], Array]]:
+def _tests(requirement: Requirement, several: int) -> dict[Answer, Callable[[Estimate], Array]]:
     """The p-value of each answer. One failed requirement is enough to fail, so each opposite gets its share of 5%."""
+    at_least, margin = requirement.at_least, requirement.margin
     return {
-        Answer.shown: lambda found: (found.above if asked.at_least else found.below)(asked.margin),
-        Answer.opposite: lambda found: several * (found.below if asked.at_least else found.above)(asked.margin),
+        Answer.shown: lambda estimate: (estimate.above if at_least else estimate.below)(margin),
+        Answer.opposite: lambda estimate: several * (estimate.below if at_least else estimate.above)(margin),
     }
 
 
-def _with_chances(judged: TestedRequirement, several: int, seconds: float | None) -> TestedRequirement:
-    """Their power is that of deciding an unchanged trainer. seconds: the time of one seed of both variants."""
-    found, asked = judged.difference.found, judged.requirement
-    if found is None or judged.answer is not Answer.undecided or judged.doubt or judged.difference.untested:
-        return judged
-    adds = judged.difference.is_tested and is_interim(found, judged.difference.n)
-    wants_gain = asked.margin > 0 if asked.at_least else asked.margin < 0  # an unchanged trainer shows the opposite
-    options = forecast(judged.difference, seconds, asked.margin, ALPHA / several if wants_gain else ALPHA, adds)
-    return replace(judged, chances=options, adds=adds)
+def _with_chances(tested: TestedRequirement, several: int, seconds: float | None) -> TestedRequirement:
+    """Adds `chances`, with the power to reach a decision on an unchanged trainer. seconds: as in `forecast`."""
+    estimate, requirement = tested.difference.found, tested.requirement
+    if estimate is None or tested.answer is not Answer.undecided or tested.doubt or tested.difference.untested:
+        return tested
+    adds = tested.difference.is_tested and is_interim(estimate, tested.difference.n)
+    # If the requirement asks for a gain, an unchanged trainer shows its opposite.
+    wants_gain = requirement.margin > 0 if requirement.at_least else requirement.margin < 0
+    options = forecast(tested.difference, seconds, requirement.margin, ALPHA / several if wants_gain else ALPHA, adds)
+    return replace(tested, chances=options, adds=adds)
 
 
-def fit_of(asked: Requirement, difference: PairedDifference, sd: float) -> Fit | None:
+def fit_of(requirement: Requirement, difference: PairedDifference, sd: float) -> Fit | None:
     """None if the baseline's runs show no spread, or if the requirement asks for a gain."""
-    found, allowed = difference.found, -asked.margin if asked.at_least else asked.margin
-    if found is None or not found.df or not sd > 0 or allowed < 0:
+    estimate, allowed = difference.found, -requirement.margin if requirement.at_least else requirement.margin
+    if estimate is None or not estimate.df or not sd > 0 or allowed < 0:
         return None
     se = sd * np.sqrt(sum(1 / count for count in difference.counts))
     if difference.method is Method.paired:  # pairing may remove much of the spread
-        se = min(se, as_float(found.se))
-    return fit_for(allowed, sd, se, found.df) if se else None
+        se = min(se, as_float(estimate.se))
+    return fit_for(allowed, sd, se, estimate.df) if se else None
 
 
 def fit_for(allowed: float, sd: float, se: float, df: float) -> Fit:
@@ -320,86 +324,84 @@ def fit_for(allowed: float, sd: float, se: float, df: float) -> Fit:
     return Fit(sd, power_at(allowed / se, df), enough, allowed + enough)
 
 
-def lines(found: TestedRequirement) -> list[str]:
+def lines(tested: TestedRequirement) -> list[str]:
     """The answer, then its limits and what to do."""
-    each, margin = found.difference, found.requirement.margin
-    asked = f"{found.requirement}{each.budget.at_equal}"
-    if found.flaws:
-        told = [f"{asked}: failed, because runs of {each.of} are not complete", *(f"  {it}" for it in found.flaws)]
-        if any(it.condition is Status.not_run and it.variant == each.of for it in each.accounts):
-            told.append(f"  If {each.of} is meant to have fewer runs than {each.against}, give --expect-runs.")
-        return told
-    if found.collapses:
-        return [f"{asked}: failed, because runs of {each.of} have collapsed", *(f"  {it}" for it in found.collapses)]
-    if each.failure is not None:
-        return [f"{asked}: failed, because {each.failure}."]
-    size = f"{each.of} - {each.against} = {written(each, each.effect)}" + (f" {each.unit}" if each.unit else "")
-    interval = (
-        f"95% interval {written(each, each.low)} to {written(each, each.high)}" if each.is_tested else spread(each, 4)
-    )
-    runs = f"{each.n} seeds" if each.method is Method.paired else "{} and {} runs".format(*each.counts)
-    runs += f", up to step {each.until}" if each.until is not None else ""
-    told = [f"{asked}: {_answer(found)} ({', '.join(filter(None, (size, interval, runs)))})"]
-    if found.answer is Answer.undecided and found.alarm is not None:
-        side = "below" if found.requirement.at_least else "above"
-        told.append(f"  Fewer than {LEAST} runs cannot pass. The alarm is raised {side} {written(each, found.alarm)}.")
-    if step := next_step(found):
-        told.append(f"  Next: {step.text}")
-    elif each.is_tested and each.low < margin < each.high:
-        told.append(f"  The test is one-sided, so it can decide although the two-sided interval includes {margin:g}.")
-    return [*told, *(f"  warning: {line}" for line in warnings(found))]
+    difference, margin = tested.difference, tested.requirement.margin
+    of, against, heading = difference.of, difference.against, f"{tested.requirement}{difference.budget.at_equal}"
+    if tested.flaws:
+        texts = [f"{heading}: failed, because runs of {of} are not complete", *(f"  {it}" for it in tested.flaws)]
+        if any(run.condition is Status.not_run for run in _new_runs(difference)):
+            texts.append(f"  If {of} is meant to have fewer runs than {against}, give --expect-runs.")
+        return texts
+    if tested.collapses:
+        return [f"{heading}: failed, because runs of {of} have collapsed", *(f"  {it}" for it in tested.collapses)]
+    if difference.failure is not None:
+        return [f"{heading}: failed, because {difference.failure}."]
+    size = f"{of} - {against} = {written(difference, difference.effect)} {difference.unit}".removesuffix(" ")
+    interval = f"95% interval {interval_text(difference)}" if difference.is_tested else spread(difference, 4)
+    is_paired = difference.method is Method.paired
+    runs = f"{difference.n} seeds" if is_paired else "{} and {} runs".format(*difference.counts)
+    runs += f", up to step {difference.until}" if difference.until is not None else ""
+    texts = [f"{heading}: {_answer(tested)} ({', '.join(filter(None, (size, interval, runs)))})"]
+    if tested.answer is Answer.undecided and tested.alarm is not None:
+        side, alarm = "below" if tested.requirement.at_least else "above", written(difference, tested.alarm)
+        texts.append(f"  Fewer than {LEAST} runs cannot pass. The alarm is raised {side} {alarm}.")
+    if step := next_step(tested):
+        texts.append(f"  Next: {step.text}")
+    elif difference.is_tested and difference.low < margin < difference.high:
+        texts.append(f"  The test is one-sided, so it can decide although the two-sided interval includes {margin:g}.")
+    return [*texts, *(f"  warning: {line}" for line in warnings(tested))]
 
 
-def _answer(found: TestedRequirement) -> str:
-    if found.alarm is not None:
-        return "alarm" if found.answer is Answer.opposite else "undecided, no alarm"
-    if found.doubt is not None:
-        return f"undecided, because it depends on {found.doubt}"
-    return {Answer.shown: "shown", Answer.opposite: "the opposite is shown", Answer.undecided: "undecided"}[
-        found.answer
-    ]
+def _answer(tested: TestedRequirement) -> str:
+    if tested.alarm is not None:
+        return "alarm" if tested.answer is Answer.opposite else "undecided, no alarm"
+    if tested.doubt is not None:
+        return f"undecided, because it depends on {tested.doubt}"
+    return "the opposite is shown" if tested.answer is Answer.opposite else tested.answer.name
 
 
-def warnings(found: TestedRequirement) -> list[str]:
+def warnings(tested: TestedRequirement) -> list[str]:
     """Whether the margin is too small for the spread of the baseline, and whether a run may be missing."""
-    each, fit, told = found.difference, found.fit, [*found.cautions]
+    difference, fit, texts = tested.difference, tested.fit, [*tested.cautions]
+    of, against = difference.of, difference.against
     if fit is not None and fit.is_too_small:
-        if each.is_tested:
+        sd, margin, noticed = (written(difference, value, 3, "") for value in (fit.sd, fit.margin, fit.noticed))
+        if difference.is_tested:
             effect = f"an unchanged trainer passes only {fit.passing:.0%} of such jobs"
-            remedy = f"A margin of {written(each, fit.margin, 3, '')} would let {POWER:.0%} pass"
+            remedy = f"A margin of {margin} would let {POWER:.0%} pass"
         else:
-            effect = f"only a loss of {written(each, fit.noticed, 3, '')} raises the alarm in {POWER:.0%} of such jobs"
+            effect = f"only a loss of {noticed} raises the alarm in {POWER:.0%} of such jobs"
             remedy = "More runs notice smaller losses"
-        sd = written(each, fit.sd, 3, "")
-        told.append(
-            f"the margin is small for the spread of {each.against} (standard deviation {sd}): {effect}. {remedy}."
-        )
-    if not found.is_counted and not found.flaws and each.counts[0] < each.counts[1]:
-        runs = plural(each.counts[0], "run")
-        told.append(f"{each.of} has {runs}. A run that crashed without a log is noticed only with --expect-runs.")
-    return told
+        texts.append(f"the margin is small for the spread of {against} (standard deviation {sd}): {effect}. {remedy}.")
+    if not tested.is_counted and not tested.flaws and difference.counts[0] < difference.counts[1]:
+        runs = plural(difference.counts[0], "run")
+        texts.append(f"{of} has {runs}. A run that crashed without a log is noticed only with --expect-runs.")
+    return texts
 
 
-def next_step(found: TestedRequirement) -> NextStep | None:
+def next_step(tested: TestedRequirement) -> NextStep | None:
     """None if a test has decided the requirement."""
-    each = found.difference
-    if found.flaws:
-        return NextStep(Action.inspect, f"find out why runs of {each.of} are not complete.")
-    if found.collapses:
-        return NextStep(Action.inspect, f"find out why runs of {each.of} collapsed.")
-    if each.failure is not None:
-        return NextStep(Action.evaluate, f"{each.failure.remedy}.")
-    if found.answer is not Answer.undecided:
-        return None if each.is_tested else NextStep(Action.inspect, f"look at the runs of {each.of}, and repeat them.")
-    if found.doubt is not None:
-        return NextStep(Action.inspect, f"the answer depends on {found.doubt}: {found.doubt.remedy}.")
-    if not each.is_tested:
-        return NextStep(Action.repeat, repeats_needed(each), found.chances)
-    if not found.chances or each.found is None:
+    difference = tested.difference
+    if tested.flaws:
+        return NextStep(Action.inspect, f"find out why runs of {difference.of} are not complete.")
+    if tested.collapses:
+        return NextStep(Action.inspect, f"find out why runs of {difference.of} collapsed.")
+    if difference.failure is not None:
+        return NextStep(Action.evaluate, f"{difference.failure.remedy}.")
+    if tested.answer is not Answer.undecided:
+        remedy = f"look at the runs of {difference.of}, and repeat them."
+        return None if difference.is_tested else NextStep(Action.inspect, remedy)
+    if tested.doubt is not None:
+        return NextStep(Action.inspect, f"the answer depends on {tested.doubt}: {tested.doubt.remedy}.")
+    if not difference.is_tested:
+        return NextStep(Action.repeat, repeats_needed(difference), tested.chances)
+    if not tested.chances or difference.found is None:
         return NextStep(Action.repeat, "the differences are all equal, so a decision needs 5 seeds and a margin.")
-    most, gives = found.chances[-1], most_seeds(each, found.chances, f"{'more' if found.adds else 'new'} seeds of both")
+    most = tested.chances[-1]
+    gives = most_seeds(difference, tested.chances, f"{'more' if tested.adds else 'new'} seeds of both")
     if most.chance < WORTH:
-        return NextStep(Action.stop, f"report the interval: {gives}, too wide for this margin.", found.chances)
-    if not found.adds and not is_narrower(design(each.found, most.seeds), each.found):
-        return NextStep(Action.stop, f"report the interval: {gives}.", found.chances)
-    return NextStep(Action.new_seeds, f"{gives}." if found.adds else f"{gives}. {ALONE}", found.chances)
+        return NextStep(Action.stop, f"report the interval: {gives}, too wide for this margin.", tested.chances)
+    if not tested.adds and not is_narrower(design(difference.found, most.seeds), difference.found):
+        return NextStep(Action.stop, f"report the interval: {gives}.", tested.chances)
+    return NextStep(Action.new_seeds, f"{gives}." if tested.adds else f"{gives}. {ALONE}", tested.chances)

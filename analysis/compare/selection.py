@@ -1,4 +1,4 @@
-"""Which runs: the first of the three steps of a comparison. `values` and `difference` follow.
+"""The first step of a comparison: selects and pairs the runs. `values` and `difference` follow.
 
 A unit is a seed on one base model. Runs form a pair if base model, seed and the values of all axes agree. A unit with
 runs at several values of an axis counts once, with the mean of its differences, because its runs share their prompts.
@@ -49,7 +49,7 @@ class Run(NamedTuple):
     has_seed: bool
 
 
-Rows = Mapping[Place, tuple[str, ...]]  # the ids of one run for each of some variants
+Rows = Mapping[Place, tuple[str, ...]]  # at each place, the ids of its runs: one for each variant
 
 
 @dataclass(frozen=True)
@@ -78,17 +78,17 @@ class Selection:
     @cached_property
     def grid(self) -> dict[Place, dict[str, Run]]:
         """The run of each variant at each place, sorted by unit. A run that has ended replaces one that has not."""
-        found: dict[Place, dict[str, Run]] = {}
+        by_place: dict[Place, dict[str, Run]] = {}
         for run in sorted(self.runs, key=lambda run: (run.place.unit, not run.has_ended)):
-            found.setdefault(run.place, {}).setdefault(run.variant, run)
-        return found
+            by_place.setdefault(run.place, {}).setdefault(run.variant, run)
+        return by_place
 
     def rows(self, variants: Sequence[str]) -> dict[Place, tuple[str, ...]]:
         """The places at which all of these variants have a run that has ended."""
         return {
-            place: tuple(there[name].run_id for name in variants)
-            for place, there in self.grid.items()
-            if all(name in there and there[name].has_ended for name in variants)
+            place: tuple(by_variant[name].run_id for name in variants)
+            for place, by_variant in self.grid.items()
+            if all(name in by_variant and by_variant[name].has_ended for name in variants)
         }
 
     @cached_property
@@ -122,13 +122,14 @@ class Selection:
 
     def gaps(self, pool: Runs) -> list[Account]:
         """The planned trials, and the other places at which only some of the variants have a run."""
-        found, planned = list(self.planned), {(each.point, each.seed) for each in self.planned}
+        missing, planned = list(self.planned), {(each.point, each.seed) for each in self.planned}
         for variant in sorted({run.variant for run in self.runs}):
-            for place in (place for place, there in self.grid.items() if variant not in there):
+            for place in (place for place, by_variant in self.grid.items() if variant not in by_variant):
                 point = planned_point(pool, variant, dict(zip(_axes(pool), place.axes, strict=True)))
                 if (point, place.seed) not in planned:
-                    found.append(Account(None, variant, point, self.base_name(place.base), place.seed, Status.not_run))
-        return [replace(each, unused=each.condition) for each in found]
+                    base = self.base_name(place.base)
+                    missing.append(Account(None, variant, point, base, place.seed, Status.not_run))
+        return [replace(each, unused=each.condition) for each in missing]
 
 
 def select(
@@ -140,28 +141,28 @@ def select(
 ) -> Selection:
     """The runs of these variants at the values in `at`.
 
-    reference: for these other settings, it takes only the runs at this value, if every variant has ended runs there.
+    reference: preferred values of other settings. Each narrows the runs too, unless that leaves a variant no result.
     """
-    asked = Selection, tuple(of), tuple(against), repr(at or {}), repr(reference or {})
-    return pool.cached(asked, lambda: _select(pool, tuple(of), tuple(against), dict(at or {}), reference or {}))
+    key = Selection, tuple(of), tuple(against), repr(at or {}), repr(reference or {})
+    return pool.cached(key, lambda: _select(pool, tuple(of), tuple(against), dict(at or {}), reference or {}))
 
 
 def _select(
-    pool: Runs, of: tuple[str, ...], against: tuple[str, ...], held: dict[str, Any], reference: Mapping[str, Any]
+    pool: Runs, of: tuple[str, ...], against: tuple[str, ...], fixed: dict[str, Any], reference: Mapping[str, Any]
 ) -> Selection:
     by_variant = pool.cached(Run, lambda: _by_variant(pool))
     chosen = dict(sorted(each for name in {*of, *against} for each in by_variant.get(name, {}).items()))
-    for key, value in held.items():
+    for key, value in fixed.items():
         chosen = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
     for key, value in reference.items():
-        if key in pool.runs and key not in held:
-            there = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
-            if len({frozenset(run.variant for run in it.values() if run.has_ended) for it in (there, chosen)}) == 1:
-                chosen, held[key] = there, value
+        if key in pool.runs and key not in fixed:
+            matching = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
+            if len({frozenset(run.variant for run in it.values() if run.has_ended) for it in (matching, chosen)}) == 1:
+                chosen, fixed[key] = matching, value
     planned = tuple(
         Account(None, variant, planned_point(pool, variant, trial["axes"]), None, trial["seed"], Status.missing)
         for trial in pool.missing
-        if (variant := trial["variant"]) in (*of, *against) and would_be_at(trial, held, pool.runs)
+        if (variant := trial["variant"]) in (*of, *against) and would_be_at(trial, fixed, pool.runs)
     )
     return Selection(of, against, tuple(chosen.values()), planned)
 
@@ -175,13 +176,13 @@ def _by_variant(pool: Runs) -> dict[str, dict[int, Run]]:
     table, numbered = pool.runs, without_seed(pool)
     bases = table[BASE_SEED].fillna(0) if BASE_SEED in table else [0] * len(table)
     columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *_axes(pool)))
-    found: dict[str, dict[int, Run]] = {}
+    by_variant: dict[str, dict[int, Run]] = {}
     for row, (base, run, variant, point, state, seed, *values) in enumerate(zip(bases, *columns, strict=True)):
         place = Place(int(base), int(seed), tuple(None if pd.isna(value) else value for value in values))
-        found.setdefault(variant, {})[row] = Run(
+        by_variant.setdefault(variant, {})[row] = Run(
             run, variant, point, place, str(state) in keys.ENDED, run not in numbered
         )
-    return found
+    return by_variant
 
 
 def _having(pool: Runs, key: str, value: Any) -> npt.NDArray[np.bool_]:
@@ -208,13 +209,13 @@ def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str]
 
         def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> None:
             table = pool.cached(_varying, lambda: _varying(pool.runs))
-            if len(table.columns) > len({*_NAMING} & {*table}) + 1:
+            if len(table.columns) > len({*_IDENTIFYING} & {*table}) + 1:
                 check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 
         pool.cached((check_settings, accept, *run_ids, *allowed), check)  # many claims use the same runs
 
 
-_NAMING = ("variant", "point", "sweep", "seed", "model", "task")
+_IDENTIFYING = ("variant", "point", "sweep", "seed", "model", "task")
 
 
 def _varying(table: pd.DataFrame) -> pd.DataFrame:
@@ -223,8 +224,8 @@ def _varying(table: pd.DataFrame) -> pd.DataFrame:
     The hashes of the code are removed, because `judge` warns about them once.
     """
     table = table[table["state"].isin(keys.ENDED)].set_index("run_id")
-    differing = [name for name in table if name not in _NAMING and table[name].nunique(dropna=False) > 1]
-    return table[[*(name for name in _NAMING if name in table), *differing]].assign(code_hash=None)
+    differing = [name for name in table if name not in _IDENTIFYING and table[name].nunique(dropna=False) > 1]
+    return table[[*(name for name in _IDENTIFYING if name in table), *differing]].assign(code_hash=None)
 
 
 def no_run_of(labels: Collection[str], where: str) -> str:

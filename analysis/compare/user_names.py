@@ -26,20 +26,20 @@ def find_variant(sources: Sequence[Runs], name: str) -> str:
     """
     if not any(map(is_imported, sources)):
         return name
-    found = variant_named(name, {str(variant) for runs in sources for variant in runs.runs["variant"].unique()})
-    return name if name == UNTRAINED and any(_has_step_0(runs, but=found) for runs in sources) else found
+    match = variant_named(name, {str(variant) for runs in sources for variant in runs.runs["variant"].unique()})
+    return name if name == UNTRAINED and any(_has_step_0(runs, but=match) for runs in sources) else match
 
 
 def find_side(sources: Sequence[Runs], names: str | Sequence[str]) -> Side:
     """One variant, or several for a contrast: a list, or names with commas that are not together a variant's name."""
-    known = {variant for runs in sources for variant in runs.variants}
-    found = []
+    existing = {variant for runs in sources for variant in runs.variants}
+    variants = []
     for name in [names] if isinstance(names, str) else names:
-        is_one = find_variant(sources, name) in known or "," not in name
-        found += [find_variant(sources, part) for part in ([name] if is_one else map(str.strip, name.split(",")))]
-    if not found or len({*found}) < len(found):
+        is_one = find_variant(sources, name) in existing or "," not in name
+        variants += [find_variant(sources, part) for part in ([name] if is_one else map(str.strip, name.split(",")))]
+    if not variants or len({*variants}) < len(variants):
         raise ConfigError(f"a side of a comparison must name each variant once, not {names!r}")
-    return found[0] if len(found) == 1 else tuple(found)
+    return variants[0] if len(variants) == 1 else tuple(variants)
 
 
 def _has_step_0(runs: Runs, but: str) -> bool:
@@ -71,8 +71,8 @@ def logged_metric(runs: Runs, name: str, figures: Sequence[str] = ()) -> str:
     if (key := find_metric(runs, name)) in runs.logged:
         return key
     what = "neither a figure nor a metric" if figures else "no metric"
-    there = f"; figures: {', '.join(figures)}" if figures else ""
-    raise ConfigError(f"{name!r} is {what} of these runs{nearest(name, [*figures, *runs.logged], most=3)}{there}")
+    hint = f"; figures: {', '.join(figures)}" if figures else ""
+    raise ConfigError(f"{name!r} is {what} of these runs{nearest(name, [*figures, *runs.logged], most=3)}{hint}")
 
 
 def narrowed(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, Any]) -> Runs:
@@ -89,19 +89,19 @@ def narrowed(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, An
 
 def of_variants(source: Runs, variants: Collection[str]) -> Runs | None:
     """The runs of those variants that the sweep has; None if it has none of them."""
-    there = [variant for variant in variants if variant in set(source.runs["variant"])]
-    return source.select(there) if there else None
+    present = [variant for variant in variants if variant in set(source.runs["variant"])]
+    return source.select(present) if present else None
 
 
 def only_seeds(sources: Sequence[Runs], seeds: str) -> tuple[list[Runs], list[str]]:
     """The runs of seeds such as ``10-19``, and the variants without any. Raises `ConfigError` if there are no runs."""
-    found = [slices.of_seeds(runs, parse_seeds(seeds)) for runs in sources]
-    before, after = ({str(name) for runs in each for name in runs.runs["variant"]} for each in (sources, found))
-    return found, sorted(before - after)
+    selected = [slices.of_seeds(runs, parse_seeds(seeds)) for runs in sources]
+    before, after = ({str(name) for runs in each for name in runs.runs["variant"]} for each in (sources, selected))
+    return selected, sorted(before - after)
 
 
 def as_chosen(sources: Sequence[Runs], against: str | None, metrics: Sequence[str], accept: bool) -> list[Runs]:
-    """The same runs with the baseline, the main metrics and the consent that all views of them use.
+    """The same runs with the user's baseline, main metrics and --accept-differences, so that all views use them.
 
     Raises `ConfigError` for an unknown variant or metric.
     """

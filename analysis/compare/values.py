@@ -1,7 +1,8 @@
-"""Which values: measures the selected runs, subtracts them, and checks the conditions. `difference` estimates the mean.
+"""The second step of a comparison: measures the selected runs, subtracts them, and checks the conditions.
 
-A result must not rest on a value that nobody has measured. So there are also the same differences with other values in
-such places (`Alternative`). A test must hold for them, too. The mean and its interval do not change.
+A result must not rest on a value that was not measured, such as the final score of a failed run. So the differences are
+computed again with other values in its place (`Alternative`). A test must hold for those, too. They do not change the
+mean or its interval.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ from minrl.analysis.statistics.rounding import are_equal_fractions
 from minrl.analysis.statistics.unpaired import are_confounded
 from minrl.core.values import plural
 
-_TURN = 0.01  # p of a change at the last evaluation; noise alone should rarely cost a result
+_LAST_STEP_ALPHA = 0.01  # of the test in `_at_last_step`; low, so that noise alone rarely puts a result in doubt
 
 
 @dataclass(frozen=True)
@@ -107,11 +108,6 @@ class Values:
         accepted = (f"accepted: {each}" for each in self.conditions if each.state is State.accepted)
         return (*accepted, *notes(self.accounts), *self.remarks)
 
-    @property
-    def variants(self) -> tuple[str, ...]:
-        """The compared variants."""
-        return tuple(dict.fromkeys(each.variant for each in self.accounts if each.used))
-
     @cached_property
     def by_base(self) -> dict[str, float]:
         """The mean difference on each base model."""
@@ -131,40 +127,40 @@ class Values:
         return replace(mean(self), checks=tuple(checks))
 
 
-def settled(pool: Runs, selection: Selection, comparison: Request, options: Options) -> Request:
+def with_common_endpoint(pool: Runs, selection: Selection, request: Request, options: Options) -> Request:
     """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`Ends`)."""
     ends = Ends(Histories(pool).among(selection.run_ids)) if selection.runs else Ends(Histories(pool))
-    return replace(comparison, endpoint=ends.endpoint(comparison.endpoint, selection.compared(options.unpaired)))
+    return replace(request, endpoint=ends.endpoint(request.endpoint, selection.compared(options.unpaired)))
 
 
-def values_of(pool: Runs, selection: Selection, comparison: Request, options: Options) -> Values:
+def values_of(pool: Runs, selection: Selection, request: Request, options: Options) -> Values:
     """`of` minus `against`, in pairs or as two samples. Runs that are not selected have no influence on it."""
-    if comparison.own is None and imported_plan(pool).get("stated") and isinstance(comparison.measured, Endpoint):
-        comparison = replace(comparison, own=as_stated(endpoint_of(comparison.endpoint), pool))
-    asked = Values, selection, comparison.measured, comparison.budget, repr(comparison.at), options
-    return pool.cached(asked, lambda: _values_of(pool, selection, comparison, options))  # claims share tests
+    if request.custom_endpoint is None and imported_plan(pool).get("stated") and isinstance(request.measured, Endpoint):
+        request = replace(request, custom_endpoint=as_stated(endpoint_of(request.endpoint), pool))
+    key = Values, selection, request.measured, request.budget, repr(request.at), options
+    return pool.cached(key, lambda: _values_of(pool, selection, request, options))  # claims share tests
 
 
-def _values_of(pool: Runs, selection: Selection, comparison: Request, options: Options) -> Values:
+def _values_of(pool: Runs, selection: Selection, request: Request, options: Options) -> Values:
     if not selection.runs:
-        missing = no_run_of(selection.absent, place(comparison.at))
+        missing = no_run_of(selection.absent, place(request.at))
         return Values(np.empty(0), (), (), tuple(selection.gaps(pool)), absent=selection.absent, missing=missing)
     histories = Histories(pool, options.after_stop).among(selection.run_ids)
-    runs = _Measured(histories, selection, comparison, options)
+    runs = _Subtraction(histories, selection, request, options)
     if absent := selection.absent:
         begun = sorted({*absent} & {run.variant for run in selection.runs})
-        missing = no_run_of(absent, place(comparison.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
+        missing = no_run_of(absent, place(request.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
         return Values(np.empty(0), (), (), runs.accounts(set()), absent=absent, missing=missing)
-    if not comparison.has_value:
-        return Values(np.empty(0), (), (), missing=f"{comparison.measured.words} is not defined")
-    found = runs.values()
-    if collapsed := [each.run_id for each in found.accounts if each.collapse and each.used]:
+    if not request.has_value:
+        return Values(np.empty(0), (), (), missing=f"{request.measured.words} is not defined")
+    values = runs.values()
+    if collapsed := [each.run_id for each in values.accounts if each.collapse and each.used]:
         without = replace(runs, selection=selection.without(collapsed)).values()
-        found = replace(found, without=without if without.n else None)
-    if found.n and not runs.is_log and _is_kl(comparison.measured):
+        values = replace(values, without=without if without.n else None)
+    if values.n and not runs.is_log and _is_kl(request.measured):
         ratio = replace(runs, is_ratio=True).values()
-        found = replace(found, ratio=ratio if ratio.counts == found.counts and not ratio.failure else None)
-    return found
+        values = replace(values, ratio=ratio if ratio.counts == values.counts and not ratio.failure else None)
+    return values
 
 
 def _is_kl(endpoint: Endpoint | PairEndpoint) -> bool:
@@ -173,26 +169,26 @@ def _is_kl(endpoint: Endpoint | PairEndpoint) -> bool:
 
 
 @dataclass(frozen=True)
-class _Measured:
+class _Subtraction:
     """The arguments that the steps of `values_of` share. is_ratio: it takes logarithms, whatever the endpoint."""
 
     histories: Histories
     selection: Selection
-    comparison: Request
+    request: Request
     options: Options
     is_ratio: bool = False
 
     @cached_property
     def endpoint(self) -> Endpoint:
-        return self.comparison.of_one_run
+        return self.request.of_one_run
 
     @property
     def is_log(self) -> bool:
-        return self.is_ratio or self.comparison.measured.unit == LOG_RATIO
+        return self.is_ratio or self.request.measured.unit == LOG_RATIO
 
     @property
     def at_steps(self) -> bool:
-        return isinstance(self.comparison.measured, Endpoint) and self.comparison.budget is XAxis.step
+        return isinstance(self.request.measured, Endpoint) and self.request.budget is XAxis.step
 
     def values(self) -> Values:
         """As pairs if the rule for pairs allows it, and otherwise as two samples if that is possible."""
@@ -202,11 +198,11 @@ class _Measured:
         pairs = {at: selection.pairs[at] for at in differences}
         by_unit, used = _by_unit(differences), {run for row in pairs.values() for run in row}
         is_paired = selection.is_paired(pairs, self.options.unpaired) and not self._has_doubtful_copies(measured)
-        if not is_paired and (found := self._as_samples()) is not None:
-            is_whole = used == {it.run_id for it in found.accounts if it.used} and self.at_steps
-            if is_whole and selection.may_pair(self.options.unpaired):
-                return replace(found, **vars(by_unit), weights=_weights(pairs, first))
-            return found
+        if not is_paired and (values := self._as_samples()) is not None:
+            all_paired = used == {it.run_id for it in values.accounts if it.used} and self.at_steps
+            if all_paired and selection.may_pair(self.options.unpaired):
+                return replace(values, **vars(by_unit), weights=_weights(pairs, first))
+            return values
         if not pairs:
             accounts = self.accounts(set())
             missing = f"no seed has all of its runs with this measured: {'; '.join(left_out(accounts))}"
@@ -215,15 +211,16 @@ class _Measured:
         levels = [_means(side, self._numbers(measured)) for side in sides]
         if self.at_steps and not self.is_log and are_equal_fractions(*(_by_unit(each).values for each in levels)):
             by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
-        artefact, sparse = self._bending(*([*side.values()] for side in sides))
+        artefact, sparse = self._interpolation_error(*([*side.values()] for side in sides))
         alternatives = [*self._failed_pairs(differences), *self._unpartnered(by_unit, used)]
         alternatives += [Alternative(Doubt.interpolation, by_unit.values - artefact, by_unit.bases)] if artefact else []
-        found = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
-        return self._checked(replace(found, weights=_weights(pairs, first)), sides, [*pairs.values()], measured, sparse)
+        values = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
+        values = replace(values, weights=_weights(pairs, first))
+        return self._with_conditions(values, sides, [*pairs.values()], measured, sparse)
 
     def _as_samples(self) -> Values | None:
         """None if a side has no measured run, or if the runs cannot be compared without pairs."""
-        if not isinstance(self.comparison.measured, Endpoint):
+        if not isinstance(self.request.measured, Endpoint):
             return None
         sides: list[Rows] = [self.selection.rows(side) for side in (self.selection.of, self.selection.against)]
         measured = self._measure([_ids(*sides)])
@@ -235,25 +232,25 @@ class _Measured:
         samples = _samples(levels, sides)
         if are_confounded(samples.of.bases, samples.against.bases):
             return None
-        artefact, sparse = self._bending(*([_ids(side)] for side in sides))
+        artefact, sparse = self._interpolation_error(*([_ids(side)] for side in sides))
         shifted = replace(samples, of=replace(samples.of, values=samples.of.values - artefact))
         alternatives = [
             *self._failed_samples(levels, sides),
             *[shifted.alternative(Doubt.interpolation)] * bool(artefact),
         ]
         accounts = tuple(each for each in self.accounts({*_ids(*sides)}) if each.condition is not Status.not_run)
-        found = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
+        values = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
         by_axes = [
             _ids(*({at: row for at, row in side.items() if at.axes == axes} for side in sides))
             for axes in dict.fromkeys(at.axes for at in sides[0])
         ]
-        return self._checked(replace(found, samples=samples), sides, by_axes, measured, sparse)
+        return self._with_conditions(replace(values, samples=samples), sides, by_axes, measured, sparse)
 
     def _measure(self, groups: Iterable[Sequence[str]]) -> dict[str, Measurement]:
         """The runs of each group, at the steps or the budget that all of them have."""
-        if self.comparison.budget is XAxis.step:
+        if self.request.budget is XAxis.step:
             return at_shared_steps(self.histories, self.endpoint, groups)
-        budget = Budget(self.histories, self.comparison.budget)
+        budget = Budget(self.histories, self.request.budget)
         levels = (budget.levels(self.endpoint, group) for group in groups)
         return {run: Measurement(value, np.empty(0)) for each in levels for run, value in each.items()}
 
@@ -265,7 +262,7 @@ class _Measured:
 
     def _subtract(self, pairs: Rows, measured: Mapping[str, Measurement]) -> dict[Place, float]:
         """The difference of each pair that has one."""
-        endpoint, first, numbers = self.comparison.measured, len(self.selection.of), self._numbers(measured)
+        endpoint, first, numbers = self.request.measured, len(self.selection.of), self._numbers(measured)
         if isinstance(endpoint, PairEndpoint):
             values = endpoint.measure(self.histories, *([row[side] for row in pairs.values()] for side in (0, 1)))
             return {at: float(value) for at, value in zip(pairs, values, strict=True) if not np.isnan(value)}
@@ -273,17 +270,17 @@ class _Measured:
         return {at: _mean(row[:first]) - _mean(row[first:]) for at, row in rows.items()}
 
     def _has_doubtful_copies(self, measured: Mapping[str, Measurement]) -> bool:
-        """Whether the import has copied one result to every seed because of its name, and that is not trusted."""
-        known = provenance(self.histories.runs)
-        copies = {each.value for run, each in measured.items() if run.endswith(MARK) and run in known}
+        """Whether the import took a result for the untrained model only by its name, and `trusts_names` is off."""
+        provenances = provenance(self.histories.runs)
+        copies = {each.value for run, each in measured.items() if run.endswith(MARK) and run in provenances}
         return not self.options.trusts_names and len(copies) == 1 and bool(self.histories.is_imported.all())
 
-    def _bending(self, of: Sequence[Sequence[str]], against: Sequence[Sequence[str]]) -> tuple[float, Condition | None]:
-        """The difference that straight lines between evaluations cause, or that these are too far apart."""
-        measured = self.comparison.measured
-        x, window = (
-            (measured.budget, AT_THE_END) if isinstance(measured, PairEndpoint) else (self.comparison.budget, None)
-        )
+    def _interpolation_error(
+        self, of: Sequence[Sequence[str]], against: Sequence[Sequence[str]]
+    ) -> tuple[float, Condition | None]:
+        """The part of the difference that interpolation causes, and a failed condition if evaluations are too rare."""
+        measured = self.request.measured
+        x, window = (measured.budget, AT_THE_END) if isinstance(measured, PairEndpoint) else (self.request.budget, None)
         if x is XAxis.step:
             return 0.0, None
         budget = Budget(self.histories, x)
@@ -301,40 +298,40 @@ class _Measured:
         return {run for run, each in endings(self.histories, self.endpoint, not self.at_steps).items() if each.failed}
 
     def _extremes(self, numbers: Iterable[float]) -> tuple[float, float]:
-        """What a failed run counts as: 0 or the lowest value of any run, and the highest."""
-        known = [*numbers, *([] if self.is_log else [0.0])]
-        return min(known), max(known)
+        """The values that replace a failed run: the lowest and the highest of 0 and the values of all runs."""
+        candidates = [*numbers, *([] if self.is_log else [0.0])]
+        return min(candidates), max(candidates)
 
     def _failed_pairs(self, differences: Mapping[Place, float]) -> Iterator[Alternative]:
         """The differences again, with failed runs counted against each side in turn.
 
         A failed run of that side counts as the lowest value. If less can be better, a failed run of the other side
-        counts as the highest. Otherwise it is left as it is: a result against a variant must not go because the variant
-        has also failed.
+        counts as the highest. Otherwise it keeps its value: a variant that is clearly worse must not become unclear
+        because its runs also fail.
         """
         selection = self.selection
         if self._failed.isdisjoint(selection.run_ids):
             return
-        own = self._numbers(at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids)))
-        lowest, highest = self._extremes(own.values() or [0.0])
+        by_run = self._numbers(at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids)))
+        lowest, highest = self._extremes(by_run.values() or [0.0])
         for low, high, sign in ((selection.of, selection.against, 1), (selection.against, selection.of, -1)):
             worst, is_changed = {at: sign * value for at, value in differences.items()}, False
-            for at, there in selection.grid.items():
-                lows, highs = ([there[name].run_id if name in there else "" for name in side] for side in (low, high))
+            for at, row in selection.grid.items():
+                lows, highs = ([row[name].run_id if name in row else "" for name in side] for side in (low, high))
                 changes = dict.fromkeys(self._failed.intersection(lows), lowest)
                 changes |= dict.fromkeys(() if more_is_better(self.endpoint) else self._failed & {*highs}, highest)
                 if changes:
-                    first, second = ([changes.get(run, own.get(run, np.nan)) for run in it] for it in (lows, highs))
+                    first, second = ([changes.get(run, by_run.get(run, np.nan)) for run in it] for it in (lows, highs))
                     lead = _mean(first) - _mean(second)
-                    if self.comparison.measured.unit != self.endpoint.unit:  # a step at which curves cross has no sides
+                    if self.request.measured.unit != self.endpoint.unit:  # a step at which curves cross has no sides
                         lead = min(0.0, *(sign * value for value in differences.values()))
                     worst[at], is_changed = float(np.fmin(lead, worst.get(at, np.nan))), True
             if is_changed:
-                found = _by_unit({at: sign * value for at, value in worst.items() if not np.isnan(value)})
-                yield Alternative(Doubt.failed_runs, found.values, found.bases, above=sign > 0, below=sign < 0)
+                by_unit = _by_unit({at: sign * value for at, value in worst.items() if not np.isnan(value)})
+                yield Alternative(Doubt.failed_runs, by_unit.values, by_unit.bases, above=sign > 0, below=sign < 0)
 
     def _failed_samples(self, levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Iterator[Alternative]:
-        """The same for two samples."""
+        """`_failed_pairs` for two samples."""
         axes, variants = {at.axes for at in sides[0]}, (self.selection.of, self.selection.against)
         runs = [run for run in self.selection.runs if run.run_id in self._failed and run.place.axes in axes]
         failed = [[run.place for run in runs if run.variant in side] for side in variants]
@@ -349,21 +346,21 @@ class _Measured:
                 yield _samples(worst, sides).alternative(Doubt.failed_runs, above=not low, below=bool(low))
 
     def _unpartnered(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
-        """The differences moved to that of all runs, if the runs without a partner reverse its sign."""
+        """If the runs without a partner reverse the sign: the pairs' differences, shifted to the mean of all runs."""
         selection = self.selection
         is_extra = (
             run.has_ended and run.run_id not in used and run.run_id not in self._failed for run in selection.runs
         )
-        if not any(is_extra) or (found := self._as_samples()) is None or found.samples is None:
+        if not any(is_extra) or (unpaired := self._as_samples()) is None or unpaired.samples is None:
             return
-        of_all, of_pairs = float(found.samples.differences.mean()), float(pairs.values.mean())
+        of_all, of_pairs = float(unpaired.samples.differences.mean()), float(pairs.values.mean())
         if of_all * of_pairs < 0:
             yield Alternative(Doubt.unpartnered, pairs.values + of_all - of_pairs, pairs.bases, is_for_sign=True)
 
     def accounts(self, used: set[str]) -> tuple[Account, ...]:
         """Every selected run, and every place without one."""
         histories, selection = self.histories, self.selection
-        ends, known = endings(histories, self.endpoint, not self.at_steps), provenance(histories.runs)
+        ends, provenances = endings(histories, self.endpoint, not self.at_steps), provenance(histories.runs)
         thin = histories.thin(self.endpoint) if self.at_steps else frozenset()
         collapses = Collapses(histories).with_those_of(self.endpoint)
         complete = {run for run, each in ends.items() if each.status is Status.complete}
@@ -371,27 +368,27 @@ class _Measured:
         lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
         is_other = histories.is_custom.to_numpy() | histories.is_imported.to_numpy()
         others = {run for run, flag in zip(histories.run_ids, is_other, strict=True) if flag}
-        found = []
+        accounts = []
         for run, variant, point, at, *_ in selection.runs:
             status, step, _, gaps = ends[run]
             why = (NOT_MEASURED if run in paired else NO_PARTNER) if run in complete else status
             facts = "" if run in used else why, gaps, run in thin, lengths[run], run not in others, collapses.get(run)
-            reported = known[run].reported if run in known else ""
-            found.append(
+            reported = provenances[run].reported if run in provenances else ""
+            accounts.append(
                 Account(run, variant, point, selection.base_name(at.base), at.seed, status, step, *facts, reported)
             )
-        return (*found, *selection.gaps(histories.runs))
+        return (*accounts, *selection.gaps(histories.runs))
 
-    def _checked(
+    def _with_conditions(
         self,
-        found: Values,
+        values: Values,
         sides: Sequence[Rows],
         groups: Sequence[Sequence[str]],
         measured: Mapping[str, Measurement],
         sparse: Condition | None,
     ) -> Values:
         """Adds the conditions, the remarks and the value of each run."""
-        complete = {each.run_id for each in found.accounts if each.used and each.condition is Status.complete}
+        complete = {each.run_id for each in values.accounts if each.used and each.condition is Status.complete}
         at_steps = {run: each for run, each in measured.items() if run in complete and self.at_steps}
         names = " and ".join(self.selection.of), " and ".join(self.selection.against)
         runs = Compared(self.histories, self.endpoint, names, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
@@ -405,24 +402,24 @@ class _Measured:
             else conditions.one_value_each(runs),
             conditions.all_runs(is_counted=runs.are_planned),
         )
-        own = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
-        trained = [each for each in found.accounts if each.used and not each.is_untrained]
+        full_length = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
+        trained = [each for each in values.accounts if each.used and not each.is_untrained]
         until = self._until(trained)
         if runs.is_held_out and self.at_steps and self.endpoint.measure is late:
-            found = replace(found, alternatives=(*found.alternatives, *self._at_last_step(found, sides, measured)))
-        of_steps = self._steps_remark(trained, at_steps, until) if self.comparison.budget is XAxis.step else ()
+            values = replace(values, alternatives=(*values.alternatives, *self._at_last_step(values, sides, measured)))
+        of_steps = self._steps_remark(trained, at_steps, until) if self.request.budget is XAxis.step else ()
         return replace(
-            found,
+            values,
             conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
             until=until,
-            remarks=(*of_steps, *departures(runs, self.comparison.budget)),
-            by_run=own | {run: each.value for run, each in measured.items() if self.at_steps},
+            remarks=(*of_steps, *departures(runs, self.request.budget)),
+            by_run=full_length | {run: each.value for run, each in measured.items() if self.at_steps},
         )
 
     def _at_last_step(
-        self, found: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
+        self, values: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
     ) -> Iterator[Alternative]:
-        """The differences at the last evaluation, if they clearly differ from the late mean, which hides a turn."""
+        """The differences at the last evaluation, if they clearly depart from the late mean, which would hide that."""
         lasts = {run: each.last for run, each in measured.items()}
         changes = {run: each.last - each.value for run, each in measured.items()}
         if np.isnan([lasts[run] for run in _ids(*sides)]).any() or not any(changes.values()):
@@ -430,12 +427,12 @@ class _Measured:
 
         def of(numbers: Mapping[str, float]) -> Values:
             levels = [_means(side, numbers) for side in sides]
-            if found.samples is not None:
-                return replace(found, samples=_samples(levels, sides), alternatives=())
+            if values.samples is not None:
+                return replace(values, samples=_samples(levels, sides), alternatives=())
             by_unit = _by_unit({at: levels[0][at] - levels[1][at] for at in levels[0]})
-            return replace(found, values=by_unit.values, alternatives=())
+            return replace(values, values=by_unit.values, alternatives=())
 
-        if two_sided(of(changes).estimate(ONE_LOOK)) < _TURN:
+        if two_sided(of(changes).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
             last = of(lasts)
             yield Alternative(Doubt.last_step, last.values, last.bases, samples=last.samples)
 
@@ -444,14 +441,13 @@ class _Measured:
         by_run = dict(zip(histories.run_ids, histories.horizon_of(key).tolist(), strict=True))
         horizons = {by_run[str(each.run_id)] for each in trained}
         is_cut = len(horizons) == 1 and max(horizons) < max(each.length for each in trained)
-        return (
-            max(horizons) if is_cut and self.comparison.budget is XAxis.step and not histories.has_finals(key) else None
-        )
+        is_by_step = self.request.budget is XAxis.step
+        return max(horizons) if is_cut and is_by_step and not histories.has_finals(key) else None
 
     def _steps_remark(
         self, trained: Sequence[Account], measured: Mapping[str, Measurement], until: int | None
     ) -> tuple[str, ...]:
-        """Says so if the runs have different numbers of steps, or were evaluated at different intervals."""
+        """A remark if the runs have different numbers of steps, or were evaluated at different intervals."""
         if until is not None:
             return (f"compared up to step {until}: the last step at which all complete runs can be compared",)
         lengths = {
@@ -501,7 +497,7 @@ def _weights(pairs: Rows, first: int) -> list[dict[str, float]]:
 
 
 def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
-    """Keeps the values of the axes that both sides have, and the units with all of them. Others have another mean."""
+    """Keeps the axis values that both sides have, and the units that have all of them. Their means are comparable."""
     common = {at.axes for at in sides[0]} & {at.axes for at in sides[1]}
     return [
         {at: row for at, row in side.items() if at.axes in common and all(Place(*at.unit, it) in side for it in common)}
@@ -517,7 +513,7 @@ def _samples(levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> 
 
 
 def _too_sparse(variant: str, step: float, x: XAxis) -> Condition:
-    """With four evaluations up to this step, the last quarter has one of its own."""
+    """Advises four evaluations up to this step, so that one of them falls into the last quarter."""
     every = max(1, int(step / 4))
     often = "after every step" if every == 1 else f"at least every {plural(every, 'step')}"
     reason = f"{variant} is compared{x.at_equal} near step {step:.0f}, between distant evaluations"

@@ -30,7 +30,8 @@ NEARLY_ALL = 0.95
 class Width:
     """The sources of an interval's width.
 
-    parts: of the squared standard error. responses, problems: behind the accuracy of one run, responses per problem.
+    parts: the components of the squared standard error.
+    responses, problems: one run's accuracy comes from this many responses to each of this many problems.
     """
 
     parts: Components
@@ -55,7 +56,7 @@ class Width:
 
 @dataclass(frozen=True)
 class Sampled:
-    """noise: the variance that sampled responses add to a unit's difference. responses: behind a run's accuracy."""
+    """noise: the variance that sampled responses add to a unit's difference. responses: the total of one run."""
 
     noise: float
     responses: int
@@ -76,28 +77,28 @@ class Widths:
 
     def of(self, endpoint: str, pairs: Values, about: About | None = None) -> Width | None:
         """The sources of the width of this interval; None for other endpoints, or if the responses are not recorded."""
-        found = self._units(endpoint, pairs)
-        if found is None:
+        recorded = self._units(endpoint, pairs)
+        if recorded is None:
             return None
-        units, one = found
+        units, evaluations = recorded
         parts = components(
             pairs.values,
             [unit.values for unit in units],
             [unit.noise for unit in units],
             pairs.bases,
             about or subject(pairs.bases),
-            repeats=one.repeats,
+            repeats=evaluations.repeats,
         )
-        return None if parts is None else Width(parts, one.k * one.logged, len(one.problems))
+        return None if parts is None else Width(parts, evaluations.k * evaluations.logged, len(evaluations.problems))
 
     def sampled(self, endpoint: str, pairs: Values) -> Sampled | None:
         """What sampled responses add to the variance of these differences; None as in `of`."""
-        found = self._units(endpoint, pairs)
-        if found is None:
+        recorded = self._units(endpoint, pairs)
+        if recorded is None:
             return None
-        units, one = found
-        noise = float(np.mean([unit.noise for unit in units])) / one.repeats
-        return Sampled(noise, one.k * one.logged * len(one.problems))
+        units, evaluations = recorded
+        noise = float(np.mean([unit.noise for unit in units])) / evaluations.repeats
+        return Sampled(noise, evaluations.k * evaluations.logged * len(evaluations.problems))
 
     def _units(self, endpoint: str, pairs: Values) -> tuple[list[ProblemDifferences], RecordedEvaluations] | None:
         """The differences of each unit by problem, and the evaluations of one run."""
@@ -115,10 +116,10 @@ class Widths:
 
         For several intervals it uses the medians.
         """
-        known = [width for width in widths if width is not None]
-        if not known or median(width.narrower for width in known) < WORTH:
+        recorded = [width for width in widths if width is not None]
+        if not recorded or median(width.narrower for width in recorded) < WORTH:
             return None
-        noise, removable = (median(each) for each in zip(*((w.noise, w.removable) for w in known), strict=True))
+        noise, removable = (median(each) for each in zip(*((w.noise, w.removable) for w in recorded), strict=True))
         size = "Nearly all" if noise > NEARLY_ALL else f"{noise:.0%}"
         those = "this interval" if len(widths) == 1 else "these intervals"
         remedy = self._remedy(variants)

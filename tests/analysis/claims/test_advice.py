@@ -38,14 +38,14 @@ def judged(
 
 
 def test_what_lacks_is_added_to_the_users_own_sweep(planted: Planted) -> None:
-    found = judged(planted, MINE, claims=ALL, **OF)
-    assert sentence(found[1]) == (
+    verdicts = judged(planted, MINE, claims=ALL, **OF)
+    assert sentence(verdicts[1]) == (
         "Not tested: no finished run of ppo, dpo. `minrl sweep mine.yaml` (of qwen-0.5b) with ppo, dpo among its "
         "variants (as in the built-in sweep table1) would test it."
     )
-    assert "(of qwen-0.5b) with rollout.n = 8, rollout.n = 16 among its axes (as in" in sentence(found[14])
-    told = [sentence(verdict) for verdict in found.values()]
-    assert not [text for text in told if "`minrl sweep" in text and "`minrl sweep mine.yaml" not in text]
+    assert "(of qwen-0.5b) with rollout.n = 8, rollout.n = 16 among its axes (as in" in sentence(verdicts[14])
+    texts = [sentence(verdict) for verdict in verdicts.values()]
+    assert not [text for text in texts if "`minrl sweep" in text and "`minrl sweep mine.yaml" not in text]
 
 
 def test_more_seeds_are_those_of_the_users_own_sweep(planted: Planted) -> None:
@@ -60,17 +60,17 @@ def test_only_a_study_with_planned_looks_left_adds_seeds_to_tested_ones(planted:
 
 def test_a_custom_claims_file_is_named_in_the_command(planted: Planted) -> None:
     mine = replace(FIRST, file=Path("my claims.yaml"))
-    found = judged(planted, {**MINE, "looks": [3, 5]}, range(3), mine, **OF)[2]
-    assert "--claims 'my claims.yaml'`" in sentence(found)
+    verdict = judged(planted, {**MINE, "looks": [3, 5]}, range(3), mine, **OF)[2]
+    assert "--claims 'my claims.yaml'`" in sentence(verdict)
 
 
 def test_runs_of_the_shipped_model_are_told_of_the_shipped_sweep(planted: Planted) -> None:
-    shipped: list[dict[str, Any] | None] = [
+    built_in: list[dict[str, Any] | None] = [
         None,
         {"name": "mine", "scale": "tiny", "overrides": ["model.base_seed=1"]},
         {"name": "mine", "file": "positive_only"},
     ]
-    for plan in shipped:
+    for plan in built_in:
         assert judged(planted, plan)[1].to_run == "`minrl sweep table1`"
 
 

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.claims.budgets import at_other_budgets, changes
+from minrl.analysis.claims.budgets import at_other_budgets
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.dependence import changes
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -50,11 +51,11 @@ def test_a_variant_that_leads_only_by_its_tokens_is_named(runs: Runs) -> None:
 
 @pytest.mark.usefixtures("runs")
 def test_the_first_result_that_users_see_names_it_too(empty_store: Store) -> None:
-    found = outcome("costs", empty_store.runs_dir, empty_store.uri)
-    assert found is not None
-    assert "At equal generated tokens instead of steps, the result changes for dear." in found.lines
+    first_result = outcome("costs", empty_store.runs_dir, empty_store.uri)
+    assert first_result is not None
+    assert "At equal generated tokens instead of steps, the result changes for dear." in first_result.lines
     [shown] = summary(Session(["costs"], empty_store.runs_dir))["mind"]
-    assert shown in found.lines
+    assert shown in first_result.lines
 
 
 def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: Store) -> None:
@@ -68,10 +69,10 @@ def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: S
                 "final/all/average_at_32": {4: accuracy[4]},
             }
             empty_store.trial("noisy", variant, seed, history)
-    found = outcome("noisy", empty_store.runs_dir, empty_store.uri)
-    assert found is not None
-    assert found.finding.startswith("dear is better than grpo")
-    assert "At equal generated tokens instead of steps, the result changes for dear." in found.lines
+    first_result = outcome("noisy", empty_store.runs_dir, empty_store.uri)
+    assert first_result is not None
+    assert first_result.finding.startswith("dear is better than grpo")
+    assert "At equal generated tokens instead of steps, the result changes for dear." in first_result.lines
 
 
 def claims(*tests: Request) -> Catalogue:
@@ -101,13 +102,13 @@ def test_a_failed_equivalence_is_no_opposite_direction(runs: Runs) -> None:
     assert (verdict.status, verdict.label) == (ClaimStatus.contradicted, "not equivalent")
     assert label(ClaimStatus.contradicted, of_paper, BETTER) == "opposite direction"
     assert label(ClaimStatus.contradicted, claim, close) == "contradicted"
-    [said] = at_other_budgets(replace(verdict, at_budgets={XAxis.samples: verdict}))
-    assert "dear is above grpo" in said
+    [text] = at_other_budgets(replace(verdict, at_budgets={XAxis.samples: verdict}))
+    assert "dear is above grpo" in text
 
 
 def test_a_test_keeps_its_own_budget(runs: Runs) -> None:
-    own = BETTER.at_budget(XAxis.generated_tokens)
-    [verdict] = judge([runs], claims(own).at_budget(XAxis.wall_time))
+    at_tokens = BETTER.at_budget(XAxis.generated_tokens)
+    [verdict] = judge([runs], claims(at_tokens).at_budget(XAxis.wall_time))
     assert verdict.status is ClaimStatus.irrelevant
 
 

@@ -30,8 +30,8 @@ def changed(path: Path, change: dict[str, Any], test: bool) -> Path:
 
 
 def test_all_claims_are_there_in_the_questions_of_the_protocol() -> None:
-    found = {name: [claim.id for claim in claims] for name, claims in load_claims().by_question.items()}
-    assert found == {
+    ids = {name: [claim.id for claim in claims] for name, claims in load_claims().by_question.items()}
+    assert ids == {
         "positive_only": [1, 2, 3, 4, 5, 6, 7, 8, 9],
         "filtering": [10, 11, 12, 15, 16],
         "normalization": [13, 14],
@@ -105,9 +105,9 @@ claims:
 def test_ten_lines_are_enough_for_two_variants_of_ones_own(tmp_path: Path) -> None:
     path = tmp_path / "mine.yaml"
     path.write_text(OWN)
-    found = load_claims(path)
-    assert (found.title, found.roles) == ("mine", {"wide": "wide", "grpo": "grpo"})
-    [claim] = found.by_question[""]
+    loaded = load_claims(path)
+    assert (loaded.title, loaded.roles) == ("mine", {"wide": "wide", "grpo": "grpo"})
+    [claim] = loaded.by_question[""]
     assert (claim.id, claim.may_differ, claim.tests[0].relevant) == (1, None, 0.01)
     path.write_text(OWN.replace("test:", "budget: samples, test:"))
     assert load_claims(path).claims[0].tests[0].words.startswith("late held-out accuracy at equal sampled responses:")
@@ -153,9 +153,9 @@ def test_built_in_claims_are_of_variants_that_their_sweep_has(path: Path) -> Non
 
 
 def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path) -> None:
-    own = tmp_path / "mine.yaml"
-    own.write_text(OWN)
-    assert find_claims(str(own)) == own
+    custom_file = tmp_path / "mine.yaml"
+    custom_file.write_text(OWN)
+    assert find_claims(str(custom_file)) == custom_file
     assert (
         find_claims("negative_samples") == find_claims(None, ["negative_samples"]) == OTHERS / "negative_samples.yaml"
     )

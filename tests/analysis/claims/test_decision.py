@@ -110,7 +110,7 @@ def test_many_studies_are_decided_like_each_by_itself() -> None:
     studies = iter(np.moveaxis(means + rng.normal(0, 0.01, (60, 5, 8)), 0, 1))  # of each test [studies, units]
     claims = [[(test, next(studies)) for test in claim] for claim in tests]
     together = decide([[(test, estimate(d)) for test, d in claim] for claim in claims], 4)
-    found = set()
+    statuses = set()
     for study in range(60):
         alone = decide([[(test, estimate(d[study])) for test, d in claim] for claim in claims], 4)
         for claim in range(3):
@@ -120,8 +120,8 @@ def test_many_studies_are_decided_like_each_by_itself() -> None:
             assert [each[claim, study] for each in shown] == [
                 alone.status(claim) is each for each in list(ClaimStatus)[:4]
             ]
-            found.add(alone.status(claim))
-    assert len(found) == 5
+            statuses.add(alone.status(claim))
+    assert len(statuses) == 5
 
 
 @pytest.mark.parametrize(("claims", "units"), [(9, 10), (9, 15), (17, 15)])
@@ -148,8 +148,8 @@ def test_a_claim_that_is_wide_open_is_tested_like_those_without_runs() -> None:
 
 def test_a_description_says_nothing() -> None:
     test = Request("crossover_step", ("GRPO",), ("RAFT",), Kind.description)
-    said = evidence(test, estimate(SPREAD))
-    assert (float(said.holds), float(said.fails), float(said.negligible)) == (1, 1, 1)
+    p_values = evidence(test, estimate(SPREAD))
+    assert (float(p_values.holds), float(p_values.fails), float(p_values.negligible)) == (1, 1, 1)
 
 
 def test_a_question_without_tested_claims_decides_nothing() -> None:

@@ -42,12 +42,12 @@ def judged(*sources: Runs, only: int | Sequence[int] = (), about: About | None =
     """The verdicts by claim; of `only` some, in a tenth of the time, where no correction for the others matters."""
     chosen = [only] if isinstance(only, int) else only
     claims = tuple(claim for claim in CATALOGUE.claims if not chosen or claim.id in chosen)
-    found = judge(sources, replace(CATALOGUE, claims=claims), about=about)
-    return {verdict.claim.id: verdict for verdict in found}
+    results = judge(sources, replace(CATALOGUE, claims=claims), about=about)
+    return {verdict.claim.id: verdict for verdict in results}
 
 
-def statuses(found: dict[int, ClaimVerdict], ids: Sequence[int]) -> list[str]:
-    return [str(found[number].status) for number in ids]
+def statuses(by_id: dict[int, ClaimVerdict], ids: Sequence[int]) -> list[str]:
+    return [str(by_id[number].status) for number in ids]
 
 
 POSITIVE = {  # RAFT++ above RAFT and Reinforce, level with GRPO in score, ahead of it in reward early and late
@@ -77,9 +77,9 @@ def test_the_factorial_tells_filtering_from_normalisation(planted: Planted) -> N
     gain = {"reinforce_rej", "reinforce_rej_batch_mean", "reinforce_rej_std", "reinforce_remove_all_wrong", "grpo"}
     others = {"reinforce", "reinforce_batch_mean", "reinforce_remove_all_correct", "reinforce_mean_zero"}
     world = {label: {ACCURACY: 0.03 if label in gain else 0.0} for label in sorted(gain | others)}
-    found = judged(planted(world))
-    assert statuses(found, [11, 16]) == ["supported", "supported"]
-    assert [f.effect for f in found[16].beside[:3]] == pytest.approx([0.03, 0.0, 0.0], abs=0.005)
+    by_id = judged(planted(world))
+    assert statuses(by_id, [11, 16]) == ["supported", "supported"]
+    assert [f.effect for f in by_id[16].beside[:3]] == pytest.approx([0.03, 0.0, 0.0], abs=0.005)
     world["reinforce_rej_std"] = {ACCURACY: 0.08}
     assert judged(planted(world), only=16)[16].status is ClaimStatus.contradicted
 
@@ -144,15 +144,15 @@ def test_what_judges_simulations_judges_real_runs(positive: dict[int, ClaimVerdi
 
 
 def test_missing_runs_are_named_with_the_sweep_file_that_brings_them(planted: Planted) -> None:
-    found = judged(planted({"reinforce_rej": {}, "reinforce_rej_std": {}}))
-    assert found[14].status is ClaimStatus.not_tested
-    assert found[14].missing == (
+    by_id = judged(planted({"reinforce_rej": {}, "reinforce_rej_std": {}}))
+    assert by_id[14].status is ClaimStatus.not_tested
+    assert by_id[14].missing == (
         "no finished run of reinforce_rej_std, reinforce_rej at rollout.n = 8 and at rollout.n = 16",
     )
-    assert found[14].claim.sweep_commands == "`minrl sweep normalization`"
-    assert found[14].findings[0].n == 10
-    assert found[1].missing == ("no finished run of raft, ppo, dpo",)
-    assert "no finished run of raft, ppo, dpo. `minrl sweep table1` would test it." in sentence(found[1])
+    assert by_id[14].claim.sweep_commands == "`minrl sweep normalization`"
+    assert by_id[14].findings[0].n == 10
+    assert by_id[1].missing == ("no finished run of raft, ppo, dpo",)
+    assert "no finished run of raft, ppo, dpo. `minrl sweep table1` would test it." in sentence(by_id[1])
 
 
 @pytest.mark.parametrize("claim", load_claims().claims, ids=lambda claim: str(claim.id))
@@ -199,8 +199,8 @@ def test_a_base_for_every_seed_speaks_of_their_recipe(planted: Planted) -> None:
 
 def test_a_trial_of_two_sweeps_counts_once(planted: Planted) -> None:
     world = {"raft": {}, "raftpp_no_clip": {}}
-    found = judged(planted(world, sweep="a"), planted(world, sweep="b"), only=5)
-    assert found[5].findings[0].n == 10
+    by_id = judged(planted(world, sweep="a"), planted(world, sweep="b"), only=5)
+    assert by_id[5].findings[0].n == 10
 
 
 def test_a_unit_with_several_values_of_an_axis_counts_once(planted: Planted) -> None:
@@ -219,8 +219,8 @@ def test_runs_at_the_reference_are_preferred(planted: Planted) -> None:
 
 
 def test_one_seed_decides_nothing_and_nothing_is_undefined(planted: Planted) -> None:
-    found = judged(planted(POSITIVE, seeds=[0]))
-    tested = [verdict for verdict in found.values() if verdict.status is not ClaimStatus.not_tested]
+    by_id = judged(planted(POSITIVE, seeds=[0]))
+    tested = [verdict for verdict in by_id.values() if verdict.status is not ClaimStatus.not_tested]
     assert tested
     assert {verdict.status for verdict in tested} == {ClaimStatus.undecided}
     assert all(verdict.p == 1 for verdict in tested)
@@ -232,14 +232,14 @@ def test_one_seed_decides_nothing_and_nothing_is_undefined(planted: Planted) -> 
 
 def test_what_is_undecided_is_told_how_many_units_would_decide(planted: Planted) -> None:
     """From the difference that matters and the spread, never from the effect that was found."""
-    found = [
+    results = [
         judged(planted({"raft": {}, "raftpp": {SCORE: gain}}, range(4), noise=0.02), only=2)[2] for gain in (0.0, 0.004)
     ]
-    assert {verdict.status for verdict in found} == {ClaimStatus.undecided}
-    assert found[0].needed == found[1].needed
-    least, most = found[0].needed or (0, 0)
+    assert {verdict.status for verdict in results} == {ClaimStatus.undecided}
+    assert results[0].needed == results[1].needed
+    least, most = results[0].needed or (0, 0)
     assert 4 < least < most
-    assert f"{least} to {most}" not in sentence(found[0])  # only files have it
+    assert f"{least} to {most}" not in sentence(results[0])  # only files have it
 
 
 def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> None:
@@ -254,7 +254,7 @@ def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> Non
         if not sd:  # steps, of which all runs take the same number
             return next(n for n in count(2) if 0.5**n <= level)
         enough = (min(power_t(relevant, sd, n, level), power_tost(0, sd, relevant, n, level)) for n in count(2))
-        return next(n for n, found in enumerate(enough, 2) if found >= power)
+        return next(n for n, reached in enumerate(enough, 2) if reached >= power)
 
     expected = tuple(max(units(finding, factor) for finding in verdict.findings) for factor in (1.0, wider))
     assert verdict.needed == expected
@@ -262,8 +262,8 @@ def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> Non
 
 def test_more_than_ten_thousand_units_are_no_advice(planted: Planted) -> None:
     noises = (0.15, 0.2)
-    found = [judged(planted({"raft": {}, "raftpp": {}}, range(4), noise=noise), only=2)[2].needed for noise in noises]
-    assert found == [(7979, 10_000), None]
+    units = [judged(planted({"raft": {}, "raftpp": {}}, range(4), noise=noise), only=2)[2].needed for noise in noises]
+    assert units == [(7979, 10_000), None]
 
 
 def test_a_verdict_that_stands_needs_no_seeds(positive: dict[int, ClaimVerdict]) -> None:
@@ -275,41 +275,41 @@ def test_a_verdict_that_stands_needs_no_seeds(positive: dict[int, ClaimVerdict])
 def test_a_sentence_says_what_was_shown(planted: Planted) -> None:
     """Not that one is above the other where the interval does not tell them apart, or they lie within what matters."""
     world = {"raft": {}, "raftpp": {}, "reinforce": {SCORE: -0.05}, "grpo": {SCORE: -0.012}}
-    found = judged(planted(world), only=(2, 3, 4))
-    assert "RAFT++ is within 0.01 of RAFT in" in sentence(found[2])
-    assert "Reinforce is below RAFT++ in late held-out accuracy" in sentence(found[4])
-    assert ", more than the relevant 0.01" in sentence(found[4])
-    assert "; a gap above 0.01 is not shown" in sentence(found[3])
+    by_id = judged(planted(world), only=(2, 3, 4))
+    assert "RAFT++ is within 0.01 of RAFT in" in sentence(by_id[2])
+    assert "Reinforce is below RAFT++ in late held-out accuracy" in sentence(by_id[4])
+    assert ", more than the relevant 0.01" in sentence(by_id[4])
+    assert "; a gap above 0.01 is not shown" in sentence(by_id[3])
 
 
 def test_equal_runs_are_equivalent_and_nothing_else(planted: Planted) -> None:
-    found = judged(planted({label: {} for label in POSITIVE}, noise=0.0))
-    assert statuses(found, [2, 3, 4, 5, 6, 7, 9]) == [
+    by_id = judged(planted({label: {} for label in POSITIVE}, noise=0.0))
+    assert statuses(by_id, [2, 3, 4, 5, 6, 7, 9]) == [
         "no relevant difference",
         "supported",
         *["no relevant difference"] * 3,
         "undecided",  # of three tests any would do, and 10 equal pairs have a p of 2^-10 alone
         "no relevant difference",
     ]
-    assert all(math.isfinite(v.p) for v in found.values() if v.status is not ClaimStatus.not_tested)
+    assert all(math.isfinite(v.p) for v in by_id.values() if v.status is not ClaimStatus.not_tested)
 
 
 def test_a_verdict_that_rests_on_diverged_runs_says_so(planted: Planted) -> None:
     """Reinforce stops at step 12 of 20 on three seeds, its accuracy until then as good as RAFT++'s."""
     world = {"raftpp": {SCORE: 0.02}, "reinforce": {}, "grpo": {}}
     stopped = {("grpo", seed): 12 for seed in range(3)}
-    found = judged(planted(world, stopped=stopped, noise=0.001), only=(3, 4))
-    assert found[3].diverged == {"RAFT++": (0, 10), "GRPO": (3, 10)}
-    assert found[4].without_carrying is None
+    by_id = judged(planted(world, stopped=stopped, noise=0.001), only=(3, 4))
+    assert by_id[3].diverged == {"RAFT++": (0, 10), "GRPO": (3, 10)}
+    assert by_id[4].without_carrying is None
     level = judged(planted({"raftpp": {}, "grpo": {}}, stopped=stopped, noise=0.001), only=3)[3]
     assert (level.status, level.doubt, level.needed) == (ClaimStatus.undecided, Doubt.failed_runs, None)
     assert "grpo: 3 diverged" in sentence(level)
 
 
 def test_kl_and_entropy_of_a_diverged_run_are_missing(planted: Planted) -> None:
-    found = judged(planted({"raftpp": {}, "grpo": {}}, stopped={("grpo", 3): 12}), only=7)
-    assert [finding.n for finding in found[7].findings] == [9, 9, 10]  # the early KL was measured
-    assert found[7].findings[0].pairs.lost == (
+    by_id = judged(planted({"raftpp": {}, "grpo": {}}, stopped={("grpo", 3): 12}), only=7)
+    assert [finding.n for finding in by_id[7].findings] == [9, 9, 10]  # the early KL was measured
+    assert by_id[7].findings[0].pairs.lost == (
         "raftpp seed 3 (without a partner in grpo)",
         "grpo seed 3 (diverged, last step 12)",
     )
@@ -364,21 +364,21 @@ def test_one_variant_with_two_configurations_is_refused(planted: Planted) -> Non
 @pytest.mark.parametrize("told_by", ["hardware", "model.base_weights"])
 def test_runs_on_bases_of_one_seed_and_other_weights_are_no_pairs(planted: Planted, told_by: str) -> None:
     """A toy base that is trained again on another kind of processor has other weights under the same seed."""
-    here, there = {told_by: "this one"}, {told_by: "that one"}
+    here, other = {told_by: "this one"}, {told_by: "that one"}
     old = planted({"raft": {}, "raftpp": {}}, seeds=range(5), **here)
-    new = planted({"grpo": {}, "reinforce": {SCORE: -0.1}}, seeds=range(5), sweep="later", **there)
-    found = judged(old, new, only=(2, 4))
-    assert found[2].status is not ClaimStatus.not_tested
-    assert found[4].status is ClaimStatus.not_tested
+    new = planted({"grpo": {}, "reinforce": {SCORE: -0.1}}, seeds=range(5), sweep="later", **other)
+    by_id = judged(old, new, only=(2, 4))
+    assert by_id[2].status is not ClaimStatus.not_tested
+    assert by_id[4].status is ClaimStatus.not_tested
     assert "raftpp seeds 0-4 of base 100 (not run); reinforce seeds 0-4 of base 0 (not run)" in str(
-        found[4].findings[0].pairs.missing
+        by_id[4].findings[0].pairs.missing
     )
 
 
 def test_a_given_model_is_the_same_on_every_machine(planted: Planted) -> None:
-    given = {"model.path": "some/model"}
-    old = planted({"raftpp": {}}, hardware="this one", **given)
-    new = planted({"reinforce": {SCORE: -0.1}}, sweep="later", hardware="that one", **given)
+    model = {"model.path": "some/model"}
+    old = planted({"raftpp": {}}, hardware="this one", **model)
+    new = planted({"reinforce": {SCORE: -0.1}}, sweep="later", hardware="that one", **model)
     assert judged(old, new, only=4)[4].status is ClaimStatus.supported
 
 

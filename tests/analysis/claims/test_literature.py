@@ -42,7 +42,7 @@ def test_claims_that_contradict_one_another_stand_side_by_side(judged: Mapping[s
         '"It takes two: your GRPO is secretly DPO" (2-GRPO, arXiv 2510.00977), abstract',
         "arXiv 2512.07611, abstract",
     ]
-    assert all(len({each.claim.paper for each in found}) > 1 for found in disagreements(judged).values())
+    assert all(len({each.claim.paper for each in statements}) > 1 for statements in disagreements(judged).values())
 
 
 def test_both_pages_say_the_same(judged: Mapping[str, TestedPaper]) -> None:
@@ -71,10 +71,10 @@ def test_a_custom_sweep_tests_the_claims_of_all_papers_about_its_variants(plante
 
 
 def test_a_claim_is_tested_on_its_own_sweep_and_corrected_for_its_whole_question(planted: Planted) -> None:
-    own = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
+    clipping = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
     other = planted({"reinforce": {SCORE: 0.05}, "raftpp": {}}, base=1, sweep="exploration")
-    verdict = judge_literature([own, other])["claims"].statements[4].verdict
-    alone = next(each for each in judge([own]) if each.claim.id == 4)
+    verdict = judge_literature([clipping, other])["claims"].statements[4].verdict
+    alone = next(each for each in judge([clipping]) if each.claim.id == 4)
     assert (verdict.status, verdict.deciding.n, verdict.family) == (ClaimStatus.supported, 10, 9)
     assert (verdict.p, verdict.deciding.effect) == (alone.p, alone.deciding.effect)
 
@@ -85,17 +85,17 @@ def test_a_claim_whose_sweep_is_missing_is_tested_on_the_other_sweeps_of_its_pap
 
 
 def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted) -> None:
-    own = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
+    clipping = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
     rates = [
         planted({"reinforce": {SCORE: gain}, "raftpp": {}}, sweep="learning_rate", axes={"optim.lr_scale": scale})
         for scale, gain in ((0.333, 0.05), (1.0, -0.05), (3.0, -0.05))
     ]
-    statements = judge_literature([own, *rates])["claims"].statements
+    statements = judge_literature([clipping, *rates])["claims"].statements
     assert statements[4].said.endswith("It holds at 2 of 3 values of optim.lr_scale.")
     assert not statements[5].verdict.by_value
     tuned = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="ranking_tuned"))
-    said = judge_literature([tuned, *rates])["claims"].statements[4].said
-    assert said.endswith("If all variants share one value, it holds at 2 of 3 values of optim.lr_scale.")
+    text = judge_literature([tuned, *rates])["claims"].statements[4].said
+    assert text.endswith("If all variants share one value, it holds at 2 of 3 values of optim.lr_scale.")
 
 
 def test_tuned_runs_take_precedence_and_the_row_says_what_tuning_has_changed(planted: Planted) -> None:

@@ -26,8 +26,8 @@ RELEVANT = 0.01
 def claims(*endpoints: str) -> Catalogue:
     """One claim for each endpoint, all of the same question."""
     tests = [Request(each, ("mine",), ("grpo",), Kind.equivalence, relevant=RELEVANT) for each in endpoints]
-    found = tuple(Claim(number, "They are equal.", (test,)) for number, test in enumerate(tests, start=1))
-    return Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, found)
+    entries = tuple(Claim(number, "They are equal.", (test,)) for number, test in enumerate(tests, start=1))
+    return Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, entries)
 
 
 @pytest.fixture

@@ -57,12 +57,12 @@ def test_a_function_beside_the_file_is_an_endpoint(tmp_path: Path, planted: Plan
 
 
 def test_one_of_a_family_of_metrics_is_read_whole(tmp_path: Path) -> None:
-    found = load_claims(written(tmp_path, CLAIMS.replace("rollout/entropy", "val/sum4/pass_at_")))
-    assert found.metrics == ("val/sum4/pass_at_*",)
+    catalogue = load_claims(written(tmp_path, CLAIMS.replace("rollout/entropy", "val/sum4/pass_at_")))
+    assert catalogue.metrics == ("val/sum4/pass_at_*",)
 
 
 @pytest.mark.parametrize(
-    ("given", "line"),
+    ("measure", "line"),
     [
         ("mine", "twice: measure must be module:function, e.g. mine:rises, not 'mine'"),
         ("../mine:twice", "measure must be module:function"),
@@ -73,11 +73,11 @@ def test_one_of_a_family_of_metrics_is_read_whole(tmp_path: Path) -> None:
         ("mine:one_for_all", "twice: its measure must return one number a run, 20, not ()"),
     ],
 )
-def test_what_is_no_endpoint_is_refused_in_one_line(given: str, line: str, tmp_path: Path, planted: Planted) -> None:
+def test_what_is_no_endpoint_is_refused_in_one_line(measure: str, line: str, tmp_path: Path, planted: Planted) -> None:
     with pytest.raises(ConfigError) as caught:
         judge(
             [planted({"grpo": {}, "reinforce": {}})],
-            load_claims(written(tmp_path, CLAIMS.replace("mine:twice", given))),
+            load_claims(written(tmp_path, CLAIMS.replace("mine:twice", measure))),
         )
     assert line in str(caught.value)
     assert "\n" not in str(caught.value)

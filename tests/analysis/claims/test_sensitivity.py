@@ -9,9 +9,10 @@ import pytest
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
 from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.sensitivity import by_value, values_tables
+from minrl.analysis.claims.sensitivity import values_tables
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.dependence import by_value
 from minrl.analysis.figures.sensitivity import no_axis, sensitivity
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool
@@ -37,9 +38,9 @@ def test_a_comparison_shows_at_which_values_it_holds(sources: list[Runs]) -> Non
     [table] = by_value(comparisons, "grpo", "score")
     [(variant, *cells, count)] = table.rows
     assert (variant, count) == ("mine", "above at 2 and below at 1 of 3")
-    found = [comparisons.difference("mine", "grpo", "score", {"optim.lr": rate}).effect for rate in GAINS]
-    assert found == pytest.approx([*GAINS.values()], abs=0.005)
-    assert cells == [f"{effect:+.3f}*" for effect in found]
+    effects = [comparisons.attempt("mine", "grpo", "score", {"optim.lr": rate}).effect for rate in GAINS]
+    assert effects == pytest.approx([*GAINS.values()], abs=0.005)
+    assert cells == [f"{effect:+.3f}*" for effect in effects]
     assert by_value(Comparisons(sources[:1]), "grpo", "score") == []
 
 
@@ -71,12 +72,12 @@ def test_the_figure_has_a_line_for_each_variant(sources: list[Runs]) -> None:
     assert no_axis(sources[0]) == "the sweep varies no setting besides its variants: add axes, such as optim.lr"
 
 
-@pytest.mark.parametrize(("seeds", "farthest", "said"), [(3, 0.125, "95% t intervals"), (2, 0, "too few seeds")])
+@pytest.mark.parametrize(("seeds", "farthest", "expected"), [(3, 0.125, "95% t intervals"), (2, 0, "too few seeds")])
 def test_points_stay_near_their_value_and_the_caption_names_only_drawn_intervals(
-    planted: Planted, seeds: int, farthest: float, said: str
+    planted: Planted, seeds: int, farthest: float, expected: str
 ) -> None:
     variants = {f"v{number}": {} for number in range(13)}
     runs = pool([planted(variants, range(seeds), sweep=f"at {rate}", axes={"optim.lr": rate}) for rate in GAINS])
     figure = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False))).figure
     assert max(abs(trace.x[0]) for trace in figure.data if trace.error_y.array is not None) <= farthest
-    assert said in " ".join(each.text for each in figure.layout.annotations).replace("<br>", " ")
+    assert expected in " ".join(each.text for each in figure.layout.annotations).replace("<br>", " ")

@@ -54,8 +54,8 @@ def study(planted: Planted, score: float, accuracy: float = 0.0, base: int = 0, 
 def catalogue(*claims: tuple[Request, ...]) -> Catalogue:
     """These claims, and more without runs, so that the question has nine."""
     padded = [*claims, *[(replace(BETTER, of=("absent",)),)] * (9 - len(claims))]
-    found = tuple(Claim(number, f"Claim {number}.", tests) for number, tests in enumerate(padded, start=1))
-    return Catalogue({name: name for name in ("mine", "grpo", "absent")}, {}, {"": ""}, found)
+    entries = tuple(Claim(number, f"Claim {number}.", tests) for number, tests in enumerate(padded, start=1))
+    return Catalogue({name: name for name in ("mine", "grpo", "absent")}, {}, {"": ""}, entries)
 
 
 def judged(runs: Runs, *claims: tuple[Request, ...]) -> list[ClaimVerdict]:
@@ -67,11 +67,11 @@ def test_a_clear_direction_differs_from_no_signal_in_all_outputs(planted: Plante
     half = scipy.stats.t.ppf(1 - 0.025 / 9, 9) * SE
     assert (clear.status, none.status) == (ClaimStatus.undecided, ClaimStatus.undecided)
     assert (progress(clear), progress(none)) == ("direction shown", "")
-    [said] = shown(clear)
-    assert (said.joint.low, said.joint.high) == pytest.approx((4 * SE - half, 4 * SE + half))
-    assert "mine is above grpo" in said.text
+    [evidence] = shown(clear)
+    assert (evidence.joint.low, evidence.joint.high) == pytest.approx((4 * SE - half, 4 * SE + half))
+    assert "mine is above grpo" in evidence.text
     for written in (page([clear], ""), markdown([clear]), as_json([clear]), verdict_frame([clear]).to_csv()):
-        assert said.text in written
+        assert evidence.text in written
         assert progress(clear) in written
 
 
@@ -82,10 +82,10 @@ def test_a_direction_that_only_the_95_percent_interval_shows_is_not_stated(plant
     assert "at most 0.006 below grpo" in shown(verdict)[0].text  # (3.62 - 3) standard errors
 
 
-@pytest.mark.parametrize(("t", "said"), [(3.8, ""), (4.3, "1 of 2 holds")])
-def test_a_single_test_is_also_corrected_for_the_tests_of_its_claim(planted: Planted, t: float, said: str) -> None:
+@pytest.mark.parametrize(("t", "expected"), [(3.8, ""), (4.3, "1 of 2 holds")])
+def test_a_single_test_is_also_corrected_for_the_tests_of_its_claim(planted: Planted, t: float, expected: str) -> None:
     """The limit of t is 3.62 for nine intervals, and 4.08 for eighteen."""
-    assert progress(judged(study(planted, t), (BETTER, TRAINS))[0]) == said
+    assert progress(judged(study(planted, t), (BETTER, TRAINS))[0]) == expected
 
 
 def test_equal_differences_of_few_runs_show_nothing(planted: Planted) -> None:
@@ -147,9 +147,9 @@ def test_new_seeds_are_evaluated_like_the_old_ones(planted: Planted) -> None:
     runs = study(planted, 3.3)
     final = runs.metrics[runs.metrics["key"] == SCORE].assign(key="final/all/average_at_16")
     later = replace(runs, metrics=pd.concat([runs.metrics, final]))
-    own = replace(later, runs=runs.runs.assign(**{"evaluation.final_k": 16}))
+    with_final_k = replace(later, runs=runs.runs.assign(**{"evaluation.final_k": 16}))
     assert commands(judged(later, (WIDE,))[0])[1][0] == "minrl reevaluate ours_confirm_10-19 --k 16"
-    assert len(commands(judged(own, (WIDE,))[0])) == 2
+    assert len(commands(judged(with_final_k, (WIDE,))[0])) == 2
 
 
 def test_new_seeds_on_the_same_base_models_cannot_confirm_a_recipe(planted: Planted) -> None:

@@ -78,8 +78,8 @@ def test_fewer_seeds_are_enough_with_a_better_evaluation(runs: Runs) -> None:
     sd = float(verdict.findings[0].pairs.values.std(ddof=1))
     assert verdict.needed_if_reevaluated == units_expected(0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64)
     assert "90% of the variance is evaluation noise" in next_step(verdict)
-    found = detectable(verdict, runs, cost_of(runs), 64, 10)
-    assert power_t(found, sd * (0.1 + 0.9 * 4 / 64) ** 0.5, 10, 0.025) == pytest.approx(0.8)
+    difference = detectable(verdict, runs, cost_of(runs), 64, 10)
+    assert power_t(difference, sd * (0.1 + 0.9 * 4 / 64) ** 0.5, 10, 0.025) == pytest.approx(0.8)
 
 
 @pytest.mark.usefixtures("noisy")
@@ -108,8 +108,8 @@ def test_new_seeds_lack_the_responses_that_old_ones_got_later(runs: Runs) -> Non
     [finding] = verdict.findings
     assert finding.comparison.endpoint == "final_score"
     assert finding.measured is not None
-    found = _noise(finding, later, 0, 0)
-    assert (found.variance, found.left) == pytest.approx((0.9 * float(finding.measured.found.sd) ** 2, 4))
+    noise = _noise(finding, later, 0, 0)
+    assert (noise.variance, noise.left) == pytest.approx((0.9 * float(finding.measured.found.sd) ** 2, 4))
 
 
 def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -119,8 +119,8 @@ def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: py
     monkeypatch.setattr(Widths, "of", lambda *_: Width(parts, 4, 96))
     settings = {"heldout": 96, "task.params.heldout_problems": 192, "evaluation.k": 4}
     verdict = decided(replace(runs, runs=runs.runs.assign(**settings)))
-    found = _noise(verdict.findings[0], runs, 64, 192)
-    assert (found.variance, found.left) == pytest.approx((0.9 * variance * 6, (0.6 / 32 + 0.3 / 2) / 0.9))
+    noise = _noise(verdict.findings[0], runs, 64, 192)
+    assert (noise.variance, noise.left) == pytest.approx((0.9 * variance * 6, (0.6 / 32 + 0.3 / 2) / 0.9))
 
 
 @pytest.mark.usefixtures("noisy")

@@ -58,17 +58,19 @@ def test_shares_and_percentages_give_the_same_points(unit):
 
 def test_with_a_collapse_both_means_are_shown():
     new = np.append(SCORES["c"][:5], 0.02)
-    found = open_study(table({"old": SCORES["a"], "new": new})).brief("old")
+    brief = open_study(table({"old": SCORES["a"], "new": new})).brief("old")
     gains = 100 * (new - SCORES["a"])
-    assert all(part in found.table[1] for part in (f"{gains.mean():+.1f}", "1 of 6 collapsed"))
-    assert f"{gains[:5].mean():+.1f}" in found.caveats[0]
+    assert all(part in brief.table[1] for part in (f"{gains.mean():+.1f}", "1 of 6 collapsed"))
+    assert f"{gains[:5].mean():+.1f}" in brief.caveats[0]
 
 
 def test_a_contrast_is_a_t_test_of_one_number_for_each_seed(minrl, tmp_path):
     by_seed = (SCORES["c"] + SCORES["d"] - SCORES["a"] - SCORES["b"]) / 2
-    found, expected = open_study(table()).compare(["c", "d"], ["a", "b"]), stats.ttest_1samp(by_seed, 0)
-    assert found.units["difference"].tolist() == pytest.approx(by_seed.tolist())
-    assert (found.p, found.low, found.high) == pytest.approx((expected.pvalue, *expected.confidence_interval()))
+    difference, expected = open_study(table()).compare(["c", "d"], ["a", "b"]), stats.ttest_1samp(by_seed, 0)
+    assert difference.units["difference"].tolist() == pytest.approx(by_seed.tolist())
+    assert (difference.p, difference.low, difference.high) == pytest.approx(
+        (expected.pvalue, *expected.confidence_interval())
+    )
     table().to_csv(tmp_path / "s.csv", index=False)
     for sides in (("--of", "c,d", "--against", "a,b"), ("--of", "c", "--of", "d", "--against", "a", "--against", "b")):
         [record] = json.loads(minrl("compare", "s.csv", *sides, "--json").stdout)["comparisons"]
@@ -94,9 +96,9 @@ def test_kl_is_tested_as_a_ratio_and_keeps_its_unit():
     old = np.array([0.01, 0.03, 0.1, 0.3, 1.0])
     new = old * [2.1, 1.8, 2.0, 2.3, 1.9]
     study = open_study(table({"old": old, "new": new}, "kl"))
-    found, expected = study.compare("new", "old", "kl"), stats.ttest_rel(np.log(new), np.log(old))
-    assert (found.effect, found.p) == pytest.approx(((new - old).mean(), expected.pvalue))
-    assert found.ratio[1:] == pytest.approx(np.exp(expected.confidence_interval()))
+    difference, expected = study.compare("new", "old", "kl"), stats.ttest_rel(np.log(new), np.log(old))
+    assert (difference.effect, difference.p) == pytest.approx(((new - old).mean(), expected.pvalue))
+    assert difference.ratio[1:] == pytest.approx(np.exp(expected.confidence_interval()))
     assert "by a factor of 2.01" in study.brief("old", metrics="kl").answer
     with_zero = open_study(table({"old": np.append(old[:4], 0), "new": new}, "kl")).compare("new", "old", "kl")
     assert (with_zero.ratio, with_zero.n) == (None, 5)
@@ -105,8 +107,8 @@ def test_kl_is_tested_as_a_ratio_and_keeps_its_unit():
 def test_the_ratio_endpoints_subtract_logarithms():
     study = open_study("hard_word_problems.zip")
     late = study.metrics.query("key == 'response_length/mean' and step > 22.5").pivot_table("value", "seed", "variant")
-    found = study.compare("reinforce", "grpo", "length_ratio")
-    assert found.ratio.value == pytest.approx(stats.gmean(late["reinforce"] / late["grpo"]))
+    difference = study.compare("reinforce", "grpo", "length_ratio")
+    assert difference.ratio.value == pytest.approx(stats.gmean(late["reinforce"] / late["grpo"]))
 
 
 def test_report_and_figures_take_the_baseline_and_the_metric(minrl, tmp_path):

@@ -33,11 +33,11 @@ def collapsed(runs):
 def test_the_row_counts_collapses_and_the_difference_is_also_given_without_them():
     new = [0.65, 0.64, 0.02, 0.66, 0.66]
     columns = beside(Comparisons([study(new)]), "old")
-    found = columns[0].ranked[0].difference
+    difference = columns[0].ranked[0].difference
     assert beside_rows(columns, NAMES)[1][1][-1] == "1 of 5 collapsed"
-    assert found.effect == pytest.approx(np.mean(new) - np.mean(OLD))
-    assert found.without_collapsed.p == pytest.approx(stats.ttest_rel(np.delete(new, 2), np.delete(OLD, 2)).pvalue)
-    assert found.runs.query("collapsed")["run_id"].tolist() == ["new-2"]
+    assert difference.effect == pytest.approx(np.mean(new) - np.mean(OLD))
+    assert difference.without_collapsed.p == pytest.approx(stats.ttest_rel(np.delete(new, 2), np.delete(OLD, 2)).pvalue)
+    assert difference.runs.query("collapsed")["run_id"].tolist() == ["new-2"]
     assert "collapsed" in findings(columns, NAMES)[0]
     assert any("+0.048" in line for line in run_notes(columns))
 
@@ -76,8 +76,8 @@ def test_a_single_run_far_below_its_peak_has_collapsed(curve, metric, expected):
 
 
 def test_the_gap_from_peak_to_end_is_named():
-    found = compare([study([[0.3, 0.5, 0.6, 0.4, 0.05]], [[0.3, 0.4, 0.5, 0.5, 0.5]])], "new", "old")
-    [line] = found.notes
+    difference = compare([study([[0.3, 0.5, 0.6, 0.4, 0.05]], [[0.3, 0.4, 0.5, 0.5, 0.5]])], "new", "old")
+    [line] = difference.notes
     assert all(part in line for part in ("0.550", "0.600", "step 2", "0.050"))
 
 
@@ -131,5 +131,5 @@ def test_the_training_reward_shows_a_collapse_after_the_last_evaluation():
 
 
 def test_a_collapse_after_the_last_compared_step_counts():
-    found = compare([study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old")
-    assert (found.effect, found.runs["collapsed"].sum()) == (0, 3)
+    difference = compare([study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old")
+    assert (difference.effect, difference.runs["collapsed"].sum()) == (0, 3)

@@ -30,8 +30,8 @@ def table(old=None, new=None, metric="accuracy"):
     )
 
 
-def states(found):
-    return {each.name: str(each.state) for each in found.conditions}
+def states(difference):
+    return {each.name: str(each.state) for each in difference.conditions}
 
 
 def test_a_plain_table_passes_and_names_what_it_cannot_show():
@@ -69,15 +69,15 @@ FAILING = {
 @pytest.mark.parametrize("name", FAILING)
 def test_a_failing_condition_takes_away_the_test_unless_it_is_accepted(name):
     condition, study = FAILING[name][0], open_study(FAILING[name][1])
-    found = study.compare("new", "old")
-    assert (found.failure.name, found.is_tested, found.p) == (condition, False, 1)
+    difference = study.compare("new", "old")
+    assert (difference.failure.name, difference.is_tested, difference.p) == (condition, False, 1)
     assert (study.require(GATE, "new", "old").exit_code, study.require(GATE, "new", "old").verdict) == (
         3,
         "not_comparable",
     )
     accepted = study.compare("new", "old", accept_differences=True)
     assert (states(accepted)[condition], accepted.is_tested) == ("accepted", True)
-    assert found.failure.reason in accepted.notes[0]
+    assert difference.failure.reason in accepted.notes[0]
 
 
 @pytest.mark.parametrize(
@@ -125,8 +125,8 @@ def curves(name, values, first=50):
 
 def test_a_late_mean_does_not_hide_a_turn_at_the_last_evaluation():
     study = open_study(pd.concat([curves("old", [0.6] * 20), curves("new", [0.66] * 19 + [0.52])]))
-    found = study.compare("new", "old")
-    assert (found.effect, found.is_in_doubt) == (pytest.approx(0.032, abs=0.003), True)
+    difference = study.compare("new", "old")
+    assert (difference.effect, difference.is_in_doubt) == (pytest.approx(0.032, abs=0.003), True)
     assert study.require(GATE, "new", "old").exit_code != 0
 
 
@@ -214,25 +214,27 @@ def test_a_baseline_file_knows_its_task(tmp_path):
     assert easier.require("accuracy >= -0.05", "grpo", "main").differences[0].failure.name == PROBLEMS
 
 
-@pytest.mark.parametrize(("asked", "unit"), [("accuracy >= -1", 1), ("accuracy <= 2", 1), ("accuracy >= -100", 100)])
-def test_a_margin_beyond_the_range_is_an_error(asked, unit):
+@pytest.mark.parametrize(
+    ("requirement", "unit"), [("accuracy >= -1", 1), ("accuracy <= 2", 1), ("accuracy >= -100", 100)]
+)
+def test_a_margin_beyond_the_range_is_an_error(requirement, unit):
     with pytest.raises(ConfigError, match=f"between 0 and {unit}"):
-        open_study(table().assign(accuracy=lambda it: unit * it["accuracy"])).require(asked, "new", "old")
+        open_study(table().assign(accuracy=lambda it: unit * it["accuracy"])).require(requirement, "new", "old")
 
 
 @pytest.mark.parametrize(
-    ("asked", "warns"),
+    ("requirement", "warns"),
     [(["eval_loss >= -0.02"], True), (["eval_loss <= 0.5"], False), (["eval_loss >= -0.5", "eval_loss <= 0.5"], False)],
 )
-def test_a_requirement_that_lets_any_harm_pass_gets_a_warning(asked, warns):
-    warnings = open_study(table(metric="eval_loss")).require(asked, "new", "old").record["warnings"]
+def test_a_requirement_that_lets_any_harm_pass_gets_a_warning(requirement, warns):
+    warnings = open_study(table(metric="eval_loss")).require(requirement, "new", "old").record["warnings"]
     assert any("lower is better" in line for line in warnings) is warns
 
 
 def test_runs_without_a_partner_that_reverse_a_difference_take_away_its_star():
     more = pd.DataFrame({"variant": "new", "seed": [4, 5, 6], "accuracy": [0.36, 0.35, 0.37]})
-    found = open_study(pd.concat([table(), more])).compare("new", "old")
-    assert (found.is_in_doubt, found.doubt) == (True, "runs without a partner")
+    difference = open_study(pd.concat([table(), more])).compare("new", "old")
+    assert (difference.is_in_doubt, difference.doubt) == (True, "runs without a partner")
     assert open_study(pd.concat([table(), more.assign(accuracy=0.6)])).compare("new", "old").p == pytest.approx(
         stats.ttest_rel(NEW, OLD).pvalue
     )

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from minrl.analysis.compare.comparisons import Comparisons, compare
-from minrl.analysis.compare.contrast import TOLD, contrast, sentence, switched
+from minrl.analysis.compare.contrast import TABLE_ROWS, contrast, sentence, switched
 from minrl.analysis.compare.ranking import ranking
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
 
 
-def told(runs: Runs, of: str = "mine", against: str = "grpo") -> str:
+def summary(runs: Runs, of: str = "mine", against: str = "grpo") -> str:
     return sentence(contrast(Comparisons([runs], [of, against]), of, against))
 
 
 def test_every_endpoint_is_that_of_a_comparison_of_its_own(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05, KL: 0.2}}, range(5))
-    found = contrast(Comparisons([runs], ["mine", "grpo"]), "mine", "grpo")
-    assert (next(iter(found)), set(found)) == ("end_score", set(TOLD))
-    for name, each in found.items():
+    by_endpoint = contrast(Comparisons([runs], ["mine", "grpo"]), "mine", "grpo")
+    assert (next(iter(by_endpoint)), set(by_endpoint)) == ("end_score", set(TABLE_ROWS))
+    for name, each in by_endpoint.items():
         alone = compare([runs], "mine", "grpo", name)
         assert (each.effect, each.low, each.high, each.p, each.n) == (
             alone.effect, alone.low, alone.high, alone.p, alone.n,
@@ -43,9 +43,9 @@ def test_what_was_logged_too_late_for_an_early_mean_has_a_reason(planted: Plante
     runs = planted({"grpo": {}, "mine": {}}, range(3))
     metrics = runs.metrics[(runs.metrics["key"] == ACCURACY) & (runs.metrics["step"] > 5)]
     late = Runs("s", runs.runs, metrics.reset_index(drop=True), (), runs.points)
-    found = contrast(Comparisons([late]), "mine", "grpo")
-    assert {name: each.n for name, each in found.items()} == {"accuracy_late": 3, "accuracy_early": 0}
-    assert found["accuracy_early"].mark == "3 not measured"
+    by_endpoint = contrast(Comparisons([late]), "mine", "grpo")
+    assert {name: each.n for name, each in by_endpoint.items()} == {"accuracy_late": 3, "accuracy_early": 0}
+    assert by_endpoint["accuracy_early"].mark == "3 not measured"
     nothing = Runs("s", runs.runs, runs.metrics.iloc[:0], (), runs.points)
     with pytest.raises(ConfigError, match="mine and grpo cannot be compared in early held-out accuracy: no seed has"):
         contrast(Comparisons([nothing]), "mine", "grpo")
@@ -53,36 +53,36 @@ def test_what_was_logged_too_late_for_an_early_mean_has_a_reason(planted: Plante
 
 def test_the_sentence_says_which_is_above_by_how_much_and_what_else_is_apart(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05, ENTROPY: -0.1}}, range(6), noise=0.0)
-    assert told(runs) == (
+    assert summary(runs) == (
         "mine is above grpo in late held-out accuracy by 0.0500 (95% interval +0.0500 to +0.0500, 6 seeds); "
         "with mine late entropy is lower."
     )
-    assert told(runs, "grpo", "mine").startswith("grpo is below mine in late held-out accuracy by 0.0500")
+    assert summary(runs, "grpo", "mine").startswith("grpo is below mine in late held-out accuracy by 0.0500")
 
 
 def test_a_sentence_names_its_budget_once() -> None:
     runs = open_source("papers.zip:learning_rate", Path("nowhere"))
     comparisons = Comparisons([runs], ["raftpp", "grpo"]).at_budget(XAxis.generated_tokens)
-    said = sentence(contrast(comparisons, "raftpp", "grpo"))
-    assert "; with raftpp " in said
-    assert said.count("at equal generated tokens") == 1
+    text = sentence(contrast(comparisons, "raftpp", "grpo"))
+    assert "; with raftpp " in text
+    assert text.count("at equal generated tokens") == 1
 
 
 def test_no_difference_is_told_as_none_shown_and_two_pairs_as_nothing(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {}}, range(5))
     assert re.match(
-        r"No difference in late held-out accuracy is shown between mine and grpo: [+-]0\.00\d\d \(", told(runs)
+        r"No difference in late held-out accuracy is shown between mine and grpo: [+-]0\.00\d\d \(", summary(runs)
     )
     for seeds in ([0], [0, 1]):  # two that agree would make a t test sure
         few = planted({"grpo": {}, "mine": {SCORE: 0.5}}, seeds, noise=0.0)
-        assert "cannot show" in told(few)
+        assert "cannot show" in summary(few)
         assert not ranking(Comparisons([few]), "grpo", "score")[0].is_clear
 
 
 def test_the_standardised_effect_is_the_mean_over_the_spread_of_differences(planted: Planted) -> None:
-    found = compare([planted({"grpo": {}, "mine": {SCORE: 0.05}}, range(5))], "mine", "grpo")
-    differences = found.units["difference"].to_numpy()
-    assert found.standardised == pytest.approx(differences.mean() / np.std(differences, ddof=1))
+    difference = compare([planted({"grpo": {}, "mine": {SCORE: 0.05}}, range(5))], "mine", "grpo")
+    differences = difference.units["difference"].to_numpy()
+    assert difference.standardised == pytest.approx(differences.mean() / np.std(differences, ddof=1))
     same = compare([planted({"grpo": {}, "mine": {SCORE: -0.05}}, range(3), noise=0.0)], "mine", "grpo")
     assert same.standardised == -math.inf
     assert math.isnan(compare([planted({"grpo": {}, "mine": {}}, [0])], "mine", "grpo").standardised)
@@ -97,24 +97,24 @@ def three(planted: Planted) -> Runs:
 
 
 def test_changes_of_one_setting_are_found_and_the_clearest_comes_first(three: Runs) -> None:
-    found, left_out = switched(Comparisons([three]))
-    assert {(pair.of, pair.against) for pair, _ in found} == {("fast", "slow"), ("fast", "grpo")}
-    sizes = [abs(each.standardised) for _, each in found]
+    by_switch, left_out = switched(Comparisons([three]))
+    assert {(pair.of, pair.against) for pair, _ in by_switch} == {("fast", "slow"), ("fast", "grpo")}
+    sizes = [abs(each.standardised) for _, each in by_switch]
     assert sizes == sorted(sizes, reverse=True)
     assert left_out == []
 
 
-def test_a_change_without_a_pair_of_runs_is_told(three: Runs) -> None:
+def test_a_change_without_a_pair_of_runs_is_summary(three: Runs) -> None:
     state = three.runs["state"].mask(three.runs["variant"] == "slow", "running")
-    found, left_out = switched(Comparisons([replace(three, runs=three.runs.assign(state=state))]))
-    assert [pair.against for pair, _ in found] == ["grpo", "slow"]
-    assert (found[1][1].n, found[1][1].untested) == (0, "no finished run of slow; slow not finished")
+    by_switch, left_out = switched(Comparisons([replace(three, runs=three.runs.assign(state=state))]))
+    assert [pair.against for pair, _ in by_switch] == ["grpo", "slow"]
+    assert (by_switch[1][1].n, by_switch[1][1].untested) == (0, "no finished run of slow; slow not finished")
     assert any("slow" in line and "not finished" in line for line in left_out)
 
 
 def test_where_no_two_differ_in_one_setting_alone_the_nearest_are_named(three: Runs) -> None:
     rates = [1e-3 if variant == "fast" else 1e-4 for variant in three.runs["variant"]]
     both = replace(three, runs=three.runs.assign(**{"optim.lr": rates})).select(["grpo", "fast"])
-    told = r"grpo and fast differ in algorithm\.clip_ratio_high, optim\.lr; name any two by --of and --against"
-    with pytest.raises(ConfigError, match=told):
+    message = r"grpo and fast differ in algorithm\.clip_ratio_high, optim\.lr; name any two by --of and --against"
+    with pytest.raises(ConfigError, match=message):
         switched(Comparisons([both]))

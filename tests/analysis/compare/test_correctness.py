@@ -49,10 +49,15 @@ def state(runs, old, new, endpoint):
     for key in {"reward", *old, *new}:
         values = [(new if variant == "raftpp" else old).get(key) for variant in table["variant"]]
         table[f"task.{key}"] = pd.Series(values, table.index, dtype=object)
-    given = {name: [f"task.{key}={it}" for key, it in own.items()] for name, own in (("grpo", old), ("raftpp", new))}
-    variants = {name: [*own, *given.get(name, ())] for name, own in runs.plan["variants"].items()}
-    found = compare([replace(runs, runs=table, plan={**runs.plan, "variants": variants})], "raftpp", "grpo", endpoint)
-    return next(str(each.state) for each in found.conditions if each.name == MEASURE)
+    overrides = {
+        name: [f"task.{key}={it}" for key, it in settings.items()]
+        for name, settings in (("grpo", old), ("raftpp", new))
+    }
+    variants = {name: [*settings, *overrides.get(name, ())] for name, settings in runs.plan["variants"].items()}
+    difference = compare(
+        [replace(runs, runs=table, plan={**runs.plan, "variants": variants})], "raftpp", "grpo", endpoint
+    )
+    return next(str(each.state) for each in difference.conditions if each.name == MEASURE)
 
 
 @pytest.mark.parametrize("name", CASES)

@@ -16,7 +16,7 @@ from minrl.analysis.compare import require
 from minrl.analysis.compare.beside import beside, beside_rows, everyone, run_notes
 from minrl.analysis.compare.comparisons import Comparisons, NoPairError, compare
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.ranking import ranking, told
+from minrl.analysis.compare.ranking import ranking, sentences
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import difference_from
 from minrl.analysis.publication.tables.final import final_markdown
@@ -45,9 +45,9 @@ def with_final(runs: Runs, shift: dict[str, float]) -> Runs:
     return replace(runs, runs=runs.runs.assign(**{"evaluation.final_k": 8}), metrics=metrics)
 
 
-def gate(runs: Runs, asked: str = "accuracy >= -0.02", expected: int | None = None) -> require.Judged:
-    [found] = require.judge(Comparisons([runs], ["new", "old"]), "new", "old", [require.parse(asked)], expected)
-    return found
+def gate(runs: Runs, requirement: str = "accuracy >= -0.02", expected: int | None = None) -> require.TestedRequirement:
+    [tested] = require.judge(Comparisons([runs], ["new", "old"]), "new", "old", [require.parse(requirement)], expected)
+    return tested
 
 
 def without(runs: Runs, run_ids: list[str]) -> Runs:
@@ -65,7 +65,7 @@ def test_a_variant_whose_runs_all_diverged_comes_last_and_has_no_star(planted: P
     assert (other.difference.of, other.is_clear) == ("other", True)
     assert new.difference.low > 0
     assert (new.is_clear, new.is_in_doubt, new.difference.doubt) == (False, True, Doubt.failed_runs)
-    assert "new (+0.0" in told([other, new], NAMES).partition(";")[2]
+    assert "new (+0.0" in sentences([[other, new]], NAMES)[0].partition(";")[2]
     head, rows = beside_rows(beside(Comparisons([runs]), "old")[:1], NAMES)
     assert (head[-1], rows[-1][0], rows[-1][-1]) == ("runs", "new", "10 diverged")
     assert "*" not in rows[-1][1]
@@ -78,10 +78,10 @@ def test_p_is_that_of_a_t_test_with_0_for_the_diverged_run(planted: Planted) -> 
     runs = planted({"old": {}, "new": {SCORE: 0.3}}, stopped={("new", 4): 12})
     last = runs.metrics[runs.metrics["key"] == SCORE].groupby(["variant", "seed"])["value"].last()
     zeroed = last["new"].mask(last["new"].index == 4, 0.0)
-    found = compare([runs], "new", "old")
-    assert found.effect == pytest.approx((last["new"] - last["old"]).mean())
-    assert found.p == pytest.approx(stats.ttest_rel(zeroed, last["old"]).pvalue)
-    assert found.p < 0.05  # a lead that is large enough stays
+    difference = compare([runs], "new", "old")
+    assert difference.effect == pytest.approx((last["new"] - last["old"]).mean())
+    assert difference.p == pytest.approx(stats.ttest_rel(zeroed, last["old"]).pvalue)
+    assert difference.p < 0.05  # a lead that is large enough stays
 
 
 def test_a_run_that_is_marked_as_diverged_counts_as_0_even_with_all_steps(planted: Planted) -> None:
@@ -105,8 +105,8 @@ def test_failed_runs_of_the_baseline_do_not_help_it(planted: Planted) -> None:
 def test_a_lower_kl_of_the_surviving_runs_gets_no_star(planted: Planted) -> None:
     world = {"old": {KL: 0.3}, "new": {KL: 0.29}}
     runs = planted(world, range(6), noise=0.001, stopped={("new", seed): 12 for seed in range(3)})
-    found = compare([runs], "new", "old", "kl_late")
-    assert (found.n, found.is_in_doubt) == (3, True)
+    difference = compare([runs], "new", "old", "kl_late")
+    assert (difference.n, difference.is_in_doubt) == (3, True)
     assert compare([runs], "new", "old", "kl_early").p < 0.001  # measured before the runs failed
 
 
@@ -122,8 +122,8 @@ def test_a_claim_is_not_supported_by_diverged_runs(planted: Planted) -> None:
 def test_a_custom_trainer_that_ends_before_its_other_runs_is_marked(planted: Planted) -> None:
     runs = planted({"old": {}, "new": {SCORE: 0.05}}, stopped={("new", 0): 12}, **{"program.command": "train"})
     runs = replace(runs, runs=runs.runs.drop(columns="trainer.steps").assign(state="done", finish_reason="done"))
-    found = compare([runs], "new", "old")
-    assert (found.mark, found.is_in_doubt) == ("1 stopped", True)
+    difference = compare([runs], "new", "old")
+    assert (difference.mark, difference.is_in_doubt) == ("1 stopped", True)
 
 
 # --- rows -------------------------------------------------------------------------------------------------------------
@@ -136,8 +136,8 @@ def test_variants_with_other_seeds_or_without_runs_keep_their_rows(planted: Plan
     runs = without(runs, list(table.loc[gone, "run_id"]))
     columns = beside(Comparisons([runs], everyone([runs], "old")), "old")
     _, rows = beside_rows(columns[:1], {**NAMES, "planned": "planned"})
-    found = {each.difference.of: each.difference for each in columns[0].ranked}
-    assert [(found[name].method, found[name].counts) for name in ("new", "other")] == [
+    by_variant = {each.difference.of: each.difference for each in columns[0].ranked}
+    assert [(by_variant[name].method, by_variant[name].counts) for name in ("new", "other")] == [
         ("paired", (3, 3)),
         ("welch", (3, 3)),
     ]
@@ -149,8 +149,8 @@ def test_different_lengths_of_training_are_named(planted: Planted) -> None:
     runs = planted({"old": {}, "new": {}}, stopped={("new", seed): 10 for seed in range(10)})
     steps = np.where(runs.runs["variant"] == "new", 10, 20)
     runs = replace(runs, runs=runs.runs.assign(state="done", **{"trainer.steps": steps}))
-    found = compare([runs], "new", "old", accept=True)
-    assert (found.n, found.mark, found.notes) == (
+    difference = compare([runs], "new", "old", accept=True)
+    assert (difference.n, difference.mark, difference.notes) == (
         10,
         "",
         ("compared after different numbers of steps: new 10, old 20",),
@@ -186,9 +186,9 @@ def test_the_gate_does_not_change_its_measure_if_the_final_evaluation_is_lost(pl
 
 
 def test_a_failed_run_of_the_baseline_is_named_and_does_not_close_the_gate(planted: Planted) -> None:
-    found = gate(planted({"old": {}, "new": {}}, stopped={("old", 2): 12}))
-    assert found.answer is require.Answer.shown
-    assert any("old seed 2 (diverged" in line for line in found.difference.notes)
+    tested = gate(planted({"old": {}, "new": {}}, stopped={("old", 2): 12}))
+    assert tested.answer is require.Answer.shown
+    assert any("old seed 2 (diverged" in line for line in tested.difference.notes)
 
 
 # --- random damage ----------------------------------------------------------------------------------------------------
@@ -205,8 +205,8 @@ def damaged(runs: Runs, rng: np.random.Generator, variants: list[str], key: str)
     alike = rng.random() < 0.5
     for run in order[: rng.choice([1, 2, 3, len(order)])]:
         kind, step = same if alike else (rng.choice(DAMAGES), rng.integers(1, Planted.steps))
-        own, row = metrics["run_id"] == run, table["run_id"] == run
-        later, measured = own & (metrics["step"] > step), own & metrics["key"].isin([key, FINAL])
+        points, row = metrics["run_id"] == run, table["run_id"] == run
+        later, measured = points & (metrics["step"] > step), points & metrics["key"].isin([key, FINAL])
         at_end = measured & (metrics["step"] == Planted.steps)
         if kind in ("nan", "nan from", "inf"):
             metrics.loc[later & measured if kind == "nan from" else at_end, "value"] = (
@@ -215,7 +215,7 @@ def damaged(runs: Runs, rng: np.random.Generator, variants: list[str], key: str)
         elif kind in ("no metric", "gap"):
             metrics = metrics[~(measured if kind == "no metric" else at_end)]
         elif kind == "gone":
-            table, metrics = table[~row], metrics[~own]
+            table, metrics = table[~row], metrics[~points]
         else:
             metrics = metrics if kind == "marked" else metrics[~later]
             states = {"cut": "done", "crashed": "failed", "marked": "diverged"}
@@ -232,9 +232,9 @@ def random_study(planted: Planted, rng: np.random.Generator, key: str) -> Runs:
     return (runs, as_imported(runs), with_plan(runs), with_plan(runs))[kind]
 
 
-def passes(runs: Runs, asked: str) -> bool:
+def passes(runs: Runs, requirement: str) -> bool:
     try:
-        return gate(runs, asked).answer is require.Answer.shown
+        return gate(runs, requirement).answer is require.Answer.shown
     except ConfigError:  # exit code 2
         return False
 
@@ -267,17 +267,17 @@ def test_every_run_and_variant_of_a_damaged_study_is_used_or_named(planted: Plan
     _, rows = beside_rows(columns, NAMES)
     assert sorted(row[0] for row in rows) == variants
     marks = {row[0]: row[-1] if len(row) > len(columns) + 1 else "" for row in rows}
-    for found in (each.difference for column in columns for each in column.ranked):
-        given, listed = runs.runs[runs.runs["variant"].isin([found.of, "old"])], found.runs
-        assert sorted(listed["run_id"].dropna()) == sorted(given["run_id"])
-        assert listed["used"].sum() == sum(found.counts)
+    for difference in (each.difference for column in columns for each in column.ranked):
+        expected, listed = runs.runs[runs.runs["variant"].isin([difference.of, "old"])], difference.runs
+        assert sorted(listed["run_id"].dropna()) == sorted(expected["run_id"])
+        assert listed["used"].sum() == sum(difference.counts)
         assert ((listed["unused"] == "") == listed["used"]).all()
         assert len(listed.query("condition == 'missing'")) == sum(
-            t["variant"] in (found.of, "old") for t in runs.missing
+            t["variant"] in (difference.of, "old") for t in runs.missing
         )
         for run in listed[~listed["used"] | (listed["condition"] != "complete")].itertuples():
-            lines = [line for line in found.notes if f": {run.variant} seed" in line]
-            assert any(run.seed in seeds_in(line) for line in lines), (run, found.notes)
+            lines = [line for line in difference.notes if f": {run.variant} seed" in line]
+            assert any(run.seed in seeds_in(line) for line in lines), (run, difference.notes)
             assert marks[run.variant] or run.variant == "old"
 
 

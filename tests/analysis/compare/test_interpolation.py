@@ -22,23 +22,23 @@ def study(factor: float, **options):
 
 
 def test_a_budget_before_the_first_evaluation_has_no_test_and_the_advice_works() -> None:
-    found = compare(study(8), "dear", "cheap", budget=TOKENS)
-    assert (found.is_tested, found.p, found.n) == (False, 1, 10)
-    assert found.effect < -0.02  # the straight line
-    assert "evaluation.every=1" in found.untested
+    difference = compare(study(8), "dear", "cheap", budget=TOKENS)
+    assert (difference.is_tested, difference.p, difference.n) == (False, 1, 10)
+    assert difference.effect < -0.02  # the straight line
+    assert "evaluation.every=1" in difference.untested
     again = compare(study(8, every=1), "dear", "cheap", budget=TOKENS)
     assert again.low < 0 < again.high
 
 
 def test_a_difference_that_straight_lines_cause_gets_no_star() -> None:
-    found = compare(study(3, noise=0.003), "dear", "cheap", budget=TOKENS)
-    assert found.high < 0
-    assert (found.is_in_doubt, found.doubt) == (True, Doubt.interpolation)
+    difference = compare(study(3, noise=0.003), "dear", "cheap", budget=TOKENS)
+    assert difference.high < 0
+    assert (difference.is_in_doubt, difference.doubt) == (True, Doubt.interpolation)
 
 
 def test_equal_costs_keep_the_plain_test() -> None:
-    found = compare(study(1), "dear", "cheap", budget=TOKENS)
-    assert found.p == pytest.approx(found.unchecked_p)
+    difference = compare(study(1), "dear", "cheap", budget=TOKENS)
+    assert difference.p == pytest.approx(difference.unchecked_p)
 
 
 @pytest.mark.parametrize(("endpoint", "budget"), [("score", TOKENS), ("score_at_common_tokens", XAxis.step)])
@@ -51,6 +51,6 @@ def test_a_claim_is_not_tested_there(endpoint: str, budget: XAxis) -> None:
 
 
 def test_a_requirement_fails_there() -> None:
-    [found] = require.judge(Comparisons(study(8), budget=TOKENS), "cheap", "dear", [require.parse("score >= 0")])
-    assert found.answer is require.Answer.opposite
-    assert "evaluation.every" in require.lines(found)[0]
+    [tested] = require.judge(Comparisons(study(8), budget=TOKENS), "cheap", "dear", [require.parse("score >= 0")])
+    assert tested.answer is require.Answer.opposite
+    assert "evaluation.every" in require.lines(tested)[0]

@@ -28,8 +28,8 @@ def scores(new, old, first_seed=0, **plan):
     return imported(runs | {("new", seed): {"acc": value} for seed, value in enumerate(new, first_seed)}, **plan)
 
 
-def step_of(found):
-    return next_step(corrected([found])[0])
+def step_of(difference):
+    return next_step(corrected([difference])[0])
 
 
 @pytest.mark.parametrize(
@@ -43,16 +43,18 @@ def step_of(found):
     ids=["other seeds", "two common seeds", "asked for", "no seeds"],
 )
 def test_runs_without_pairs_get_welchs_test(runs, unpaired):
-    found, theirs = compare([runs], "new", "old", unpaired=unpaired), stats.ttest_ind(NEW, OLD, equal_var=False)
-    assert (found.method, found.counts, found.left_out, found.mark) == ("welch", (4, 10), (), "")
-    assert [found.low, found.high, found.p] == pytest.approx([*theirs.confidence_interval(), theirs.pvalue])
+    difference, theirs = compare([runs], "new", "old", unpaired=unpaired), stats.ttest_ind(NEW, OLD, equal_var=False)
+    assert (difference.method, difference.counts, difference.left_out, difference.mark) == ("welch", (4, 10), (), "")
+    assert [difference.low, difference.high, difference.p] == pytest.approx(
+        [*theirs.confidence_interval(), theirs.pvalue]
+    )
 
 
 def test_three_pairs_keep_the_paired_test_and_name_the_other_runs():
     runs = scores(NEW[:3], OLD)
-    found = compare([runs], "new", "old")
-    assert (found.method, found.p) == ("paired", pytest.approx(stats.ttest_rel(NEW[:3], OLD[:3]).pvalue))
-    assert (~found.runs.dropna(subset="run_id")["used"]).sum() == 7
+    difference = compare([runs], "new", "old")
+    assert (difference.method, difference.p) == ("paired", pytest.approx(stats.ttest_rel(NEW[:3], OLD[:3]).pvalue))
+    assert (~difference.runs.dropna(subset="run_id")["used"]).sum() == 7
     assert "--unpaired" in note(beside(Comparisons([runs]), "old"))
 
 
@@ -60,29 +62,30 @@ def test_three_pairs_keep_the_paired_test_and_name_the_other_runs():
 @pytest.mark.parametrize("first_seed", [0, 40])
 def test_one_or_two_runs_get_the_prediction_interval_of_the_baseline_and_no_star(new, first_seed):
     runs = scores(new, OLD[:5], first_seed)
-    found = compare([runs], "new", "old")
+    difference = compare([runs], "new", "old")
     expected = stats.t.ppf(0.975, 4) * np.std(OLD[:5], ddof=1) * np.sqrt(1 / 5 + 1 / len(new))
-    assert (found.method, found.repeated, found.is_tested, found.p) == ("repeats", "old", False, 1)
-    assert [found.effect, found.repeat_range] == pytest.approx([np.mean(new) - np.mean(OLD[:5]), expected])
+    assert (difference.method, difference.repeated, difference.is_tested, difference.p) == ("repeats", "old", False, 1)
+    assert [difference.effect, difference.repeat_range] == pytest.approx([np.mean(new) - np.mean(OLD[:5]), expected])
     assert not beside_frame(beside(Comparisons([runs]), "old"))["significant"].any()
-    assert step_of(found).action is Action.repeat
+    assert step_of(difference).action is Action.repeat
 
 
 def test_repeats_of_the_variant_give_the_range_if_the_baseline_has_one_run():
-    found = compare([scores(NEW, OLD[:1], 40)], "new", "old")
-    assert found.repeated == "new"
-    assert found.repeat_range == pytest.approx(stats.t.ppf(0.975, 3) * np.std(NEW, ddof=1) * np.sqrt(1 / 4 + 1))
+    difference = compare([scores(NEW, OLD[:1], 40)], "new", "old")
+    assert difference.repeated == "new"
+    assert difference.repeat_range == pytest.approx(stats.t.ppf(0.975, 3) * np.std(NEW, ddof=1) * np.sqrt(1 / 4 + 1))
 
 
 def test_equal_repeats_give_no_range():
-    found = compare([scores([0.6], [0.5] * 3, 40)], "new", "old")
-    assert (found.method, np.isnan(found.repeat_range), found.effect) == ("numbers", True, pytest.approx(0.1))
+    difference = compare([scores([0.6], [0.5] * 3, 40)], "new", "old")
+    assert (difference.method, difference.effect) == ("numbers", pytest.approx(0.1))
+    assert np.isnan(difference.repeat_range)
 
 
 def test_single_numbers_ask_for_repeats_of_the_baseline():
-    found = compare([scores([0.6], [0.5])], "new", "old")
-    assert (found.method, step_of(found).action) == ("numbers", Action.repeat)
-    assert "old twice" in step_of(found).text
+    difference = compare([scores([0.6], [0.5])], "new", "old")
+    assert (difference.method, step_of(difference).action) == ("numbers", Action.repeat)
+    assert "old twice" in step_of(difference).text
 
 
 def problems(tmp_path, sizes, drop=0):
@@ -99,27 +102,29 @@ def problems(tmp_path, sizes, drop=0):
 
 
 def test_single_runs_get_a_paired_interval_over_problems_and_no_test(tmp_path):
-    found, wide = problems(tmp_path, {"gsm8k": 80})
+    difference, wide = problems(tmp_path, {"gsm8k": 80})
     theirs = stats.ttest_rel(wide["new"], wide["old"]).confidence_interval()
-    assert (found.method, found.is_tested, found.over_problems.problems) == ("problems", False, 80)
-    assert [found.over_problems.low, found.over_problems.high] == pytest.approx([*theirs])
+    assert (difference.method, difference.is_tested, difference.over_problems.problems) == ("problems", False, 80)
+    assert [difference.over_problems.low, difference.over_problems.high] == pytest.approx([*theirs])
 
 
 def test_each_benchmark_has_the_same_weight_in_the_interval_over_problems(tmp_path):
-    found, wide = problems(tmp_path, {"gsm8k": 200, "aime24": 30})
+    difference, wide = problems(tmp_path, {"gsm8k": 200, "aime24": 30})
     by_set = (wide["new"] - wide["old"]).groupby("benchmark")
     variances = by_set.var() / by_set.size() / 4
     half = (
         stats.t.ppf(0.975, variances.sum() ** 2 / (variances**2 / (by_set.size() - 1)).sum()) * variances.sum() ** 0.5
     )
     middle = by_set.mean().mean()
-    assert [found.over_problems.low, found.over_problems.high] == pytest.approx([middle - half, middle + half])
+    assert [difference.over_problems.low, difference.over_problems.high] == pytest.approx(
+        [middle - half, middle + half]
+    )
 
 
 def test_other_problems_give_no_interval(tmp_path):
-    found, _ = problems(tmp_path, {"gsm8k": 80}, drop=5)
-    assert (found.method, found.over_problems) == ("numbers", None)
-    assert any("different problems" in line for line in found.notes)
+    difference, _ = problems(tmp_path, {"gsm8k": 80}, drop=5)
+    assert (difference.method, difference.over_problems) == ("numbers", None)
+    assert any("different problems" in line for line in difference.notes)
 
 
 def apart(planted, added=0.1, **more):
@@ -128,8 +133,10 @@ def apart(planted, added=0.1, **more):
 
 def test_a_failed_run_does_not_help_in_welchs_test(planted):
     assert compare(apart(planted), "new", "old").p < 0.05
-    found = compare(apart(planted, stopped={("new", 10): 17}), "new", "old")
-    assert (found.method, found.low > 0, found.doubt, found.p > 0.05) == ("welch", True, Doubt.failed_runs, True)
+    difference = compare(apart(planted, stopped={("new", 10): 17}), "new", "old")
+    assert (difference.method, difference.doubt) == ("welch", Doubt.failed_runs)
+    assert difference.low > 0
+    assert difference.p > 0.05
     assert compare(apart(planted, -0.1, stopped={("new", 10): 17}), "new", "old").p < 0.05
 
 
@@ -149,9 +156,9 @@ def test_base_models_are_the_units_if_the_sides_have_different_ones(planted):
 def test_runs_without_pairs_use_the_values_of_an_axis_that_both_variants_have(planted):
     cells = [("old", 4, range(3), 0.0), ("old", 8, range(3), 0.3), ("new", 4, range(5, 8), 0.0)]
     sources = [planted({name: {SCORE: added}}, seeds, axes={"rollout.n": n}) for name, n, seeds, added in cells]
-    found = compare(sources, "new", "old")
-    assert found.effect == pytest.approx(compare(sources[::2], "new", "old").effect)
-    assert set(found.runs.query("~used")["point"]) == {"old, rollout.n=8"}
+    difference = compare(sources, "new", "old")
+    assert difference.effect == pytest.approx(compare(sources[::2], "new", "old").effect)
+    assert set(difference.runs.query("~used")["point"]) == {"old, rollout.n=8"}
 
 
 def test_runs_without_pairs_are_compared_at_the_budget_that_all_have_reached():
@@ -170,17 +177,17 @@ def test_runs_without_pairs_are_compared_at_the_budget_that_all_have_reached():
             for seed, offset in enumerate(offsets[name])
         }
     )
-    found = compare([runs], "new", "old", budget=XAxis.generated_tokens)
-    assert [found.low, found.high] == pytest.approx(
+    difference = compare([runs], "new", "old", budget=XAxis.generated_tokens)
+    assert [difference.low, difference.high] == pytest.approx(
         [*stats.ttest_ind(offsets["new"], offsets["old"], equal_var=False).confidence_interval()]
     )
 
 
 def test_the_figure_has_the_interval_of_the_table(planted):
     sources = apart(planted)
-    found, drawn = compare(sources, "new", "old"), differences(pool(sources), XAxis.step, "old").data
+    difference, drawn = compare(sources, "new", "old"), differences(pool(sources), XAxis.step, "old").data
     last = drawn[(drawn["key"] == SCORE) & (drawn["x"] == 20)].iloc[0]
-    assert [*last[["mean", "low", "high"]]] == pytest.approx([found.effect, found.low, found.high])
+    assert [*last[["mean", "low", "high"]]] == pytest.approx([difference.effect, difference.low, difference.high])
 
 
 def test_advice_never_names_more_than_ten_seeds():
@@ -193,12 +200,12 @@ def test_advice_never_names_more_than_ten_seeds():
 
 @pytest.mark.parametrize(("new", "first_seed"), [(4, 0), (4, 40), (1, 40), (2, 0)])
 def test_simulations_give_the_result_of_the_command(new, first_seed):
-    found = compare([scores(NEW[:new], OLD[: 4 if new == 1 else new], first_seed)], "new", "old")
+    difference = compare([scores(NEW[:new], OLD[: 4 if new == 1 else new], first_seed)], "new", "old")
     simulated = compared(np.array(NEW[:new]), np.array(OLD[: 4 if new == 1 else new]), paired=not first_seed)
     fields = ("effect", "low", "high", "p", "repeat_range")
-    assert simulated.method == found.method
+    assert simulated.method == difference.method
     assert [getattr(simulated, it) for it in fields] == pytest.approx(
-        [getattr(found, it) for it in fields], nan_ok=True
+        [getattr(difference, it) for it in fields], nan_ok=True
     )
 
 

@@ -23,8 +23,8 @@ def study(seeds: int, sd: float, mean: float = 0.0) -> PairedDifference:
     return compared(0.5 + mean + sd * stats.zscore(np.arange(seeds), ddof=1), np.full(seeds, 0.5), True)
 
 
-def step_of(found: PairedDifference, seconds: float | None = None) -> NextStep:
-    step = next_step(corrected([found])[0], seconds)
+def step_of(difference: PairedDifference, seconds: float | None = None) -> NextStep:
+    step = next_step(corrected([difference])[0], seconds)
     assert step is not None
     return step
 
@@ -54,17 +54,17 @@ def test_the_power_of_equivalence_is_its_rate_without_a_difference() -> None:
 
 
 def test_the_chance_of_the_gate_is_the_rate_at_which_an_unchanged_trainer_passes() -> None:
-    asked = require.parse("accuracy >= -0.015")
-    judged = require._with_chances(require.decided(asked, study(200, SD, -0.015)), 1, None)
+    requirement = require.parse("accuracy >= -0.015")
+    tested = require._with_chances(require.decided(requirement, study(200, SD, -0.015)), 1, None)
     new = np.random.default_rng(0).normal(0, SD, (20_000, 10))
     real = np.mean(stats.ttest_1samp(new, -0.015, axis=1, alternative="greater").pvalue <= 0.05)
-    assert (judged.chances[-1].difference, judged.chances[-1].chance) == pytest.approx((0.015, real), abs=0.01)
+    assert (tested.chances[-1].difference, tested.chances[-1].chance) == pytest.approx((0.015, real), abs=0.01)
 
 
 @pytest.mark.parametrize(("margin", "action"), [(-0.02, Action.new_seeds), (-0.002, Action.stop)])
 def test_the_gate_advises_new_seeds_only_if_they_can_resolve_the_margin(margin: float, action: Action) -> None:
-    judged = require.decided(require.Requirement("accuracy", True, margin), study(4, SD, margin))
-    step = require.next_step(require._with_chances(judged, 1, None))
+    tested = require.decided(require.Requirement("accuracy", True, margin), study(4, SD, margin))
+    step = require.next_step(require._with_chances(tested, 1, None))
     assert step is not None
     assert (step.action, "± 1.5 points" in step.text) == (action, True)  # 2.262 x 2 / sqrt(10) x 0.973 / 0.921
 

@@ -24,23 +24,23 @@ PM = "\N{PLUS-MINUS SIGN}"
 
 def included() -> list[str]:
     """All sweeps that compare variants. Those of `minrl tune` test nothing."""
-    found = []
+    studies = []
     for path in sorted(BUILT_IN.glob("*.zip")):
         with zipfile.ZipFile(path) as archive:
             sweeps = read_manifest(path, archive)["sweeps"]
         plans = {each["name"]: each["plan"] for each in sweeps if not each["name"].endswith("_tuning")}
-        found += [f"{path.name}:{name}" for name, plan in plans.items() if len(plan["variants"]) > 1]
-    return found
+        studies += [f"{path.name}:{name}" for name, plan in plans.items() if len(plan["variants"]) > 1]
+    return studies
 
 
 def named(sentence: str, names: dict[str, str]) -> dict[str, str]:
     """The variants in a finding, with the text in their brackets."""
     if not re.search(r"(?:is|are) (?:above|below) ", sentence) or "than repeats do" in sentence:
         return {}
-    found = {
+    brackets = {
         name: re.search(rf"(?:, | and ){re.escape(shown)} \(([-+][^)]*)\)", sentence) for name, shown in names.items()
     }
-    return {name: match[1] for name, match in found.items() if match}
+    return {name: match[1] for name, match in brackets.items() if match}
 
 
 @pytest.mark.long
@@ -90,13 +90,13 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
 def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) -> None:
     sweeps = ["word_problems.zip", str(Path(__file__).parents[3] / "benchmarks/measured/word_problems_trl.zip")]
     study = open_study(sweeps, tmp_path)
-    found = study.compare("grpo", "trl", accept_differences=True)
+    difference = study.compare("grpo", "trl", accept_differences=True)
     finding = study.figure("differences", ["grpo", "trl"], against="trl").layout.meta["finding"]
-    assert f"({found.effect:+.3f} {PM} {(found.high - found.low) / 2:.3f})" in finding
+    assert f"({difference.effect:+.3f} {PM} {(difference.high - difference.low) / 2:.3f})" in finding
 
     printed = minrl("compare", *sweeps, "--of", "grpo", "--against", "trl", "--accept-differences", "--details").stdout
     rows = {line.partition("  ")[0]: line for line in printed.splitlines()}
-    assert f"{found.low:+.4f} to {found.high:+.4f}" in rows["final held-out accuracy"]
+    assert f"{difference.low:+.4f} to {difference.high:+.4f}" in rows["final held-out accuracy"]
     assert "trl: 5 without a value" in rows["late KL to the base, nats"]  # TRL logs another estimator
 
 
@@ -104,6 +104,8 @@ def test_the_figure_of_effects_has_the_intervals_of_a_comparison() -> None:
     study = open_study("tiny.zip:positive_only_base1")
     drawing = SUMMARIES["effects"](Session(["tiny.zip:positive_only_base1"], Path("nowhere")).seen().runs)
     drawn = drawing.data.set_index(["outcome", "effect"]).loc["val/all/average_at_4", "clip-higher - RAFT++"]
-    found = study.compare("raftpp_clip_higher", "raftpp")
-    assert drawn[["mean", "low", "high"]].tolist() == pytest.approx([found.effect, found.low, found.high])
+    difference = study.compare("raftpp_clip_higher", "raftpp")
+    assert drawn[["mean", "low", "high"]].tolist() == pytest.approx(
+        [difference.effect, difference.low, difference.high]
+    )
     assert "corrected" not in drawing.heading.finding + drawing.figure.layout.meta["caption"]

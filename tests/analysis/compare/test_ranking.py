@@ -11,7 +11,7 @@ import pytest
 
 from minrl.analysis.compare.beside import Column, beside_tables
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
-from minrl.analysis.compare.ranking import TOO_FEW, Ranked, ranking, told
+from minrl.analysis.compare.ranking import TOO_FEW, Ranked, ranking, sentences
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.source import open_source
 from minrl.api.opening import SHIPPED
@@ -27,7 +27,7 @@ def ranked(of: str, effect: float, p: float) -> Ranked:
 
 
 @pytest.mark.parametrize(
-    ("found", "said"),
+    ("rows", "expected"),
     [
         ([ranked("a", 0.02, 0.4)], "RAFT is not clearly different from GRPO."),
         ([ranked("a", 0.02, 0.4), ranked("b", 0.01, 0.05)], "none of 2 variants is clearly different from GRPO."),
@@ -42,8 +42,8 @@ def ranked(of: str, effect: float, p: float) -> Ranked:
         ),
     ],
 )
-def test_a_sentence_names_what_is_clear_alone(found: list[Ranked], said: str) -> None:
-    assert told(found, NAMES) == f"In late accuracy, {said}"
+def test_a_sentence_names_what_is_clear_alone(rows: list[Ranked], expected: str) -> None:
+    assert sentences([rows], NAMES)[0] == f"In late accuracy, {expected}"
 
 
 def test_of_few_runs_the_differences_are_named_with_their_doubt() -> None:
@@ -52,7 +52,7 @@ def test_of_few_runs_the_differences_are_named_with_their_doubt() -> None:
         for each in (ranked("a", 0.0004, 1.0), ranked("c", -0.0256, 1.0))
     )
     assert (
-        told([equal, lower], NAMES)
+        sentences([[equal, lower]], NAMES)[0]
         == f"In late accuracy, RAFT is equal to GRPO; PPO (-0.026) is below GRPO. {TOO_FEW}."
     )
 
@@ -61,8 +61,11 @@ def test_a_variant_with_too_few_runs_is_not_called_similar() -> None:
     few = ranked("c", 0.3, 1.0)
     few = replace(few, difference=replace(few.difference, low=-inf, high=inf))
     rest = "GRPO; 1 more has too few runs for a test."
-    assert told([few, ranked("a", 0.02, 0.01)], NAMES) == f"In late accuracy, RAFT (+0.020) is above {rest}"
-    assert told([few, ranked("a", 0.02, 0.4)], NAMES) == f"In late accuracy, RAFT is not clearly different from {rest}"
+    assert sentences([[few, ranked("a", 0.02, 0.01)]], NAMES)[0] == f"In late accuracy, RAFT (+0.020) is above {rest}"
+    assert (
+        sentences([[few, ranked("a", 0.02, 0.4)]], NAMES)[0]
+        == f"In late accuracy, RAFT is not clearly different from {rest}"
+    )
 
 
 def test_a_table_that_is_split_keeps_the_order_of_its_rows() -> None:
@@ -74,10 +77,10 @@ def test_a_table_that_is_split_keeps_the_order_of_its_rows() -> None:
 
 def test_each_difference_is_that_of_compare_and_p_is_of_all_together() -> None:
     runs = [open_source(f"{SHIPPED}:paper_ablation", Path("nowhere"))]
-    found = ranking(Comparisons(runs), "grpo", "kl_late")
-    alone = {each.difference.of: compare(runs, each.difference.of, "grpo", "kl_late") for each in found}
-    assert len(found) == 6
-    assert [each.difference.effect for each in found] == sorted((each.effect for each in alone.values()), reverse=True)
-    smallest = min(found, key=lambda each: each.p)
+    rows = ranking(Comparisons(runs), "grpo", "kl_late")
+    alone = {each.difference.of: compare(runs, each.difference.of, "grpo", "kl_late") for each in rows}
+    assert len(rows) == 6
+    assert [each.difference.effect for each in rows] == sorted((each.effect for each in alone.values()), reverse=True)
+    smallest = min(rows, key=lambda each: each.p)
     assert smallest.p == pytest.approx(6 * alone[smallest.difference.of].p)
-    assert all(each.p >= alone[each.difference.of].p for each in found)
+    assert all(each.p >= alone[each.difference.of].p for each in rows)

@@ -50,20 +50,22 @@ def recorded(empty_store: Store, tmp_path: Path) -> Store:
 
 def test_noise_and_its_remedy_are_told_of_a_sweep_and_of_an_archive(recorded: Store, tmp_path: Path) -> None:
     runs = load(recorded.uri, "ours")
-    said = Comparisons([runs]).noise(["mine"], "grpo")
-    assert said is not None
-    assert "of the variance behind this interval is evaluation noise: `minrl reevaluate ours` would remove 88%" in said
+    advice = Comparisons([runs]).noise(["mine"], "grpo")
+    assert advice is not None
+    assert (
+        "of the variance behind this interval is evaluation noise: `minrl reevaluate ours` would remove 88%" in advice
+    )
     write_archive(tmp_path / "ours.zip", [runs])
     archived = Comparisons(read_archive(tmp_path / "ours.zip")).noise(["mine"], "grpo")
-    assert archived == said.replace("`minrl reevaluate ours`", "64 responses to each problem")
+    assert archived == advice.replace("`minrl reevaluate ours`", "64 responses to each problem")
 
 
 def test_the_parts_are_those_of_the_interval(recorded: Store) -> None:
     runs = load(recorded.uri, "ours")
-    found = Comparisons([runs]).difference("mine", "grpo", "score")
+    difference = Comparisons([runs]).difference("mine", "grpo", "score")
     table = runs.runs.pivot(index="seed", columns="variant", values="run_id")
     weights = [{row.mine: 1.0, row.grpo: -1.0} for row in table.itertuples()]
-    pairs = Values(found.units["difference"].to_numpy(), ("0",) * 4, tuple(range(4)), weights=weights)
+    pairs = Values(difference.units["difference"].to_numpy(), ("0",) * 4, tuple(range(4)), weights=weights)
     width = Widths([runs]).of("score", pairs)
     assert width is not None
     assert (width.responses, width.problems) == (2 * K, PROBLEMS)
@@ -84,10 +86,10 @@ def test_what_two_runs_draw_alike_is_no_noise_of_their_difference() -> None:
     first = RecordedEvaluations(("a", "b"), outcomes.sum(axis=-1), outcomes, 4, 1)
     other = np.array([[[1, 1, 0, 0], [0, 0, 0, 0]]], dtype=float)
     second = RecordedEvaluations(("a", "b"), other.sum(axis=-1), other, 4, 1)
-    found = by_problem([first, second], [1.0, -1.0])
-    assert found.values.tolist() == [0.0, 0.25]
+    difference = by_problem([first, second], [1.0, -1.0])
+    assert difference.values.tolist() == [0.0, 0.25]
     # Problem b: one response of four differs, so a variance of 1/4 over four responses; then a mean of two problems.
-    assert found.noise == pytest.approx(0.25 / 4 / 2 / 2)
+    assert difference.noise == pytest.approx(0.25 / 4 / 2 / 2)
     counts = [RecordedEvaluations(each.problems, each.counts, None, 4, 1) for each in (first, second)]
     # As if independent: 1/3 a response of a, twice, and 1/4 of b.
     assert by_problem(counts, [1.0, -1.0]).noise == pytest.approx((2 / 3 + 1 / 4) / 4 / 2 / 2)
