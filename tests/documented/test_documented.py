@@ -26,9 +26,9 @@ def test_tables_are_what_their_commands_print(page: Path, monkeypatch: pytest.Mo
 
 
 def entries(*names: str) -> set[str]:
-    """What stands as code at the beginning of a table's row, or in a heading."""
+    """What stands as code at the beginning of a table's row."""
     text = "\n".join((DOCS / f"{name}.md").read_text() for name in names)
-    return {*re.findall(r"^\| `([^`]+)`", text, re.MULTILINE), *re.findall(r"^## (minrl .+)$", text, re.MULTILINE)}
+    return set(re.findall(r"^\| `([^`]+)`", text, re.MULTILINE))
 
 
 def test_every_setting_and_preset_has_an_entry() -> None:
@@ -41,11 +41,12 @@ def test_every_metric_has_an_entry() -> None:
     assert {*metrics.in_training()} - entries("metrics") == set()
 
 
-def test_every_command_and_option_has_an_entry() -> None:
-    known = entries("commands")
-    assert {f"minrl {name}" for name, _ in commands.commands()} <= known
-    shown = [
-        each for _, command in commands.commands() for each in command.params if not getattr(each, "hidden", False)
-    ]
-    flags = {name for each in shown for name in each.opts if name.startswith("--")}
-    assert flags - {part for entry in known for part in re.split(r"[, ]+", entry)} == set()
+def test_every_command_has_an_entry() -> None:
+    assert {f"minrl {name}" for name, _ in commands.commands()} <= entries("commands")
+
+
+def test_the_manual_stays_short() -> None:
+    """To add to a full manual, cut something else."""
+    readme = len((ROOT / "README.md").read_text().split())
+    assert readme <= 900
+    assert readme + sum(len(page.read_text().split()) for page in DOCS.rglob("*.md")) <= 42_000

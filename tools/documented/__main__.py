@@ -4,7 +4,6 @@
 
 - ``<!-- generated: NAME -->`` begins what `REFERENCES` writes under that name.
 - A table stands under the `minrl compare` command that prints it.
-- A page that is a short form of what `minrl literature` writes names that command.
 """
 
 from __future__ import annotations
@@ -24,7 +23,6 @@ from tools.documented import (
     commands,
     endpoints,
     environments,
-    literature,
     metrics,
     real_model,
     settings,
@@ -43,22 +41,19 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "parity with TRL": real_model.parity,
     "scales": settings.scales,
     "seeds needed": real_model.needed,
-    "spread between seeds": real_model.spread,
     "settings": settings.reference,
     "presets": settings.presets_reference,
     "study file": sweep_files.study_keys,
     "sweep file": sweep_files.keys,
-    "sweeps": sweep_files.built_in,
 }
 _REFERENCE = re.compile(r"(<!-- generated: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 _TABLE = re.compile(r"(```bash\n(minrl compare .* --markdown)\n```\n\n)(?:\|.*\n)*\n?")
-_PAGE = re.compile(r"`minrl literature ([^`]+)` writes this page")
-_FIRST = "\nRuns of "  # of what the command writes; the page's own words stand above
 
 
 def pages(*kinds: re.Pattern[str]) -> list[Path]:
     """Those with anything of these kinds."""
-    return [page for page in sorted(DOCS.rglob("*.md")) if any(kind.search(page.read_text()) for kind in kinds)]
+    found = sorted([*DOCS.rglob("*.md"), *(ROOT / "benchmarks" / "studies").glob("*.md")])
+    return [page for page in found if any(kind.search(page.read_text()) for kind in kinds)]
 
 
 def with_references(text: str) -> str:
@@ -68,11 +63,7 @@ def with_references(text: str) -> str:
 
 def with_results(text: str) -> str:
     """The text of a page with what its commands print, from the project's root."""
-    text = _TABLE.sub(lambda found: f"{found[1]}{_table(found[2])}\n", text)
-    written = _PAGE.search(text)
-    if written is None:
-        return text
-    return f"{text.partition(_FIRST)[0]}{_FIRST}{literature.page(written[1].split()).partition(_FIRST)[2]}"
+    return _TABLE.sub(lambda found: f"{found[1]}{_table(found[2])}\n", text)
 
 
 def reference_pages() -> list[Path]:
@@ -80,7 +71,7 @@ def reference_pages() -> list[Path]:
 
 
 def result_pages() -> list[Path]:
-    return pages(_TABLE, _PAGE)
+    return pages(_TABLE)
 
 
 def _table(command: str) -> str:

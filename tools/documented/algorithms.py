@@ -1,4 +1,4 @@
-"""Every algorithm preset with its formula, as its settings have it."""
+"""Every algorithm preset with the parts in which its settings differ from GRPO's."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import (
     Baseline,
     Denominator,
-    LossAggMode,
     Normalize,
     Objective,
     Ratio,
@@ -21,13 +20,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.config.preset_files import PRESETS_DIR, precompose, presets
 from tools.documented.texts import first_comment, linked, table
 
-HEAD = ("`algorithm=`", "Method", "Rewards", "Trains on", "Advantage A", "Loss of a token", "Mean over")
-AVERAGES = {
-    LossAggMode.token_mean: "tokens",
-    LossAggMode.seq_mean_token_mean: "tokens, then responses",
-    LossAggMode.seq_mean_token_sum: "responses (sum over tokens)",
-    LossAggMode.constant: "responses (sum over tokens / length limit)",
-}
+HEAD = ("`algorithm=`", "Method", "Differs from GRPO")
 CENTRED = {
     Baseline.none: "r",
     Baseline.group_mean: "r - mean(group)",
@@ -46,22 +39,31 @@ DIVISORS = {
 def reference() -> str:
     names = presets("algorithm")
     precompose(names)  # composes them at once
-    return table(HEAD, [_row(name, compose([f"algorithm={name}"]).algorithm) for name in names])
+    grpo = _parts(compose(["algorithm=grpo"]).algorithm)
+    rows = []
+    for name in names:
+        about = linked(first_comment(PRESETS_DIR / "algorithm" / f"{name}.yaml"))
+        differing = [part for part in _parts(compose([f"algorithm={name}"]).algorithm) if part not in grpo]
+        rows.append((f"`{name}`", about, "; ".join(differing)))
+    return table(HEAD, rows)
 
 
-def _row(name: str, algorithm: AlgorithmConfig) -> tuple[str, ...]:
-    about = linked(first_comment(PRESETS_DIR / "algorithm" / f"{name}.yaml"))
+def _parts(algorithm: AlgorithmConfig) -> list[str]:
+    """The method as short phrases, which are equal where two methods agree."""
     if algorithm.objective is Objective.dpo:
-        loss = f"-log sigmoid({algorithm.dpo_beta} (log(π/ref) of correct - of wrong))"
-        return f"`{name}`", about, "", "pairs of a correct and a wrong response", "", f"`{loss}`", "pairs"
-    average = AVERAGES[algorithm.loss_agg_mode]
-    if algorithm.denominator is Denominator.all:
-        average += ", rejected ones included"
-    credit = f"`{advantage(algorithm)}`"
+        return [f"loss `-log sigmoid({algorithm.dpo_beta} (log(π/ref) of correct - of wrong))`"]
+    parts = [f"rewards {_rewards(algorithm)}", _samples(algorithm), f"`A = {advantage(algorithm)}`"]
+    if algorithm.random_reward is not None:
+        parts.append("random rewards")
     if weight := algorithm.zero_variance_weight:
-        credit += f"; `{weight:g} H` if all are correct, `-{weight:g} (max H - H)` if all are wrong"
-    formulas = (credit, f"`{loss_of_a_token(algorithm)}`")
-    return f"`{name}`", about, _rewards(algorithm), _samples(algorithm), *formulas, average
+        parts.append(f"`A = {weight:g} H` if all are correct, `-{weight:g} (max H - H)` if all are wrong")
+    parts += [_loss(algorithm), f"KL {algorithm.kl_loss_coef:g}" if algorithm.kl_loss_coef else "no KL"]
+    if algorithm.clip_ratio_c is not None and algorithm.loss is None:
+        parts.append(f"dual clip {algorithm.clip_ratio_c:g}")
+    if algorithm.entropy_coeff:
+        parts.append(f"entropy bonus {algorithm.entropy_coeff:g}")
+    parts.append(f"`{algorithm.loss_agg_mode.value}`")
+    return parts + ["rejected counted"] * (algorithm.denominator is Denominator.all)
 
 
 def advantage(algorithm: AlgorithmConfig) -> str:
@@ -76,22 +78,13 @@ def advantage(algorithm: AlgorithmConfig) -> str:
     return f"{f'({centred})' if ' - ' in centred else centred} / {DIVISORS[algorithm.normalize]}"
 
 
-def loss_of_a_token(algorithm: AlgorithmConfig) -> str:
-    """``-min(ratio * A, clip(ratio, 0.8, 1.2) * A) + 0.001 KL``"""
+def _loss(algorithm: AlgorithmConfig) -> str:
     low, high = algorithm.clip_ratio_low, algorithm.clip_ratio_high
     if algorithm.loss is not None:
-        loss = _formula(loss_function(algorithm))
-    elif algorithm.ratio is Ratio.none:
-        loss = "-A log π"
-    elif low is None or high is None:
-        loss = "-ratio * A"
-    else:
-        loss = f"-min(ratio * A, clip(ratio, {1 - low:g}, {1 + high:g}) * A)"
-    if algorithm.clip_ratio_c is not None and algorithm.loss is None:
-        loss = f"({loss}, at most -{algorithm.clip_ratio_c:g} * A if A < 0)"
-    if algorithm.kl_loss_coef:
-        loss += f" + {algorithm.kl_loss_coef:g} KL"
-    return loss + (f" - {algorithm.entropy_coeff:g} H" if algorithm.entropy_coeff else "")
+        return f"loss `{_formula(loss_function(algorithm))}`"
+    if algorithm.ratio is Ratio.none:
+        return "loss `-A log π`"
+    return "no clip" if low is None or high is None else f"clip {1 - low:g} to {1 + high:g}"
 
 
 def _formula(custom: CustomFunction) -> str:
@@ -109,8 +102,8 @@ def _samples(algorithm: AlgorithmConfig) -> str:
     """What takes part in an update."""
     groups = {
         (True, True): "all groups",
-        (False, True): "groups that are not all correct",
-        (True, False): "groups that are not all wrong",
+        (False, True): "no all-correct groups",
+        (True, False): "no all-wrong groups",
         (False, False): "mixed groups",
     }[algorithm.keep_all_correct, algorithm.keep_all_wrong]
     if algorithm.random_removal:

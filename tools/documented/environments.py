@@ -9,5 +9,8 @@ from tools.documented.texts import table
 def reference() -> str:
     found = audit()
     usable = ", ".join(f"`{name}`" for name in found["usable"])
-    not_usable = table(("Not usable", "Reason"), [(f"`{name}`", why) for name, why in found["unusable"].items()])
+    by_reason: dict[str, list[str]] = {}
+    for name, why in found["unusable"].items():
+        by_reason.setdefault(why, []).append(f"`{name}`")
+    not_usable = table(("Not usable", "Reason"), [(", ".join(names), why) for why, names in by_reason.items()])
     return f"Usable in version {found['version']}: {usable}.\n\n{not_usable}"

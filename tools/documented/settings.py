@@ -15,6 +15,7 @@ from minrl.trainer.config.preset_files import GROUPS, PRESETS_DIR, presets
 from tools.documented.texts import ROOT, first_comment, linked, table, texts
 
 HEAD = ("Setting", "Default", "Meaning")
+NO_GPU = " Not tested on a GPU yet."  # the README and gpu.md say it for all presets
 OF_SCALES = ("optim.lr", "rollout.prompts_per_step", "rollout.n", "rollout.max_response_length", "trainer.steps")
 
 
@@ -28,16 +29,14 @@ def reference() -> str:
 
 
 def presets_reference() -> str:
-    """Tables of the groups, for an algorithm is more than a line."""
-    parts = []
-    for group in GROUPS:
-        if group != "algorithm":
-            rows = [
-                (f"`{group}={name}`", linked(first_comment(PRESETS_DIR / group / f"{name}.yaml")))
-                for name in presets(group)
-            ]
-            parts.append(table(("Preset", "Content"), rows))
-    return "\n\n".join(parts)
+    """All presets but the algorithms, which have their own page."""
+    rows = [
+        (f"`{group}={name}`", linked(first_comment(PRESETS_DIR / group / f"{name}.yaml")).removesuffix(NO_GPU))
+        for group in GROUPS
+        if group != "algorithm"
+        for name in presets(group)
+    ]
+    return table(("Preset", "Content"), rows)
 
 
 def scales() -> str:

@@ -1,10 +1,10 @@
-"""The keys of sweep files and study files, and the sweeps that come with minrl."""
+"""The keys of sweep files and study files."""
 
 from __future__ import annotations
 
 from minrl.analysis.imports.study_file import description
-from minrl.sweeps.spec import KEYS, REQUIRED, find_spec, load_spec, shipped_specs, what_for
-from tools.documented.texts import linked, table
+from minrl.sweeps.spec import KEYS, REQUIRED
+from tools.documented.texts import table
 
 
 def keys() -> str:
@@ -18,12 +18,3 @@ def keys() -> str:
 def study_keys() -> str:
     rows = [(f"`{name}`", f"`{key.example}`", key.text) for name, key in description.KEYS.items()]
     return table(("Key", "Example", "Meaning"), rows)
-
-
-def built_in() -> str:
-    rows = []
-    for name in shipped_specs():
-        spec = load_spec(find_spec(name))
-        bases = "one a seed" if "model.base_seed=null" in spec.overrides else "one"
-        rows.append((f"`minrl sweep {name}`", linked(what_for(find_spec(name))), str(len(spec.seeds)), bases))
-    return table(("Command", "Question", "Seeds", "Base models"), rows)
