@@ -1,45 +1,60 @@
-"""Draws docs/figures/readme.png, the figure `result` of both studies on SmolLM2: `python docs/figures/readme.py`.
+"""Draws docs/figures/readme.png, the study of all-wrong groups: `PYTHONPATH=. python docs/figures/readme.py`.
 
 Needs Chrome or Chromium, as all pictures do.
 """
 
 import io
-from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import PIL.Image
+import plotly.graph_objects as go
+from layout import GRID, lay_out
+from plotly.subplots import make_subplots
 
-from minrl import open_study
-from minrl.analysis.figures.canvas import Medium
-from minrl.analysis.figures.grid import Spec
-from minrl.analysis.figures.images import Image, render
-from minrl.analysis.figures.result import result_figures
-from minrl.analysis.figures.result_data import in_percent, result_of
-from minrl.analysis.runs.archive import BUILT_IN
+from benchmarks.all_wrong import ACCURACY, ARCHIVE, LENGTH, effect, late, points, read
 
-TITLES = {
-    "word_problems.zip": "SmolLM2 on easy problems: 11% of groups all wrong (last policy)",
-    "hard_word_problems.zip": "SmolLM2 on hard problems: 60% of groups all wrong (averaged weights)",
+ROWS = {
+    "constant": "<b>constant</b><br>Dr. GRPO",
+    "token_mean": "<b>token mean</b><br>the paper's code",
+    "per_response": "<b>per response</b><br>the paper's formula",
 }
-KEY = "held-out accuracy in %; dots: seeds; line: mean; blue: significantly above GRPO (Holm, 5%)"
+GROUPS = {"keep": ("with all-wrong groups", "#D55E00", 0.17), "drop": ("without them", "#0072B2", -0.17)}
+TITLE = "<b>All-wrong groups cost Reinforce most when each response's loss is divided by its length</b>"
+NOTE = "Toy model, about 90% of groups all wrong, equal steps. Dots: 10 seeds. Bars: means. ±: 95% interval."
 
 
-def result(archive: str, title: str) -> Spec:
-    comparisons, _ = open_study(BUILT_IN / archive).comparisons(None, None, accept_differences=False, budget="step")
-    found = in_percent(result_of(comparisons, "grpo"))
-    panels = (replace(found.panels[0], title=title, unit=""),)
-    [figure] = result_figures(replace(found, panels=panels), Medium(1100, font=16))
-    return figure
+def figure() -> go.Figure:
+    _, metrics = read(ARCHIVE)
+    accuracy, length = late(metrics, ACCURACY), late(metrics, LENGTH)
+    drawn = make_subplots(cols=2, shared_yaxes=True, column_widths=[0.64, 0.36], horizontal_spacing=0.04)
+    jitter = np.linspace(-0.07, 0.07, len(accuracy))
+    for row, average in enumerate(ROWS):
+        for column, values in enumerate((100 * accuracy, length), 1):
+            for groups, (name, colour, shift) in GROUPS.items():
+                seeds = values[f"{groups}_{average}"]
+                dots = {"color": colour, "size": 9, "opacity": 0.65}
+                cell = {"mode": "markers", "row": 1, "col": column}
+                first = (row, column) == (0, 1)
+                drawn.add_scatter(x=seeds, y=row + shift + jitter, marker=dots, name=name, showlegend=first, **cell)
+                bar = {"symbol": "line-ns", "size": 19, "line": {"color": "#222222", "width": 2.5}}
+                drawn.add_scatter(x=[seeds.mean()], y=[row + shift], marker=bar, showlegend=False, **cell)
+        text = f"<b>{points(effect(accuracy, average))}</b><br>points"
+        drawn.add_annotation(x=44.5, y=row, text=text, showarrow=False, font_color=GROUPS["keep"][1], row=1, col=1)
+    for between in (0.5, 1.5):
+        drawn.add_hline(between, line={"color": "#BBBBBB", "width": 1})
+    drawn.update_xaxes(gridcolor=GRID, zeroline=False, title_standoff=6, title_font_size=16)
+    drawn.update_xaxes(title_text="held-out accuracy, %", range=[0, 51], tickvals=[0, 10, 20, 30], col=1)
+    drawn.update_xaxes(title_text="late response length, tokens", range=[0, 36], col=2)
+    drawn.update_yaxes(tickvals=[0, 1, 2], ticktext=[*ROWS.values()], range=[-0.5, 2.5], showgrid=False, zeroline=False)
+    on_paper = {"xref": "paper", "yref": "paper", "showarrow": False}
+    drawn.add_annotation(text="Loss average", x=0, y=1.01, xanchor="right", yanchor="bottom", **on_paper)
+    drawn.add_annotation(text=NOTE, x=0.38, y=0, yshift=-88, font={"size": 14, "color": "#555555"}, **on_paper)
+    lay_out(drawn, TITLE, height=450, margins={"l": 185, "b": 95, "t": 80})
+    legend = {"orientation": "h", "x": 0.5, "xanchor": "center", "y": 1, "yanchor": "bottom"}
+    return drawn.update_layout(showlegend=True, legend=legend, title_y=0.96)
 
 
 if __name__ == "__main__":
-    figures = [result(archive, title) for archive, title in TITLES.items()]
-    layout = figures[-1]["layout"]
-    layout["xaxis"]["title"] = {"text": KEY, "font": {"size": 15}}
-    layout["margin"]["b"] += 20
-    layout["height"] += 20
-    top, bottom = (PIL.Image.open(io.BytesIO(it)) for it in render([Image(each, "png", scale=2) for each in figures]))
-    both = PIL.Image.new("RGB", (top.width, top.height + bottom.height))
-    both.paste(top)
-    both.paste(bottom, (0, top.height))
-    both.save(Path(__file__).with_suffix(".png"), optimize=True)
+    picture = PIL.Image.open(io.BytesIO(figure().to_image("png", scale=1.6))).convert("RGB")
+    picture.quantize(128, PIL.Image.Quantize.FASTOCTREE).save(Path(__file__).with_suffix(".png"), optimize=True)

@@ -23,6 +23,6 @@ def test_every_policy_is_a_mean_of_steps() -> None:
 
 
 def test_the_page_has_the_table_of_the_stored_measurements() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "studies" / "noise.md").read_text()
+    page = (Path(__file__).parents[2] / "benchmarks" / "studies" / "noise.md").read_text()
     *rows, _ = table(ends(pd.read_csv(MEASURED)))
     assert [row for row in rows if row not in page] == []

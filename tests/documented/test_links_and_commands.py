@@ -18,7 +18,9 @@ from minrl.trainer.config.compose import compose
 from tools.documented import commands
 from tools.documented.__main__ import ROOT
 
-PAGES = [*ROOT.glob("*.md"), *sorted((ROOT / "docs").rglob("*.md"))]
+MANUAL = sorted((ROOT / "docs").rglob("*.md"))
+STUDIES = sorted((ROOT / "benchmarks" / "studies").glob("*.md"))
+PAGES = [*ROOT.glob("*.md"), *MANUAL, *STUDIES]
 SETTING = re.compile(r"[~+]?[a-z_.]+=")
 
 
@@ -43,7 +45,14 @@ def test_links_to_headings_lead_to_one(page: Path) -> None:
 
 def test_the_readme_links_to_every_page() -> None:
     linked = set(re.findall(r"\]\((docs/[\w/]+\.md)\)", (ROOT / "README.md").read_text()))
-    assert {page.relative_to(ROOT).as_posix() for page in PAGES if page.parent != ROOT} - linked == set()
+    assert {page.relative_to(ROOT).as_posix() for page in MANUAL} - linked == set()
+
+
+@pytest.mark.parametrize("page", STUDIES, ids=lambda page: page.stem)
+def test_the_findings_link_to_each_study_page_and_its_links_exist(page: Path) -> None:
+    assert f"(../../benchmarks/studies/{page.name}" in (ROOT / "docs" / "studies" / "findings.md").read_text()
+    linked = re.findall(r"\]\(([\w./-]+)\)", page.read_text())
+    assert [name for name in linked if not (page.parent / name).exists()] == []
 
 
 def test_the_citation_and_the_changelog_have_the_version_of_the_package() -> None:

@@ -1,20 +1,14 @@
-"""The tables of docs/studies/smollm2.md and trl.md that no `minrl compare` prints."""
+"""The tables on SmolLM2 in docs/studies/findings.md and benchmarks/studies/noise.md."""
 
 from __future__ import annotations
 
 from benchmarks import seeds_needed
 from benchmarks.bench import MEASURED
-from minrl.analysis.publication.tables.spread import spread_markdown
 from minrl.analysis.runs.archive import BUILT_IN, read_archive
 from minrl.api.opening import open_study
 from tools.documented.texts import table
 
 ARCHIVE = BUILT_IN / "word_problems.zip"
-
-
-def spread() -> str:
-    [runs] = read_archive(ARCHIVE)
-    return "\n".join(line for line in str(spread_markdown(runs)).splitlines() if line.startswith("|"))
 
 
 def needed() -> str:
@@ -39,7 +33,7 @@ def parity() -> str:
             study.compare(of, against, endpoint, accept_differences=True)
             for endpoint in ("score_auc", "accuracy_auc", "end_score")
         ]
-        cells = [f"{each.effect:+.3f} ± {each.high - each.effect:.3f}".replace("-", "\N{MINUS SIGN}") for each in found]
-        rows.append((label, *cells, str(found[0].n)))
-    head = ("Difference", "held-out accuracy AUC", "training accuracy AUC", "final held-out accuracy", "seeds")
+        cells = [f"{100 * each.effect:+.1f} ± {100 * (each.high - each.effect):.1f}" for each in found]
+        rows.append((label, *(cell.replace("-", "\N{MINUS SIGN}") for cell in cells), str(found[0].n)))
+    head = ("Difference, points", "held-out accuracy AUC", "training accuracy AUC", "final held-out accuracy", "seeds")
     return table(head, rows)

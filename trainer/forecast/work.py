@@ -3,7 +3,7 @@
 The time assumes that trainers reach the shares of a GPU's published figures below, that responses are half as long as
 allowed, and that nothing is rejected. A prompt counts once for each response, although passes may share it. Not
 included are transfers between host and GPU (offload) and between ranks, and the start. A trial logs its actual times
-under timing_s/*. docs/studies/components.md compares the estimates with published runs.
+under timing_s/*. benchmarks/studies/components.md compares the estimates with published runs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The forecast compared with published runs of other trainers: the table in docs/studies/components.md.
+"""The forecast compared with published runs of other trainers: the table in benchmarks/studies/components.md.
 
 The settings are those of each run, as far as they are published. Sources are in the table.
 """
@@ -16,7 +16,7 @@ from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.memory import GIB
 from minrl.trainer.forecast.work import Lengths
 
-PAGE = Path(__file__).parents[3] / "docs" / "studies" / "components.md"
+PAGE = Path(__file__).parents[3] / "benchmarks" / "studies" / "components.md"
 NOT_ON_DISK = "model.path=nobody/has-this-model"  # so that the shape below counts
 SHARDED = ["scale=paper_qwen_7b", NOT_ON_DISK, "rollout.prompts_per_step=1024", "trainer.updates_per_step=4"]
 KEPT = ["engine.gradient_checkpointing=false"]
