@@ -30,10 +30,13 @@ from minrl.trainer.record.identity import trial_id
 from minrl.trainer.record.owner import is_alive
 from minrl.trainer.tracking.parent import mirror_sweep
 from minrl.trainer.tracking.store import Tracking, prepare_store
+from tests.dashboards.browsing import until
 from tests.sweeps.conftest import start_python
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
+
+FIRST_ROW = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 
 
 @pytest.fixture(autouse=True)
@@ -97,7 +100,7 @@ def _record(path: Path, variant: str, seed: int) -> TrialRecord:
     record = TrialRecord(path / f"{variant}-{seed}")
     record.create(config, TrialIdentity("pair", variant, seed, trial_id(config)), {"code_hash": "c0de"})
     for step in range(5):
-        record.append_metrics(step, dict.fromkeys((keys.ACTOR_KL_LOSS, keys.REWARD_ACCURACY), step / 4 + seed))
+        record.append_metrics(step, dict.fromkeys((keys.ACTOR_KL_LOSS, *FIRST_ROW), step / 4 + seed))
     record.write_status(Status(State.done, 4, 4, 1000.0, 2000.0, 1, "host"))
     return record
 
@@ -108,19 +111,25 @@ def test_a_browser_opens_at_the_sweeps_curves_by_variant(store_uri: str, tmp_pat
     mirror_sweep(Tracking(store_uri), "pair", records)
     write_plan(tmp_path / "pair", {"name": "pair", "trials": []})
     with _served(tmp_path, signal.SIGINT) as address:
-        page = browser.new_page(viewport={"width": 1600, "height": 900})
+        page = browser.new_page(viewport={"width": 1440, "height": 900})
         page.set_default_timeout(300_000)  # MLflow's page is three megabytes, and another test may have the cores
         page.goto(address)
         page.wait_for_selector("text=by variant")
-        page.wait_for_selector(".js-plotly-plot")
+        until(page, "document.querySelectorAll('.js-plotly-plot').length >= 3")
         text = page.inner_text("body")
         cut = page.locator("h4").evaluate_all("all => all.filter(it => it.scrollWidth > it.clientWidth).length")
-        columns = page.locator(".js-plotly-plot").evaluate_all("all => all.map(it => it.getBoundingClientRect().x)")
+        cards = page.get_by_test_id("experiment-view-compare-runs-card").evaluate_all(
+            "all => all.slice(0, 3).map(it => ({ ...it.getBoundingClientRect().toJSON(), text: it.innerText }))"
+        )
         page.close()
     assert "Models\n" in text  # only in the side bar of the mode for model training
-    assert (cut, len(set(columns))) == (0, 1)
+    assert (cut, len({card["top"] for card in cards})) == (0, 1)
+    for card, metric in zip(cards, FIRST_ROW, strict=True):
+        assert (card["bottom"] <= 900, card["right"] <= 1440, card["width"] > 240) == (True, True, True)
+        assert f"grpo ({metric})" in card["text"]
+        assert f"raft ({metric})" in card["text"]
     assert "Group: grpo\n2\n" in text
-    assert text.index("by variant\n") < text.index(f"grpo ({keys.REWARD_ACCURACY})") < text.index("\nactor\n")
+    assert text.index("by variant\n") < text.index(f"grpo ({FIRST_ROW[0]})") < text.index("\nactor\n")
 
 
 def test_a_sweep_that_the_store_does_not_have_is_named_with_what_sends_it(store_uri: str, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 PAGE = 100  # runs that MLflow's pages load at once
 MOST_COLUMNS = 12  # of settings; a table cannot show more
 LONGEST_STATE = 4600  # characters; older MLflow servers allow 5000 in the tag, which also has a name and dates
-_SECTION = "by-variant"
+_MAIN, _HELD_OUT = "by-variant", "held-out"  # ids of the first two sections
 _NO_SETTINGS = ("seed", keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS)  # follow from the seed, or are hashes
 
 
@@ -90,7 +90,10 @@ def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
     """The view in MLflow's format. Runs are sorted by seed, so that a large sweep's first page has every variant."""
     wanted = {keys.TAG_SWEEP: f"= '{sweep}'", keys.TAG_KIND: "= 'trial'"}
     wanted |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
-    charts = list(_first_charts(trials))
+    # A window of 1440 x 900 has room for one row of three charts. These metrics cover all responses, so they mean the
+    # same for every variant. The titles of held-out accuracies are too long for a third of that row.
+    main = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, _kl_metric(trials))
+    charts = dict.fromkeys(main, _MAIN) | dict.fromkeys(_held_out_metrics(trials), _HELD_OUT)
     return {
         "searchFilter": " and ".join(f"tags.`{tag}` {condition}" for tag, condition in wanted.items()),
         "orderByKey": f"tags.`{keys.TAG_SEED}`",
@@ -100,22 +103,28 @@ def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
             "groupByKeys": [{"mode": "tag", "groupByData": keys.TAG_POINT}],
         },
         "runsHiddenMode": "SHOW_ALL",
+        "runListHidden": len(trials) <= PAGE,  # it takes the charts' width, but has the button that loads more runs
         "selectedColumns": [
             f"tags.`{keys.TAG_SEED}`",
             *(f"params.`{name}`" for name in _swept(trials)),
             *(f"metrics.`{key}`" for key in charts),
         ],
         "isAccordionReordered": True,  # otherwise sections are sorted by name
-        "compareRunSections": [_section(_SECTION, "by variant")],
-        "compareRunCharts": [_chart(key) for key in charts],
+        "compareRunSections": [_section(_MAIN, "by variant", columns=3), _section(_HELD_OUT, "held-out accuracy")],
+        "compareRunCharts": [_chart(key, section) for key, section in charts.items()],
     }
 
 
-def _first_charts(trials: Sequence[Run]) -> Iterator[str]:
-    """Held-out accuracy, then metrics over all responses, which mean the same for every variant."""
-    for k in sorted({int(run.data.params.get("evaluation.k", 0)) for run in trials} - {0}):
-        yield keys.val(keys.VAL_ALL, keys.average_at(k))
-    yield from (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K3)
+def _held_out_metrics(trials: Sequence[Run]) -> list[str]:
+    tries = sorted({int(run.data.params.get("evaluation.k", 0)) for run in trials} - {0})
+    return [keys.val(keys.VAL_ALL, keys.average_at(k)) for k in tries]
+
+
+def _kl_metric(trials: Sequence[Run]) -> str:
+    """k1, unless a trial has only k3: that trial would be missing from the chart."""
+    logged = [run.data.metrics for run in trials]
+    lacks_k1 = any(keys.ROLLOUT_KL_K3 in metrics and keys.ROLLOUT_KL_K1 not in metrics for metrics in logged)
+    return keys.ROLLOUT_KL_K3 if lacks_k1 else keys.ROLLOUT_KL_K1
 
 
 def _swept(trials: Sequence[Run]) -> list[str]:
@@ -137,16 +146,16 @@ def _with_sections(state: dict[str, Any], trials: Sequence[Run]) -> str:
     return text
 
 
-def _section(uuid: str, name: str) -> dict[str, Any]:
-    """MLflow's default of three charts in a row cuts their titles to a few letters."""
-    return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": 1}
+def _section(uuid: str, name: str, columns: int = 2) -> dict[str, Any]:
+    """MLflow's default of three charts in a row cuts the names of most metrics."""
+    return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": columns}
 
 
-def _chart(key: str) -> dict[str, Any]:
+def _chart(key: str, section: str) -> dict[str, Any]:
     return {
         "type": "LINE",
-        "uuid": f"{_SECTION}-{key}",
-        "metricSectionId": _SECTION,
+        "uuid": f"{section}-{key}",
+        "metricSectionId": section,
         "metricKey": key,
         "isGenerated": True,
         "deleted": False,
