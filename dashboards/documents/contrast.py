@@ -6,13 +6,14 @@ from typing import Any
 
 from minrl.analysis.compare.contrast import contrast as contrasted
 from minrl.analysis.compare.contrast import in_order, run_notes, sentence
-from minrl.analysis.compare.difference import spread, written
+from minrl.analysis.compare.difference import PairedDifference, written
 from minrl.analysis.compare.methods import method_lines
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.x_axis import XAxis, budget_named
 from minrl.analysis.runs.settings import differing
 from minrl.dashboards.documents.overview import seen_runs
 from minrl.dashboards.documents.plain import numbers
+from minrl.dashboards.documents.points import Notation, collapses_in_points, without_sizes
 from minrl.dashboards.documents.session import Session
 
 
@@ -20,8 +21,8 @@ def contrast(shown: Session, of: str, against: str | None = None, budget: str = 
     """Variant `of` minus variant `against`, at equal `budget`.
 
     Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, unit, effect, low, high, p, n, runs
-    (those that are not complete), text (effect, low and high as written). Without a test there is no interval and no
-    p, but there may be a spread: that of repeats, or over problems.
+    (those that are not complete), text (effect, low and high in `unit`, which is points for an accuracy). Without a
+    test there is no interval and no p, but there may be a spread: that of repeats, or over problems.
     """
     seen = shown.seen()
     chosen = reference(seen_runs(seen), against)
@@ -30,23 +31,35 @@ def contrast(shown: Session, of: str, against: str | None = None, budget: str = 
     comparisons = seen.comparisons if equal is XAxis.step else seen.comparisons.at_budget(equal)
     found = contrasted(comparisons, of, chosen)
     keys = differing(seen.settings, of, chosen)
+    headline = next(iter(found.values()))
+    notes = [collapses_in_points(line, [headline], Notation(headline)) for line in run_notes(found)]
     return {
         "of": of,
         "against": chosen,
-        "sentence": sentence(found),
-        "notes": [*run_notes(found), *method_lines(found.values())],
+        "sentence": _without_numbers(sentence(found), headline),
+        "notes": [*notes, *method_lines(found.values())],
         "settings": [{"key": each.key, "first": each.first, "second": each.second} for each in keys],
         "rows": [
             {
-                **{"endpoint": each.endpoint.removesuffix(equal.at_equal), "unit": each.unit, "n": each.n},
+                **{"endpoint": each.endpoint.removesuffix(equal.at_equal), "unit": notation.unit, "n": each.n},
                 **dict(zip(("effect", "low", "high"), numbers((each.effect, each.low, each.high)), strict=True)),
-                "spread": spread(each, 4),
+                "spread": notation.spread(each),
                 "p": each.p if each.is_tested else None,
                 "runs": each.marks,
-                "text": [written(each, value) for value in (each.effect, each.low, each.high)],
+                "text": [notation.number(value, "+") for value in (each.effect, each.low, each.high)],
             }
             for name in in_order(found)
             if name in found
-            for each in [found[name]]
+            for each, notation in [(found[name], Notation(found[name]))]
         ],
     }
+
+
+def _without_numbers(finding: str, headline: PairedDifference) -> str:
+    """Removes the headline's difference and interval, which the table shows."""
+    if not headline.is_tested:
+        return without_sizes(finding, [headline])
+    interval = f"(95% interval {written(headline, headline.low)} to {written(headline, headline.high)}, "
+    for size in (f" by {written(headline, abs(headline.effect), sign='')}", f": {written(headline, headline.effect)}"):
+        finding = finding.replace(f"{size} {interval}", " (")
+    return finding

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 from minrl.analysis.figures.caption import caption
@@ -17,13 +18,17 @@ from minrl.dashboards.documents.panels import health, sections
 from minrl.dashboards.documents.session import Session, Snapshot
 
 COMPARED = 2  # number of panels in each of the first two sections that have differences
+FEW_CURVES = 4  # more curves in a chart need more smoothing
+# The window of the default smoothing, by the least number of logged steps. A report has only these windows.
+SMOOTHING_OF_FEW = {40: 5}
+SMOOTHING_OF_MANY = {15: 5, 100: 15}
 
 
 def overview(shown: Session) -> dict[str, Any]:
     """What the page needs before it draws anything.
 
     title; of (models and tasks); caption; version; running (whether any run is); finished (the number of runs).
-    steps: the number of logged steps. points: id, variant, name, colour, dash, runs.
+    smoothing: the default window of the metrics that have one. points: id, variant, name, colour, dash, runs.
     sections, health: title, panels. A panel has metric, title, unit, markers and zero. others: metrics without a panel.
     compared: the panels that have differences.
     x: id, label. against: the default baseline. too_few: a sentence if no variant has enough runs for an interval.
@@ -37,6 +42,9 @@ def overview(shown: Session) -> dict[str, Any]:
     panels = [section["panels"] for section in first]
     parts = panels[:1] if is_imported(runs) else [section[:COMPARED] for section in panels[:2]]
     counts = runs.runs["point"].value_counts()
+    of_health = health(runs.logged)
+    with_spikes = {panel["metric"] for section in of_health for panel in section["panels"]}  # which must stay visible
+    noisy = {panel["metric"] for section in panels for panel in section if not panel["markers"]} - with_spikes
     return {
         "title": shown.title,
         "of": describe(runs),
@@ -44,7 +52,7 @@ def overview(shown: Session) -> dict[str, Any]:
         "version": seen.version,
         "running": bool((runs.runs["state"] == "running").any()),
         "finished": int((runs.runs["state"] == "done").sum()),
-        "steps": int(runs.metrics["step"].nunique()),
+        "smoothing": _smoothing(runs, noisy),
         "points": [
             {
                 **{"id": point, "variant": str(variant_of[point])},
@@ -55,13 +63,23 @@ def overview(shown: Session) -> dict[str, Any]:
         ],
         "sections": first,
         "compared": [panel for section in parts for panel in section],
-        "health": health(runs.logged),
+        "health": of_health,
         "others": [key for key in runs.logged if key not in chosen],
         "x": [{"id": str(axis), "label": axis.label} for axis in XAxis if axis.key is None or axis.key in runs.logged],
         "against": reference(runs),
         "too_few": too_few(runs),
         "single": is_imported(runs) and has_single_runs(runs),
         "without": [*seen.without, *_empty_views(seen)],
+    }
+
+
+def _smoothing(runs: Runs, metrics: Collection[str]) -> dict[str, int]:
+    rule = SMOOTHING_OF_MANY if runs.runs["point"].nunique() > FEW_CURVES else SMOOTHING_OF_FEW
+    logged = runs.metrics.loc[runs.metrics["key"].isin(metrics), ["key", "step"]]
+    return {
+        str(metric): max(window for least, window in rule.items() if steps >= least)
+        for metric, steps in logged.groupby("key", observed=True)["step"].nunique().items()
+        if steps >= min(rule)
     }
 
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 import math
 import shlex
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import Column, difference_text
+from minrl.analysis.compare.beside import Column
 from minrl.analysis.compare.contrast import has_endpoints
-from minrl.analysis.compare.methods import method_lines
+from minrl.analysis.compare.methods import condition_lines, method_lines
 from minrl.analysis.compare.ranking import Ranked
 from minrl.analysis.measures.benchmarks import MEAN, base_variant
 from minrl.analysis.measures.endpoints import ENDPOINTS
@@ -28,6 +28,7 @@ from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.installation import program
+from minrl.dashboards.documents.points import Notation
 from minrl.dashboards.documents.session import Session, Snapshot
 from minrl.sweeps.ledger import TrialState
 from minrl.sweeps.progress.conclusion import more_seeds
@@ -49,18 +50,20 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     comparisons = seen.comparisons
     runs, ranked = comparisons.runs, column.ranked if column else ()
     variants = dict.fromkeys([against, *(each.difference.of for each in ranked), *comparisons.variants])
-    differences = {each.difference.of: difference_text(each, digits=3).strip() for each in ranked}
+    notation = Notation.of(each.difference for each in ranked) if ranked else None
+    differences = {it.difference.of: notation.size(it.difference) + " *" * it.is_clear for it in ranked if notation}
     endpoint = comparisons.endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
     evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *EVALUATED_AFTER) else None
     measured, scale = comparisons.measured(endpoint), comparisons.scale(endpoint)
     before, newest = _before_and_newest(runs, evaluated[0] if evaluated else measured.key)
     is_final = is_imported(runs) and runs.has_one_step
     has_before = not is_imported(runs) or (bool(before.keys() - {base_variant(runs)}) and not is_final)
+    level = notation.level if notation else lambda value: number(value, scale, 3)
     lines = [
         [
             names[variant],
-            *[number(before.get(variant, math.nan), scale, 3)] * has_before,
-            _after(comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), scale),
+            *[level(before.get(variant, math.nan))] * has_before,
+            _after(comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), level),
             *([differences.get(variant, "")] if ranked else []),
         ]
         for variant in variants
@@ -71,9 +74,10 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     when = "" if is_final else f" {'before and ' * has_before}{'after' if ended else 'late in'} training"
     title = f"{what.capitalize() if endpoint in (*ENDPOINTS, MEAN) else what}{when}"
     head = ["variant", *["before"] * has_before, "value" if is_final else "after" if ended else "late"]
-    head += [f"minus {names[against]}"] if ranked else []
+    head += [f"minus {names[against]}" + ", points" * notation.is_points] if notation else []
     notes = [PROVISIONAL] if any(line[1 + has_before].startswith("(") for line in lines) else []
     notes += method_lines([each.difference for each in ranked], names)
+    notes += condition_lines(each.difference for each in ranked)
     method = " ".join(notes)
     if column and any(each.difference.is_tested for each in ranked):
         notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
@@ -93,9 +97,9 @@ def _means(part: pd.DataFrame) -> dict[str, float]:
     return {str(variant): float(value) for variant, value in means.items()}
 
 
-def _after(level: float, newest: float | None, scale: float) -> str:
+def _after(mean: float, newest: float | None, as_text: Callable[[float], str]) -> str:
     """The mean over finished runs. If there are none, the newest value in brackets."""
-    return f"({number(newest, scale, 3)})" if math.isnan(level) and newest is not None else number(level, scale, 3)
+    return f"({as_text(newest)})" if math.isnan(mean) and newest is not None else as_text(mean)
 
 
 def states(seen: Snapshot) -> dict[str, str]:

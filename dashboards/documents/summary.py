@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
 from functools import lru_cache
 from typing import Any
 
-from minrl.analysis.compare.beside import Column, beside, beside_rows, marks, not_shown, note, run_notes
+from minrl.analysis.compare.beside import MARKS, Column, beside, marks, not_shown, note, run_notes
 from minrl.analysis.compare.dependence import caveat
+from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, sentences
 from minrl.analysis.figures.findings import variant_names
-from minrl.analysis.figures.result_data import result_of
+from minrl.analysis.figures.result_data import Result, result_of
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
-from minrl.analysis.publication.tables.benchmarks import as_text, benchmark_differences
+from minrl.analysis.publication.tables.benchmarks import Differences, TableText, as_text, benchmark_differences
 from minrl.analysis.publication.tables.levels import final_table
 from minrl.analysis.runs import drafts, is_imported
 from minrl.analysis.runs.comparability import differences, has_mixed_code, studied
@@ -26,6 +28,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import few
 from minrl.dashboards.documents.claims import judged
 from minrl.dashboards.documents.overview import seen_against
+from minrl.dashboards.documents.points import Notation, collapses_in_points, panel_in_points, without_sizes
 from minrl.dashboards.documents.result import next_step, states, with_mark
 from minrl.dashboards.documents.result import rows as answer_rows
 from minrl.dashboards.documents.session import Session, Snapshot
@@ -36,14 +39,14 @@ TESTED = ("supported", "contradicted", "no relevant difference", "does not fully
 
 
 def summary(shown: Session) -> dict[str, Any]:
-    """result: the data of the picture, as in `result_of`.
+    """result: the data of the picture, as in `result_of`. Accuracies are in percent, and differences in points.
 
     answer: the table of `result.rows` with the state of each variant, and next (command, what; None if nothing is left
     to do).
     findings: sentences, of which the first one belongs to the answer. mind: warnings.
     verdicts: statement, verdict and sentence of each tested claim.
-    beside: every variant minus the baseline. results: held-out accuracy at the end, by set. Both have head, rows (text)
-    and note, or are None.
+    beside: every variant minus the baseline, at the endpoints that have no picture. results: held-out accuracy at the
+    end, by set. Both have head, rows (text) and note, or are None. not_shown: a line on the other metrics, or None.
     """
     seen = shown.seen()
     found = _of(seen)
@@ -67,21 +70,49 @@ def _of(seen: Snapshot) -> dict[str, Any]:
         mind, tested = [*mind, *[f"Claims could not be tested: {_first_line(error)}"] * (not is_draft)], []
     columns = _columns(seen)
     names = variant_names(seen.comparisons.variants)
-    result = result_of(seen.comparisons, seen_against(seen))
-    mind += dict.fromkeys(f"{line[:1].upper()}{line[1:].rstrip('.')}." for line in (*run_notes(columns), *result.notes))
+    result = _in_points(seen, result_of(seen.comparisons, seen_against(seen)))
+    mind += dict.fromkeys(f"{line[:1].upper()}{line[1:].rstrip('.')}." for line in _run_notes(columns, result))
     if not columns and len(seen.comparisons.variants) > 1:
         mind.append(f"Variants could not be compared: {_compared(seen)[1]}.")
     if columns and (at_tokens := caveat(seen.comparisons, seen_against(seen), names)):
         mind.insert(0, at_tokens)
+    answer = answer_rows(seen, columns[0] if columns else None, seen_against(seen), names)
+    pictured = {panel.endpoint for panel in result.panels if any(row.is_baseline for row in panel.rows)}
+    hint = "choose with `minrl compare --metric`" if seen.runs.has_one_step else "see the curves"
     return {
         "result": asdict(result),
-        "answer": answer_rows(seen, columns[0] if columns else None, seen_against(seen), names),
+        "answer": answer,
         "findings": [*_findings(columns, names, tested)],
         "mind": mind,
-        "beside": _beside(seen, names),
+        "beside": _beside(seen, names, pictured, answer["method"]),
+        "not_shown": not_shown(seen.comparisons, [column.endpoint for column in columns], hint) if columns else None,
         "verdicts": sorted(tested, key=lambda each: TESTED.index(each["verdict"])),
-        "results": _results(seen, columns),
+        "results": _results(seen, columns, pictured),
     }
+
+
+def _in_points(seen: Snapshot, result: Result) -> Result:
+    """Panels without a baseline have no differences, and keep their unit."""
+    panels = []
+    for panel in result.panels:
+        others = [row.label for row in panel.rows if not row.is_baseline]
+        if len(others) < len(panel.rows):
+            notation = Notation.of(seen.comparisons.attempt(of, result.against, panel.endpoint) for of in others)
+            panels.append(panel_in_points(panel, notation))
+        else:
+            panels.append(panel)
+    return replace(result, panels=tuple(panels))
+
+
+def _run_notes(columns: Sequence[Column], result: Result) -> list[str]:
+    if not columns:
+        return [*result.notes]
+    main = _differences(columns[0])
+    return [*(collapses_in_points(line, main, Notation.of(main)) for line in run_notes(columns)), *result.notes]
+
+
+def _differences(*columns: Column) -> list[PairedDifference]:
+    return [each.difference for column in columns for each in column.ranked]
 
 
 @lru_cache(maxsize=1)
@@ -110,11 +141,12 @@ def _findings(
         yield "No metric is known to be an accuracy or a reward, so there is no main result."
     is_single = bool(columns) and are_single(columns[0].ranked)
     others = () if is_single else ("entropy_late", "kl_late")
-    found = sentences([column.ranked for column in columns if column.is_headline], names)
-    yield from [" ".join(found) or f"{SINGLE}."] if is_single else found
-    yield from (
-        sentences([each.ranked], names)[0] for each in columns if each.endpoint in others and not each.is_headline
-    )
+    main = [column for column in columns if column.is_headline]
+    lines = [without_sizes(line, _differences(*main)) for line in sentences([each.ranked for each in main], names)]
+    yield from [" ".join(lines) or f"{SINGLE}."] if is_single else lines
+    for column in columns:
+        if column.endpoint in others and not column.is_headline:
+            yield without_sizes(sentences([column.ranked], names)[0], _differences(column))
     if tested:
         ordered = sorted(tested, key=lambda each: TESTED.index(each["verdict"]))
         counts = Counter(each["shown"].partition(",")[0] for each in ordered)
@@ -122,17 +154,31 @@ def _findings(
         yield f"Claims of papers, on these runs: {kinds}."
 
 
-def _beside(seen: Snapshot, names: Mapping[str, str]) -> dict[str, Any] | None:
+def _beside(seen: Snapshot, names: Mapping[str, str], pictured: Collection[str], method: str) -> dict[str, Any] | None:
+    """The columns that neither a picture nor the answer shows. Its note leaves out the lines that `method` has."""
     columns = _columns(seen)
-    if not columns:
+    others = [column for column in columns[1:] if column.endpoint not in pictured]
+    if not others:
         return None
-    head, rows = beside_rows(columns, names)
-    hint = "choose with `minrl compare --metric`" if seen.runs.has_one_step else "see the curves"
-    others = not_shown(seen.comparisons, [column.endpoint for column in columns], hint)
-    title = f"Every variant {head[0]}" + ("" if seen.runs.has_one_step else ", late in training")
-    text = " ".join(filter(None, (note(columns), others)))
-    table = {"title": title, "head": head, "rows": rows, "note": text, "marked": bool(marks(columns))}
-    return {**table, "endpoints": [column.endpoint for column in columns], "others": others}
+    against, marked = seen_against(seen), marks(columns)
+    variants = [against, *(each.of for each in _differences(columns[0]))]
+    headings, cells = zip(*(_column(column, against) for column in others), strict=True)
+    rows = [[names[of], *(each[of] for each in cells), *[marked.get(of, "")] * bool(marked)] for of in variants]
+    return {
+        "title": f"Other metrics: every variant minus {names[against]}",
+        "head": ["variant", *headings, *[MARKS] * bool(marked)],
+        "rows": rows,
+        "note": " ".join(line for line in note(others).splitlines() if line not in method),
+        "marked": bool(marked),
+    }
+
+
+def _column(column: Column, against: str) -> tuple[str, dict[str, str]]:
+    """The heading, and the cells by variant: the baseline's mean, and the differences of the others."""
+    notation = Notation.of(_differences(column))
+    cells = {it.difference.of: notation.size(it.difference) + (" *" if it.is_clear else "  ") for it in column.ranked}
+    heading = ", ".join(filter(None, (column.words, notation.unit)))
+    return heading, {against: f"{notation.level(column.level)}  ", **cells}
 
 
 def _warnings(seen: Snapshot) -> Iterator[str]:
@@ -150,7 +196,7 @@ def _warnings(seen: Snapshot) -> Iterator[str]:
         yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
 
 
-def _results(seen: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
+def _results(seen: Snapshot, columns: Sequence[Column], pictured: Collection[str]) -> dict[str, Any] | None:
     """Every variant on each held-out set or benchmark. first: whether this is the main result.
 
     None for a single set, because the answer already shows it. Levels of difficulty are shown as curves instead.
@@ -163,11 +209,38 @@ def _results(seen: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None
     table = table[table["set"].isin(comparisons.benchmarks) | ~table["set"].str.startswith(keys.LEVEL)]
     found = benchmark_differences(comparisons, seen_against(seen)) if columns and not is_tuning(runs) else {}
     text = as_text(table, runs, found)
+    if found:
+        points = [*table.drop_duplicates(["method", "point"])["point"].astype(str)]
+        text = _without_difference(text) if MEAN in pictured and not runs.axes else _with_points(text, points, found)
     return {
         "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy at the end, by set",
         **{"head": ["variant", *text.head[1:]], "rows": text.rows, "note": text.note},
         "first": bool(columns) and columns[0].endpoint == MEAN,
     }
+
+
+def _difference_column(table: TableText) -> int:
+    """The last column, except for that of the runs."""
+    return len(table.head) - 1 - (table.head[-1] == "runs")
+
+
+def _without_difference(table: TableText) -> TableText:
+    """Removes the column with the difference of the benchmarks' mean."""
+    place = _difference_column(table)
+    head, *rows = ([*row[:place], *row[place + 1 :]] for row in (table.head, *table.rows))
+    return replace(table, head=head, rows=rows, note=re.sub(r" The difference has [^.]*\.", "", table.note))
+
+
+def _with_points(table: TableText, points: Sequence[str], differences: Differences) -> TableText:
+    """Writes the difference of the benchmarks' mean in points. points: the point of each row."""
+    place, mean = _difference_column(table), next(name for _, name in differences)
+    of_mean = {point: each.difference for (point, name), each in differences.items() if name == mean}
+    notation = Notation.of(of_mean.values())
+    column = [table.head[place] + ", points" * notation.is_points]
+    column += [notation.size(of_mean[point]) if point in of_mean else "" for point in points]
+    cells = zip((table.head, *table.rows), column, strict=True)
+    head, *rows = ([*row[:place], cell, *row[place + 1 :]] for row, cell in cells)
+    return replace(table, head=head, rows=rows)
 
 
 def _first_line(error: ConfigError) -> str:

@@ -107,25 +107,24 @@ function axes(layout) {
   return { xaxis: { ...usual, ...spike, ...layout.xaxis }, yaxis: { ...usual, exponentformat: "power", ...layout.yaxis } };
 }
 
-const MOST_BANDS = 16; // more would take long to draw
-const TOGETHER = 2; // more bands are fainter, and hard to tell apart
+const MOST_BANDS = 4; // more merge into grey
 
-/** How to see a single band, as the end of a sentence; "" if they are easy to see. */
-export function howToSeeBands(variants) {
-  if (variants > MOST_BANDS) return `, and are shown for up to ${MOST_BANDS} variants: hide some in the list`;
-  return variants > TOGETHER ? ". Point at a variant in the list to highlight it" : "";
+/** A sentence on the bands of charts with so many `curves`. `meaning` is what a band shows. */
+export function aboutBands(curves, meaning) {
+  if (curves <= MOST_BANDS) return `Bands show ${meaning}.`;
+  return `No bands with more than ${MOST_BANDS} curves: double-click a variant to see ${meaning}.`;
 }
 
 /** Limits an axis to 0 to 1, because Plotly would draw a single accuracy from -1 to 1. */
 export const SHARES = { clipmin: 0, clipmax: 1 };
 
 /**
- * One trace per line in `lines` (a document of curves), with a band if there are few variants. Single runs are thin lines.
+ * One trace per line in `lines` (a document of curves), with a band if there are few lines. Single runs are thin lines.
  * `along` names the x axis. `paired` lines are differences, and their bands are intervals. `alone`: each line is one run.
  */
 export function curveTraces(lines, points, { markers = false, unit = "", along = "step", paired = false, alone = false } = {}) {
   const shown = lines.map((line) => [line, points.get(line.point)]).filter(([, point]) => point);
-  const banded = points.size > MOST_BANDS ? [] : shown.filter(([line]) => line.low && line.seeds.some((count) => count > 1));
+  const banded = shown.length > MOST_BANDS ? [] : shown.filter(([line]) => line.low && line.seeds.some((count) => count > 1));
   const bands = banded.map(([line, point]) => band(line, point, banded.length));
   const means = ([line, point]) => mean(line, point, markers, along, unit, alone ? null : paired ? ofPairs : ofSeeds);
   return [...bands, ...shown.map((each) => (each[0].low ? means(each) : single(...each, along)))];

@@ -16,7 +16,7 @@ async function show() {
   const asked = viewOf(state().view) ? state().view : usual;
   if (asked === open.asked) return update(open.parts);
   const view = viewOf(asked);
-  const withData = partsOf(view, without, asked);
+  const withData = partsOf(view, without, asked === view ? undefined : asked);
   const names = withData.length ? withData : partsOf(view, []).slice(0, 1);
   const isOpen = names.join() === open.parts.map((part) => part.name).join();
   const now = { asked, parts: isOpen ? open.parts : build(view, names) };

@@ -1,6 +1,6 @@
 /** Sections of panels with one curve per variant, and their controls. All views with curves use this. */
 
-import { SHARES, howToSeeBands, curveTraces, draw, plotly } from "./chart.js";
+import { SHARES, aboutBands, curveTraces, draw, plotly } from "./chart.js";
 import { get, offers } from "./documents.js";
 import { choice, copyButton, h } from "./dom.js";
 import { holds } from "./hits.js";
@@ -10,13 +10,13 @@ import { whenSeen } from "./sight.js";
 import { set, state } from "./state.js";
 
 const NONE = [];
-const SMOOTH = "5"; // steps, for the learning curves of the result
-const LONG = 40; // logged steps; shorter curves are not smoothed there
-const SMOOTHING = [["", "none"], ["5", "over 5 steps"], ["15", "over 15 steps"]];
+const TALL = 320; // pixels, for the learning curves of the result
+const UNSMOOTHED = "1"; // a window of one step
+const SMOOTHING = [["", "automatic"], [UNSMOOTHED, "none"], ["5", "over 5 steps"], ["15", "over 15 steps"]];
 
 /**
  * Returns a function that draws sections into `place`, or updates them.
- * `options` returns the x axis, smoothing, and whether to show single runs and a logarithmic axis.
+ * `options` returns the x axis, smoothing, height, and whether to show single runs and a logarithmic axis.
  */
 export function panels(place, options = state) {
   const shelf = h("div", {});
@@ -29,9 +29,9 @@ export function panels(place, options = state) {
     const all = sections.flatMap((section) => section.panels);
     const wanted = all.map((panel) => panel.metric).join("|");
     // Only if the sections have changed, because moving charts is slower than drawing them.
-    if (wanted !== held) shelf.replaceChildren(...sections.map((section) => sectionOf(section, drawn, overview, options)));
+    if (wanted !== held) shelf.replaceChildren(...sections.map((section) => sectionOf(section, drawn, overview)));
     held = wanted;
-    const draws = (panel) => () => drawPanel(drawn.get(panel.metric), panel, points, overview, options(panel));
+    const draws = (panel) => () => drawPanel(drawn.get(panel.metric), panel, points, overview, options());
     await Promise.all(all.map((panel) => whenSeen(drawn.get(panel.metric).chart, draws(panel))));
   };
 }
@@ -39,17 +39,14 @@ export function panels(place, options = state) {
 /** Fills `place` with the curves of the two main metrics. Returns a function that updates them. */
 export function learningCurves(place) {
   const [list, note] = [h("div", { class: "controls" }), h("p", { class: "key faint" })];
-  let smoothed = [];
-  const isSmoothed = (metric) => smoothed.some((panel) => panel.metric === metric);
   place.append(h("h3", {}, "Learning curves"), list);
-  const update = panels(place, ({ metric }) => ({ window: isSmoothed(metric) ? SMOOTH : undefined }));
+  const update = panels(place, () => ({ height: TALL }));
   place.append(note);
   return async function updateCurves() {
     const [overview, points] = await Promise.all([get("overview"), shownPoints()]);
     const main = overview.sections[0]?.panels.slice(0, 2) ?? [];
     place.hidden = !main.length;
-    smoothed = main.filter(({ metric, markers }) => !markers && overview.steps >= LONG && offers("curves", { metric, window: SMOOTH }));
-    note.textContent = [aboutBands(overview, points), ...smoothed.map((panel) => `${panel.title} is smoothed over ${SMOOTH} steps.`)].join(" ").trim();
+    note.textContent = aboutCurves(overview, points);
     refill(list, await legend());
     await update([{ panels: main }]);
   };
@@ -82,36 +79,47 @@ export async function controls(overview) {
     h("label", {}, `search ${all.length} metrics `, search),
     h("datalist", { id: "metrics" }, all.map((value) => h("option", { value }))),
     choice("x axis", overview.x.filter((axis) => axis.id === "step" || offers("curves", { metric, x: axis.id })).map((axis) => [axis.id, axis.label]), x, (value) => set({ x: value === "step" ? "" : value })),
-    choice("smoothing", SMOOTHING.filter(([steps]) => offers("curves", { metric, window: steps })), window, (value) => set({ window: value })),
+    choice("smoothing", SMOOTHING.filter(([steps]) => steps === UNSMOOTHED || offers("curves", { metric, window: steps })), window, (value) => set({ window: value })),
     !overview.single && offers("seeds", { metric }) ? flag("single runs", "runs", runs) : null,
     flag("logarithmic", "log", log),
-    h("small", {}, aboutBands(overview, await shownPoints())),
+    h("small", {}, aboutCurves(overview, await shownPoints())),
   ];
 }
 
-function aboutBands(overview, points) {
-  return overview.single ? "" : `Lines are means. Bands range from the lowest to the highest run${howToSeeBands(points.size)}.`;
+function aboutCurves(overview, points) {
+  return overview.single ? "" : `Lines are means. ${aboutBands(points.size, "the range over runs")}`;
 }
 
-function sectionOf({ title, panels: shown }, drawn, overview, options) {
-  const figures = shown.map((panel) => figureOf(panel, drawn, overview, options));
+/** The window that smooths a panel: the `chosen` one, or else its default. Undefined for none. */
+function windowOf({ metric, markers }, overview, chosen) {
+  if (markers || chosen === UNSMOOTHED) return undefined;
+  const window = overview.smoothing[metric];
+  return chosen || (offers("curves", { metric, window }) ? window : undefined);
+}
+
+function sectionOf({ title, panels: shown }, drawn, overview) {
+  const figures = shown.map((panel) => figureOf(panel, drawn, overview));
   return h("section", {}, title ? h("h3", {}, title) : null, h("div", { class: "panels" }, figures));
 }
 
-function figureOf(panel, drawn, overview, options) {
+function figureOf(panel, drawn, overview) {
   if (!drawn.has(panel.metric)) {
     const [chart, note] = [h("div", { class: "chart" }), h("span", {})];
-    const python = () => `open_study(${JSON.stringify(overview.title)}).curves(${JSON.stringify(panel.metric)}, x=${JSON.stringify(options(panel).x ?? "step")})`;
+    const python = () => {
+      const { x = "step", window } = drawn.get(panel.metric)?.asked ?? {};
+      return `open_study(${JSON.stringify(overview.title)}).curves(${JSON.stringify(panel.metric)}, x=${JSON.stringify(x)}${window ? `, window=${window}` : ""})`;
+    };
     const heading = h("figcaption", {}, h("b", { title: panel.metric }, panel.title), panel.unit ? ` ${panel.unit}` : "", note, copyButton("Python", python));
     drawn.set(panel.metric, { chart, note, figure: h("figure", {}, heading, chart) });
   }
   return drawn.get(panel.metric).figure;
 }
 
-async function drawPanel(place, panel, points, overview, { x, window, runs, log }) {
-  const wanted = { metric: panel.metric, x, window: panel.markers ? undefined : window };
+async function drawPanel(place, panel, points, overview, { x, window, runs, log, height }) {
+  const wanted = { metric: panel.metric, x, window: windowOf(panel, overview, window) };
   const asked = offers("curves", wanted) ? wanted : { metric: panel.metric }; // a report has all options for the main metrics only
-  place.note.textContent = asked === wanted ? "" : "(by step, not smoothed)";
+  place.asked = asked;
+  place.note.textContent = asked !== wanted ? "(by step, not smoothed)" : asked.window ? `(mean of ${asked.window} steps)` : "";
   const single = runs && offers("seeds", asked) ? (await get("seeds", asked)).lines : NONE;
   const { lines } = await get("curves", asked);
   const shown = [lines, single, log, [...points.keys()].join("|")];
@@ -119,6 +127,7 @@ async function drawPanel(place, panel, points, overview, { x, window, runs, log 
   const along = overview.x.find((axis) => axis.id === (asked.x ?? "step")).label;
   const bounds = panel.unit.startsWith("share") && !log ? { autorangeoptions: SHARES } : {};
   const layout = {
+    ...(height ? { height } : {}),
     xaxis: { title: { text: along }, autorangeoptions: { clipmin: 0 } },
     yaxis: { type: log ? "log" : "linear", rangemode: panel.zero ? "tozero" : "normal", ...bounds },
   };

@@ -14,7 +14,8 @@ import * as solved from "./views/solved.js";
 import * as summary from "./views/summary.js";
 
 export const VIEWS = {
-  result: { title: "Result", parts: { summary, differences, figures } },
+  result: { title: "Result", parts: { summary } },
+  differences: { title: "Differences", parts: { differences, figures } },
   training: { title: "Training", parts: { curves, health } },
   responses: { title: "Responses", parts: { samples, solved } },
   claims: { title: "Claims", parts: { claims } },

@@ -44,6 +44,8 @@ def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Session) -> No
     panels = [panel["metric"] for section in told["sections"] for panel in section["panels"]]
     logged = set(shown.seen().runs.metrics["key"].unique())
     assert len(panels) == 12
+    assert told["smoothing"][keys.REWARD_ACCURACY] == 5
+    assert not {keys.ACTOR_GRAD_NORM, panels[0]} & told["smoothing"].keys()  # spikes and evaluations stay as they are
     assert set(panels) | set(told["others"]) == logged
     assert (told["against"], told["running"], len(told["points"])) == ("grpo", False, 7)
     assert len({(point["colour"], point["dash"]) for point in told["points"]}) == 7
@@ -86,14 +88,20 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session
     assert told["mind"] == []
     assert [row[0] for row in told["results"]["rows"]][:3] == ["Base", "GRPO", "Reinforce"]
     answer_ = told["answer"]
-    assert answer_["head"] == ["variant", "before", "late", "minus GRPO", "state"]
+    assert answer_["head"] == ["variant", "before", "late", "minus GRPO, points", "state"]
     assert answer_["rows"][0][3:] == ["", "5 runs done"]
     of = answer_["next"]["command"].partition("--of ")[2].removesuffix(" --against grpo")
     found = Study(shown.seen().sources).compare(of, "grpo")
-    difference = f"{found.effect:+.3f} \N{PLUS-MINUS SIGN} {(found.high - found.low) / 2:.3f}"
+    difference = f"{100 * found.effect:+.1f} \N{PLUS-MINUS SIGN} {100 * (found.high - found.low) / 2:.1f}"
     assert difference in [row[3] for row in answer_["rows"]]
     beside = told["beside"]
-    assert beside["head"][:2] == ["minus GRPO", "late held-out accuracy"]
+    assert beside["head"][:3] == ["variant", "late training accuracy, points", "late entropy, nats"]
+    [pictured] = [row for row in told["result"]["panels"][0]["rows"] if row["label"] == of]
+    assert pictured["effect"] == pytest.approx(100 * found.effect)
+    assert all(dot["text"].endswith(f": {dot['value']:.1f}%") for dot in pictured["dots"])
+    training = Study(shown.seen().sources).compare(of, "grpo", "accuracy_late")
+    [cells] = [row for row in beside["rows"] if row[0] == pictured["name"]]
+    assert cells[1].startswith(f"{100 * training.effect:+.1f} \N{PLUS-MINUS SIGN} {100 * training.half_width:.1f}")
     assert beside["rows"][0][0] == "GRPO"
     assert len(beside["rows"]) == 7
     verdicts = [each["verdict"] for each in told["verdicts"]]
@@ -110,6 +118,8 @@ def test_two_variants_in_numbers_are_those_of_compare(shown: Session) -> None:
     assert [row[name] for name in ("effect", "low", "high")] == pytest.approx(
         [found.effect, found.low, found.high], 1e-5
     )
+    assert told["rows"][0]["unit"] == "points"
+    assert "95% interval" not in told["sentence"]  # the table has it
     assert [each["key"] for each in told["settings"]] == ["algorithm.baseline", "algorithm.normalize"]
     told = answer(shown, "contrast", {"of": "reinforce", "budget": "generated_tokens"})
     found = Study(shown.seen().sources).compare("reinforce", "grpo", "entropy_late", budget="generated_tokens")

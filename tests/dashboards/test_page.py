@@ -26,14 +26,16 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.long
 
-VIEWS = ("result", "training", "responses", "claims", "runs")
+VIEWS = ("result", "differences", "training", "responses", "claims", "runs")
 WITHOUT = ("responses",)  # of which an archive has none
 PARTS = {  # which were views of their own in earlier versions
-    **dict.fromkeys(("summary", "differences", "figures"), "Result"),
+    "summary": "Result",
+    **dict.fromkeys(("differences", "figures"), "Differences"),
     **dict.fromkeys(("curves", "health"), "Training"),
     **dict.fromkeys(("samples", "solved"), "Responses"),
     **dict.fromkeys(("board", "settings", "history"), "Runs"),
 }
+IN_POINTS = r"[+\u2212](\d+\.\d|0\.0\d) \(\u2212?(\d+\.\d|0\.0\d) to \u2212?(\d+\.\d|0\.0\d)\)"
 LARGEST = 15_000_000  # bytes of a page of all shipped runs of a sweep
 
 
@@ -72,11 +74,11 @@ def test_an_exported_page_shows_everything_without_a_network(browser: Browser, f
         asked: list[str] = []
         page.on("request", lambda request: asked.append(request.url))
         for view in VIEWS:
-            problem = look_at(page, file.as_uri(), view)
+            problem = (look_at if view == VIEWS[0] else follow)(page, file.as_uri(), view)
             assert (problem is not None) == (view in WITHOUT), problem
         options = "x=trained_tokens&window=15&runs=1"
         for link in (f"curves&{options}&more=actor/lr", "differences&against=reinforce", f"health&{options}"):
-            assert look_at(page, file.as_uri(), link) is None
+            assert follow(page, file.as_uri(), link) is None
         assert page.get_by_text("(by step, not smoothed)").first.is_visible()
         assert [url for url in asked if not url.startswith(("file:", "data:", "blob:", "about:"))] == []
 
@@ -88,7 +90,7 @@ def test_every_view_of_a_server_can_be_read(browser: Browser, served: str) -> No
         asked: list[str] = []
         page.on("request", lambda request: asked.append(request.url))
         for view in VIEWS:
-            problem = look_at(page, served, view)
+            problem = (look_at if view == VIEWS[0] else follow)(page, served, view)
             assert (problem is not None) == (view in WITHOUT), problem
             assert _serious(axe, page) == [], view
         assert [url for url in asked if not url.startswith((served, "data:", "blob:", "about:"))] == []
@@ -123,7 +125,7 @@ def test_links_of_earlier_versions_open_their_part(browser: Browser, served: str
             assert page.locator("#views [aria-current]").all_text_contents() == [view] * (view != "Responses")
 
 
-def test_the_page_opens_on_the_picture_with_curves_whose_bands_are_visible(browser: Browser, served: str) -> None:
+def test_the_page_opens_on_the_picture_and_draws_bands_for_up_to_four_curves(browser: Browser, served: str) -> None:
     with opened(browser, viewport={"width": 1280, "height": 1000}) as page:
         look_at(page, served, "")
         assert page.locator("#view :is(figure, table)").first.get_attribute("class") == "picture"
@@ -135,10 +137,23 @@ def test_the_page_opens_on_the_picture_with_curves_whose_bands_are_visible(brows
         assert dots == [5] * 7
         tops = [_top(page, f".summary {each}") for each in (".picture", ".finding", ".chart", ".command", "table")]
         assert tops == sorted(tops)
+        assert _top(page, "footer") < 3000  # with a picture for each held-out set
+        rows = page.locator(".picture .variant .difference").all_inner_texts()
+        differences = [text for text in rows if text != "baseline"]
+        assert [bool(re.fullmatch(IN_POINTS, text)) for text in differences] == [True] * 6 * 4  # in four pictures
+        assert page.locator("#view table", has_text="late held-out accuracy").count() == 0  # the picture has it
+        assert page.locator("#view table", has_text="late training accuracy, points").count() == 1
+
         bands = page.locator(".summary .chart").first.locator("[class*='__band']")
+        assert bands.count() == 0
+        assert page.get_by_text("No bands with more than 4 curves").is_visible()
+        assert page.locator("figcaption", has_text="(mean of 5 steps)").count() == 1
+        hidden = ["reinforce", "reinforce_rej", "grpo"]
+        follow(page, served, f"result&without={'|'.join(hidden[:2])}")
+        assert bands.count() == 0
+        follow(page, served, f"result&without={'|'.join(hidden)}")
         styles = bands.evaluate_all("all => all.map(it => getComputedStyle(it)).map(it => [it.visibility, it.opacity])")
-        assert [(visibility, float(opacity) > 0.05) for visibility, opacity in styles] == [("visible", True)] * 7
-        assert page.locator(".summary table", has_text="late held-out accuracy").count() == 1
+        assert [(visibility, float(opacity) > 0.05) for visibility, opacity in styles] == [("visible", True)] * 4
 
 
 def _top(page: Page, selector: str) -> float:
@@ -164,6 +179,9 @@ def test_the_search_finds_metrics_with_and_without_a_panel(browser: Browser, ser
         look_at(page, served, "training")
         titles = page.locator("figcaption b").all_text_contents()
         assert len(titles) == len(set(titles))
+        assert page.locator("figcaption", has_text="(mean of 5 steps)").count() > 0
+        follow(page, served, "training&window=1")
+        assert page.locator("figcaption", has_text="Training accuracy").inner_text().count("mean of") == 0
         page.get_by_placeholder("kl|entropy").press_sequentially("gradient|actor/lr")
         page.get_by_text("2 metrics match “gradient|actor/lr”.").wait_for()
         until(page, "document.querySelectorAll('.chart').length === 2")
@@ -191,16 +209,15 @@ def test_a_variant_that_is_hidden_is_hidden_everywhere_and_the_address_says_so(b
     with opened(browser) as page:
         look_at(page, served, "curves")
         drawn = "document.querySelector('.chart').querySelectorAll('.trace').length"
-        assert page.evaluate(drawn) == 14  # a mean and a band each
+        assert page.evaluate(drawn) == 7  # a mean each
         shown = "(each) => getComputedStyle(each).display !== 'none'"
         seen = f"[...document.querySelectorAll('.trace')].filter({shown}).length"
         click = "[...document.querySelectorAll('.legend label')].find((each) => each.textContent === 'GRPO').click()"
         charts = "document.querySelectorAll('.scatterlayer').length"
         before, among, at_once = page.evaluate(f"[{seen}, {charts}, ({click}, {seen})]")
         assert at_once <= before - among  # in all of them, though none has been drawn anew
-        until(page, f"{drawn} === 12")
+        until(page, f"{drawn} === 6")
         assert "without=grpo" in page.url
-        page.get_by_role("link", name="Result").click()
         page.get_by_role("link", name="Differences").click()
         page.wait_for_selector(".differences .chart .scatterlayer")
         assert not page.locator(".differences").get_by_label("GRPO", exact=True).is_checked()
@@ -213,6 +230,7 @@ def test_a_double_click_shows_a_variant_alone_and_a_button_all_again(browser: Br
         shown = "[...document.querySelectorAll('.legend input')].filter((each) => each.checked).length"
         until(page, f"{shown} === 1")
         assert page.get_by_label("GRPO", exact=True).is_checked()
+        page.wait_for_selector("[class*='grpo__band']", state="attached")
         page.get_by_role("button", name="show all").click()
         until(page, f"{shown} === 7")
         assert not page.get_by_role("button", name="show all").is_visible()
@@ -231,7 +249,7 @@ def test_the_keyboard_alone_reaches_a_view_and_its_controls(browser: Browser, se
                 page.wait_for_selector(".curves .chart .scatterlayer")
             if page.evaluate("document.activeElement.tagName") == "SELECT":
                 break
-        assert reached[:4] == ["Result", "Training", "Claims", "Runs"]
+        assert reached[:5] == ["Result", "Differences", "Training", "Claims", "Runs"]
         page.keyboard.press("ArrowDown")
         until(page, "location.hash.includes('x=generated_tokens')")
         page.keyboard.press("ArrowDown")  # the control is still the one that keys go to

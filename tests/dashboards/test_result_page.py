@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -54,6 +55,7 @@ def test_25_variants_fit_a_phone_and_a_collapsed_run_is_marked(tmp_path: Path, b
         assert row.locator(".name").inner_text().startswith("method_3")
         assert "collapsed" in row.locator(".name").inner_text()
         assert str(row.locator(".dot").first.get_attribute("title")).startswith("seed 1")  # the one furthest left
+        assert re.search(r"method_3 -\d+\.\d ± \d+\.\d points with them", page.inner_text(".concern"))
         assert fits(page)
 
 
@@ -69,6 +71,8 @@ def test_single_runs_have_a_picture_for_each_benchmark(tmp_path: Path, browser: 
         assert "interval" not in first.inner_text()
         assert page.query_selector("#made") is None
         assert page.locator(".summary table").count() == 1
+        assert "minus" not in page.inner_text(".summary table")  # the first picture has this difference
+        assert "4.0" not in page.inner_text(".finding")
         assert fits(page)
 
 

@@ -1,6 +1,6 @@
 /** Every variant minus a baseline, paired by run. This shows differences that overlapping bands hide. */
 
-import { howToSeeBands, colour, curveTraces, draw, plotly } from "../chart.js";
+import { aboutBands, colour, curveTraces, draw, plotly } from "../chart.js";
 import { get, offers } from "../documents.js";
 import { chance, choice, h, notShown, prose, table } from "../dom.js";
 import { legend, shownPoints } from "../points.js";
@@ -43,7 +43,7 @@ function differences(place) {
     const pick = choice("minus", references.map((each) => [each, each]), against, (value) => set({ against: value }));
     refill(controls, await legend(), pick);
     const provisional = told.running ? " Provisional: runs are in progress." : "";
-    said.textContent = told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, points)}.${provisional}`;
+    said.textContent = told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, [...points.values()].filter((point) => point.variant !== against).length)}${provisional}`;
     const panels = told.compared;
     for (const panel of panels) {
       if (!drawn.has(panel.metric)) {
@@ -58,9 +58,9 @@ function differences(place) {
 }
 
 /** Explains the bands, or why there are none. */
-function reading(told, shown) {
-  if (told.too_few) return told.too_few;
-  return `Bands are 95% intervals at each step by itself, over the runs that have reached it${howToSeeBands(shown.size)}`;
+function reading(told, curves) {
+  if (told.too_few) return `${told.too_few}.`;
+  return aboutBands(curves, "the 95% interval at each step by itself, over the runs that have reached it");
 }
 
 /** Compares one variant with the baseline in numbers, for details on a curve. */
@@ -89,7 +89,7 @@ function endpoints({ rows }, isSingle) {
   const interval = (row) => (row.low === null ? row.spread || "–" : `${row.text[1]} to ${row.text[2]}`);
   const marked = rows.some((row) => row.runs);
   const cells = rows.map((row) => [
-    row.endpoint + (["share correct", ""].includes(row.unit) ? "" : `, ${row.unit}`),
+    row.endpoint + (row.unit && `, ${row.unit}`),
     row.n ? row.text[0] : "–",
     ...(single ? [] : [interval(row), chance(row.p), String(row.n)]),
     ...(marked ? [row.runs] : []),

@@ -35,7 +35,7 @@ export function show(place) {
       benchmarks.length ? h("div", { class: "pictures" }, benchmarks.map((panel) => picture(panel, result.against_name))) : "",
       ...(isDrawn ? [] : numbers({ ...answer, marked: true })),
       ...(summary.results?.first ? numbers(summary.results) : []),
-      ...otherMetrics(summary.beside, others, isDrawn ? result.panels : []),
+      ...otherMetrics(summary, others),
       ...(summary.results?.first ? [] : numbers(summary.results)),
     );
     await drawCurves();
@@ -72,12 +72,12 @@ function nextStep(next) {
   return next ? [h("h3", {}, "Next step"), h("p", { class: "next" }, `This command ${next.what}:`), command(next.command)] : [];
 }
 
-/** The table of all endpoints, unless the picture has all of them, and the findings other than the main one. */
-function otherMetrics(beside, findings, pictures) {
-  const repeats = beside?.endpoints.every((endpoint) => pictures.some((panel) => panel.endpoint === endpoint));
+/** The table of the endpoints without a picture, and the findings other than the main one. */
+function otherMetrics({ beside, not_shown: notShown }, findings) {
   const item = (each) => h("li", {}, prose(each), each.startsWith("Claims") ? [" ", viewLink("claims", "See the claims")] : []);
   return [
-    ...(repeats ? [beside.others ? h("p", { class: "faint" }, prose(beside.others)) : ""] : numbers(beside)),
+    ...numbers(beside),
+    notShown ? h("p", { class: "key faint" }, prose(notShown)) : "",
     findings.length ? h("ul", { class: "findings" }, findings.map(item)) : "",
   ];
 }

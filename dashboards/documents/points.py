@@ -1,0 +1,119 @@
+"""Writes the page's accuracies in percent and their differences in points, as `minrl compare` does."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from math import isfinite, isnan
+
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, size, spread, written
+from minrl.analysis.compare.points import in_points, per_point, unit_of
+from minrl.analysis.figures.result_data import DIGITS, Dot, ResultPanel, VariantRow
+
+PERCENT = "%"
+
+
+@dataclass(frozen=True)
+class Notation:
+    """Writes all numbers of one endpoint in the same unit. Metrics other than accuracies keep theirs.
+
+    example: the comparison that decides on the unit.
+    """
+
+    example: PairedDifference
+
+    @classmethod
+    def of(cls, differences: Iterable[PairedDifference]) -> Notation:
+        """The largest values decide, because small percentages look like shares."""
+        return cls(max(differences, key=_largest_value))
+
+    @property
+    def is_points(self) -> bool:
+        return per_point(self.example) is not None
+
+    @property
+    def unit(self) -> str:
+        """The unit of differences; "" if the metric has none."""
+        return unit_of(self.example)
+
+    def number(self, value: float, sign: str = "") -> str:
+        """A dash for a value that is missing or infinite. sign: "+" for a difference."""
+        return in_points(self.example, value, sign) if isfinite(value) else "-"
+
+    def level(self, value: float) -> str:
+        """A variant's value: ``28.0%`` for an accuracy."""
+        return self.number(value) + PERCENT * (self.is_points and not isnan(value))
+
+    def spread(self, difference: PairedDifference) -> str:
+        """``repeats ± 3.1``: what stands in for the interval of a test; "" if nothing does."""
+        kind = spread(difference).partition(PLUS_MINUS)[0]
+        return kind and f"{kind}{PLUS_MINUS} {self.number(difference.half_width)}"
+
+    def size(self, difference: PairedDifference) -> str:
+        """``+1.8 ± 0.8``, with half of the 95% interval or else the `spread`; a dash without runs."""
+        if not difference.n:
+            return "-"
+        effect = self.number(difference.effect, "+")
+        if difference.is_tested:
+            return f"{effect} {PLUS_MINUS} {self.number(difference.half_width)}"
+        return f"{effect} ({margin})" if (margin := self.spread(difference)) else effect
+
+
+def _largest_value(difference: PairedDifference) -> float:
+    return max((abs(value) for value in difference.by_run.values() if isfinite(value)), default=0.0)
+
+
+def panel_in_points(panel: ResultPanel, notation: Notation) -> ResultPanel:
+    """A panel of accuracies with its values in percent and its differences in points. Other panels stay as they are."""
+    point = per_point(notation.example)
+    if point is None:
+        return panel
+    return replace(panel, unit=PERCENT, rows=tuple(_row_in_points(row, notation, point) for row in panel.rows))
+
+
+def _row_in_points(row: VariantRow, notation: Notation, point: float) -> VariantRow:
+    def text(value: float | None, sign: str = "") -> str:
+        return "" if value is None else _with_minus(notation.number(value, sign))
+
+    def scaled(value: float | None) -> float | None:
+        return None if value is None else value / point
+
+    def dot_in_percent(dot: Dot) -> Dot:
+        before, _, after = dot.text.rpartition(_with_minus(written(notation.example, dot.value, DIGITS, "")))
+        return replace(dot, value=dot.value / point, text=f"{before}{text(dot.value)}{PERCENT}{after}")
+
+    interval = row.interval and f"{row.interval.partition(PLUS_MINUS)[0]}{PLUS_MINUS} {text(row.half)})"
+    return replace(
+        row,
+        dots=tuple(map(dot_in_percent, row.dots)),
+        mean=scaled(row.mean),
+        effect=scaled(row.effect),
+        low=scaled(row.low),
+        high=scaled(row.high),
+        half=scaled(row.half),
+        mean_text=text(row.mean),
+        difference=text(row.effect, "+") or row.difference,
+        interval=interval if row.low is None else f"({text(row.low)} to {text(row.high)})",
+        margin=row.margin and f"{PLUS_MINUS} {text(row.half)}",
+    )
+
+
+def _with_minus(text: str) -> str:
+    return text.replace("-", "\N{MINUS SIGN}")
+
+
+def without_sizes(sentence: str, differences: Iterable[PairedDifference]) -> str:
+    """A finding without the differences in brackets, for a page that shows them in a picture or table."""
+    for difference in differences:
+        sentence = sentence.replace(f" ({written(difference, difference.effect, DIGITS)})", "")
+    return sentence
+
+
+def collapses_in_points(line: str, differences: Iterable[PairedDifference], notation: Notation) -> str:
+    """A line of `collapse_lines` with its differences in `notation`."""
+    unit = " points" * notation.is_points
+    for each in differences:
+        if (rest := each.without_collapsed) is not None:
+            in_notation = f"{notation.size(each)}{unit} with them, {notation.size(rest)} without"
+            line = line.replace(f"{size(each)} with them, {size(rest)} without", in_notation)
+    return line
