@@ -15,7 +15,7 @@ import numpy as np
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.require import Answer, Requirement, judge
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.study import Cell, as_study
+from minrl.analysis.imports.study import StudyCell, as_study
 from minrl.analysis.statistics.means import ALPHA, Array
 from minrl.core.text_table import TextTable
 
@@ -79,7 +79,7 @@ def events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
     draw, metric, event = ROWS[row]
     studies = [{f"{name}{at}": curves for name, curves in draw(rng, seeds).items()} for at in range(BATCH)]
     cells = [
-        Cell(LoggedRun(name, "", {}, {metric: (STEPS, curve)}), name, seed, {})
+        StudyCell(LoggedRun(name, "", {}, {metric: (STEPS, curve)}), name, seed, {})
         for study in studies
         for name, curves in study.items()
         for seed, curve in enumerate(curves)

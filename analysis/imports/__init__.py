@@ -1,14 +1,20 @@
-"""Reads runs of other tools.
+"""Reads the runs of other tools as a study.
 
-`sources` finds and reads the files. Each gives pieces of runs (`pieces`), by way of `tables` if it has rows. `families`
-groups files of one form, `names` reads variants and seeds from their paths, `joining` joins the pieces of each run,
-and `assemble` makes the study.
+- `opening` sorts what the user has named into minrl's own runs and other sources. `reading` then chooses between a
+  study file and detection.
+- `formats` opens files and servers, and returns their rows or runs.
+- `study_file` reads what a study file describes.
+- `detection` guesses what files without a study file mean, and proposes a study file.
+- The other modules serve both ways. `finishing`, `endings`, `checks`, `metric_names` and `study` turn their runs into a
+  study, `shown` prints it, and `writing` saves it.
+
+This module has `LoggedRun`, the form in which all of them pass runs.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any
@@ -20,6 +26,7 @@ from minrl.analysis.runs.stores.points import Floats, Ints
 
 Column = tuple[str, Ints, Ints, Floats]  # many values of a metric: its name, their positions in the log, steps, values
 Series = tuple[Ints, Floats]  # steps [n], sorted and without duplicates, and their values [n]
+Progress = Callable[[int, int], None]  # arguments: files read so far, files to read
 
 # Metrics of training that turn NaN only if it has broken down.
 VITAL = re.compile(r"((train|actor|policy|optim)[/_])?((pg_|policy_)?loss|grad_norm|entropy|kl|reward)", re.IGNORECASE)
@@ -100,15 +107,15 @@ class Log:
 
     def metrics(self) -> tuple[dict[str, Series], int]:
         """The metrics, and the number of steps that were logged more than once."""
-        parts = {name: list(found) for name, found in self._columns.items()}
+        by_metric = {name: list(chunks) for name, chunks in self._columns.items()}
         for names, (places, steps, values) in self._rows.items():
-            at, taken = np.array(places), np.array(steps)
-            for name, column in zip(names, _columns(values), strict=True):
-                parts.setdefault(name, []).append((at, taken, column))
-        return ordered({name: _in_order(found) for name, found in parts.items()}, is_log=True)
+            positions, step_array = np.array(places), np.array(steps)
+            for name, column in zip(names, _as_columns(values), strict=True):
+                by_metric.setdefault(name, []).append((positions, step_array, column))
+        return ordered({name: _in_order(chunks) for name, chunks in by_metric.items()}, is_log=True)
 
 
-def _columns(rows: list[list[Any]]) -> Iterable[Floats]:
+def _as_columns(rows: list[list[Any]]) -> Iterable[Floats]:
     """Converts rows [rows, names] to one column of numbers per name, with NaN for other values."""
     if all(type(value) in (float, int) for value in rows[0]):
         try:
@@ -131,38 +138,38 @@ def _in_order(parts: list[tuple[Ints, Ints, Floats]]) -> Series:
     """The steps and values of one metric in the order in which they were logged, from rows of several kinds."""
     if len(parts) == 1:
         return parts[0][1:]
-    at, steps, values = (np.concatenate(column) for column in zip(*parts, strict=True))
-    order = np.argsort(at, kind="stable")
+    positions, steps, values = (np.concatenate(column) for column in zip(*parts, strict=True))
+    order = np.argsort(positions, kind="stable")
     return steps[order], values[order]
 
 
 def ordered(logged: Mapping[str, Series], is_log: bool = False) -> tuple[dict[str, Series], int]:
     """Sorts every metric by step with one value for each (`one_per_step`), removes NaN, and counts repeated steps.
 
-    is_log: NaN was logged, and is no empty cell of a table. If a metric of `VITAL` has then turned NaN for good, the
-    first of these NaN stays, for `analysis.imports.endings`.
+    is_log: NaN is a logged value, not an empty cell. If a `VITAL` metric is NaN from some step to the end, its first
+    NaN stays, so that `endings.with_divergence` can mark the run as diverged.
     """
-    found: dict[str, Series] = {}
+    metrics: dict[str, Series] = {}
     repeated = 0
-    for key, (given_steps, values) in logged.items():
-        steps = np.asarray(given_steps, np.int64)
-        known = ~np.isnan(values)
-        if not known.all():
-            if is_log and VITAL.fullmatch(key) and (place := _turned_nan(key, steps, known)) is not None:
-                known[place] = True
-            steps, values = steps[known], values[known]
+    for key, (logged_steps, values) in logged.items():
+        steps = np.asarray(logged_steps, np.int64)
+        is_kept = ~np.isnan(values)
+        if not is_kept.all():
+            if is_log and VITAL.fullmatch(key) and (place := _turned_nan(key, steps, is_kept)) is not None:
+                is_kept[place] = True
+            steps, values = steps[is_kept], values[is_kept]
         if not len(steps):
             continue
         if (np.diff(steps) <= 0).any():
-            given = len(steps)
+            logged_count = len(steps)
             steps, values = one_per_step(steps, values)
-            repeated = max(repeated, given - len(steps))
-        found[key] = steps, values
-    return found, repeated
+            repeated = max(repeated, logged_count - len(steps))
+        metrics[key] = steps, values
+    return metrics, repeated
 
 
 def has_several_per_step(steps: Ints) -> bool:
-    """Whether the log has a habit of several values in a row for one step. A resume repeats a step only once."""
+    """Whether the log regularly has consecutive values for one step. A resume repeats a step only once."""
     return int((np.diff(steps) == 0).sum()) > min(2, len(steps) // 4)
 
 
@@ -183,9 +190,9 @@ def one_per_step(steps: Ints, values: Floats) -> Series:
     return steps[last], values[last]
 
 
-def _turned_nan(key: str, steps: Ints, known: npt.NDArray[np.bool_]) -> int | None:
-    """The position from which on a metric has no more numbers, unless it has had as long a pause before."""
-    with_number = np.unique(steps[known])
+def _turned_nan(key: str, steps: Ints, has_number: npt.NDArray[np.bool_]) -> int | None:
+    """The position from which a metric is NaN until the end. None if it has recovered from an equally long gap."""
+    with_number = np.unique(steps[has_number])
     pauses = np.bincount(np.searchsorted(with_number, np.setdiff1d(steps, with_number)), minlength=len(with_number) + 1)
     harmless = int("grad_norm" in key)  # in float16, single gradients overflow, and their updates are skipped
     if not len(with_number) or pauses[-1] <= pauses[:-1].max(initial=harmless):

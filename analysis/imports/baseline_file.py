@@ -1,4 +1,4 @@
-"""Recognises the files of `minrl compare --save-baseline`, which are no logs of another tool."""
+"""Recognises the files of `minrl compare --save-baseline`, so that they are not read as logs of another tool."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from minrl.core.encodings import encoding_of
 from minrl.core.errors import ConfigError
 
 VERSION = 1
-DESCRIBED = ("model", "task")
+DESCRIBED = ("model", "task")  # columns of the run table that the file stores once for all runs
 
 FORMAT = "minrl-baseline"
 _START = 4096  # bytes of a file in which the name of the format must be

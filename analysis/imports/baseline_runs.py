@@ -13,7 +13,7 @@ import pandas as pd
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.baseline_file import DESCRIBED, VERSION
-from minrl.analysis.imports.study import Cell, as_study
+from minrl.analysis.imports.study import StudyCell, as_study
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core.encodings import decoded
@@ -34,8 +34,8 @@ def read_baseline(path: Path) -> Runs:
         plan: dict[str, Any] = {"benchmarks": dict(content["benchmarks"]), "names": names}
         plan |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
         plan["stated"] = {
-            key: {"unit": str(each["unit"]), "better": int(each["better"])}
-            for key, each in content.get("stated", {}).items()
+            key: {"unit": str(metric["unit"]), "better": int(metric["better"])}
+            for key, metric in content.get("stated", {}).items()
         }
         plan["settings"] = {str(name): str(value) for name, value in content.get("settings", {}).items()}
         plan["reported"] = {
@@ -60,7 +60,7 @@ def _problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:
     return {key: {str(name): [*map(int, steps)] for name, steps in sets.items()} for key, sets in curves.items()}
 
 
-def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> Cell:
+def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> StudyCell:
     metrics = {}
     for key, curve in stored["metrics"].items():
         steps, values = np.array(curve["steps"], dtype=np.int64), np.array(curve["values"], dtype=np.float64)
@@ -70,6 +70,6 @@ def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -
     settings = {BASE_SEED: str(int(stored["base_seed"]))} if "base_seed" in stored else {}
     seed = stored["seed"]
     run = LoggedRun(path.stem, str(path), settings, metrics)
-    return Cell(
+    return StudyCell(
         run, path.stem, number if seed is None else int(seed), settings if has_bases else {}, has_seed=seed is not None
     )

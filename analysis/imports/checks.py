@@ -15,7 +15,7 @@ from minrl.analysis.imports.endings import UNFINISHED, reported_state
 from minrl.analysis.imports.formats.evaluations import accuracies_in
 from minrl.analysis.imports.formats.sheet import Skip
 from minrl.analysis.imports.groups import lists_by_key
-from minrl.analysis.imports.study import Cell
+from minrl.analysis.imports.study import StudyCell
 from minrl.analysis.imports.words import is_accuracy, is_result, words_of
 from minrl.analysis.measures.metric_words import is_time
 from minrl.analysis.runs.replicates import seed_range
@@ -31,83 +31,87 @@ _OF_RUN = re.compile(
 )
 _SEED = re.compile(r"seed$", re.IGNORECASE)
 _DATA_SEED = re.compile(r"data\w*[./_]?\w*seed$|shuffle_seed$|sampler_seed$", re.IGNORECASE)
-_ENOUGH = 10  # fewer equal values may be chance
-_TEXT = 60  # characters; a longer value is a description
+_MIN_VALUES = 10  # fewer equal values may be chance
+_LONGEST_VALUE = 60  # characters; a longer value is a description
 MOST_NAMED, _MOST_VALUES = 6, 3
 
 
-def warnings_of(cells: Sequence[Cell]) -> tuple[list[str], list[str], list[str]]:
-    """Lasting warnings, warnings about the import, and the settings to keep.
+def warnings_of(cells: Sequence[StudyCell]) -> tuple[list[str], list[str], list[str]]:
+    """Returns three lists: study warnings, import warnings, and the names of settings for the run table.
 
-    Lasting warnings apply to every comparison of the study. The settings describe the variants.
+    The study stores its warnings and repeats them with every result. Import warnings appear only when files are read.
+    The run table gets the settings that have one value in each variant.
     """
-    kept, mixed = _settings(cells)
-    own = [cell for cell in cells if not cell.is_reference]
-    checks = (_stopped, _unused, _problems, _percent, _other_rankings)
-    lasting = [*_identical(own), *_late(own), *(warning for check in checks for warning in check(cells)), *mixed]
-    return lasting, [*_short(own), *_repeated(cells), *_data_order(cells)], kept
+    variant_settings, setting_warnings = _check_settings(cells)
+    trained = [cell for cell in cells if not cell.is_reference]
+    checks = (_stopped_runs, _unused_columns, _different_problems, _mixed_units, _other_rankings)
+    study_warnings = [*_identical_runs(trained), *_late_starts(trained)]
+    study_warnings += [warning for check in checks for warning in check(cells)] + setting_warnings
+    return study_warnings, [*_short_runs(trained), *_repeated_steps(cells), *_data_order(cells)], variant_settings
 
 
-def _identical(cells: Sequence[Cell]) -> Iterable[str]:
+def _identical_runs(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports runs that logged exactly the same values."""
-    alike = lists_by_key((mark, cell) for cell in cells if (mark := _fingerprint(cell.run)) is not None)
-    for same in alike.values():
-        if len(same) > 1:
-            variants = {cell.variant for cell in same}
+    by_hash = lists_by_key((digest, cell) for cell in cells if (digest := _fingerprint(cell.run)) is not None)
+    for copies in by_hash.values():
+        if len(copies) > 1:
+            variants = {cell.variant for cell in copies}
             why = "the seed" if len(variants) == 1 else "the variant"
-            yield f"{named(same)} logged identical values: {why} changed nothing, or these are copies of one run"
+            yield f"{run_list(copies)} logged identical values: {why} changed nothing, or these are copies of one run"
 
 
 def _fingerprint(run: LoggedRun) -> str | None:
-    told = hashlib.sha256()
+    """A hash of the metrics that vary, without timings. None if there are too few values to show a copy."""
+    digest = hashlib.sha256()
     count = 0
     for key in sorted(run.metrics):
         steps, values = run.metrics[key]
         if not (is_time(key) or _OF_TIME.search(key)) and len(set(values[:50].tolist())) > 1:
-            told.update(key.encode() + steps.tobytes() + values.tobytes())
+            digest.update(key.encode() + steps.tobytes() + values.tobytes())
             count += len(values)
-    return told.hexdigest() if count >= _ENOUGH else None
+    return digest.hexdigest() if count >= _MIN_VALUES else None
 
 
-def _short(cells: Sequence[Cell]) -> Iterable[str]:
+def _short_runs(cells: Sequence[StudyCell]) -> Iterable[str]:
     short = [cell for cell in cells if cell.state == "interrupted" and cell.run.last_step != 1]
     if short:
         ends = sorted({cell.run.last_step for cell in short})
-        told = f"step {ends[0]}" if len(ends) == 1 else f"steps {ends[0]} to {ends[-1]}"
+        when = f"step {ends[0]}" if len(ends) == 1 else f"steps {ends[0]} to {ends[-1]}"
         can_cut = 0 < ends[0] >= max(cell.run.first_step for cell in cells)
         advice = f"; `--until {ends[0]}` compares all runs up to there" if can_cut else ""
-        yield f"{named(short)} ended at {told}, long before the others. Comparisons count such runs as failed{advice}"
+        runs = run_list(short)
+        yield f"{runs} ended at {when}, long before the others. Comparisons count such runs as failed{advice}"
 
 
-def _late(cells: Sequence[Cell]) -> Iterable[str]:
+def _late_starts(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports logs that begin after others have ended, as that of a resumed run may."""
     curves = [cell for cell in cells if cell.run.has_curves]
     end = min((cell.run.last_step for cell in curves if cell.state == "done"), default=0)
     if late := [cell for cell in curves if cell.run.first_step > end > 0]:
-        yield f"the logs of {named(late)} begin after step {end}, where another run ends: compare them with --of"
+        yield f"the logs of {run_list(late)} begin after step {end}, where another run ends: compare them with --of"
 
 
-def _problems(cells: Sequence[Cell]) -> Iterable[str]:
+def _different_problems(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports runs that were evaluated on different problems."""
     for key in dict.fromkeys(key for cell in cells for key in cell.problems if is_result(key)):
         sets = {cell.problems[key]: cell for cell in reversed(cells) if key in cell.problems}
         if len(sets) > 1:
-            told = few([f"{named([cell])}: {len(ids)}" for ids, cell in sets.items()], MOST_NAMED)
-            yield f"{key} is a mean over different problems ({told}): a difference may come from there"
+            sizes = few([f"{run_list([cell])}: {len(ids)}" for ids, cell in sets.items()], MOST_NAMED)
+            yield f"{key} is a mean over different problems ({sizes}): a difference may come from there"
             return
 
 
-def _percent(cells: Sequence[Cell]) -> Iterable[str]:
+def _mixed_units(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports an accuracy that some runs have as a share and others in percent."""
     for key in filter(is_accuracy, dict.fromkeys(key for cell in cells for key in cell.run.metrics)):
         highest = [(float(cell.run.metrics[key][1].max()), cell) for cell in cells if key in cell.run.metrics]
         shares, others = ([cell for value, cell in highest if low < value <= high] for low, high in ((0, 1), (5, 100)))
         if shares and others:
-            yield f"{key} is at most 1 for {named(shares)}, and may be in percent for the others: use one unit"
+            yield f"{key} is at most 1 for {run_list(shares)}, and may be in percent for the others: use one unit"
             return
 
 
-def _other_rankings(cells: Sequence[Cell]) -> Iterable[str]:
+def _other_rankings(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports an evaluation's further accuracies that put the variants in another order than its main one."""
     lasts: dict[tuple[str, str], dict[str, list[tuple[float, float]]]] = defaultdict(lambda: defaultdict(list))
     for cell in cells:
@@ -124,62 +128,64 @@ def _other_rankings(cells: Sequence[Cell]) -> Iterable[str]:
             yield f"{other} ranks the variants differently from {main}, which is used as accuracy: choose with --metric"
 
 
-def _stopped(cells: Sequence[Cell]) -> Iterable[str]:
-    """Reports unfinished runs without curves, which do not show how far a run came."""
+def _stopped_runs(cells: Sequence[StudyCell]) -> Iterable[str]:
+    """Reports unfinished runs that have only final values. Without a curve, nothing else shows the early end."""
     reported = [(cell, reported_state(cell)) for cell in cells if not cell.run.has_curves]
     for state in UNFINISHED:
-        found = [cell for cell, own in reported if own == state]
-        if found:
-            verb = "is" if len(found) == 1 else "are"
-            yield f"{named(found)} {verb} marked as {state}: comparisons leave out such early values"
+        stopped = [cell for cell, run_state in reported if run_state == state]
+        if stopped:
+            verb = "is" if len(stopped) == 1 else "are"
+            yield f"{run_list(stopped)} {verb} marked as {state}: comparisons leave out such early values"
 
 
-def _unused(cells: Sequence[Cell]) -> Iterable[str]:
-    """Reports columns that give no metric. With a table for each run, another run may have it."""
+def _unused_columns(cells: Sequence[StudyCell]) -> Iterable[str]:
+    """Reports columns with cells that are not numbers, and columns that are empty in all runs."""
     logged = {key for cell in cells for key in cell.run.metrics}
     reasons = {name: why for cell in cells for name, why in cell.run.unused.items()}
     by_reason = lists_by_key((why, name) for name, why in reasons.items() if why != Skip.EMPTY or name not in logged)
-    others: list[str] = []
+    unlisted: list[str] = []
     for why, names in by_reason.items():
         if why == Skip.EMPTY:
             yield f"left out the column{'s' * (len(names) > 1)} {few(names, 12)}: {why}"
         elif len(by_reason) < MOST_NAMED or any(map(is_result, names)):
             yield f"{why}: such cells count as missing"
         else:
-            others += names
-    if others:
-        yield f"cells that are no numbers count as missing in {few(others, MOST_NAMED)}"
+            unlisted += names
+    if unlisted:
+        yield f"cells that are no numbers count as missing in {few(unlisted, MOST_NAMED)}"
 
 
-def _repeated(cells: Sequence[Cell]) -> Iterable[str]:
-    found = [cell for cell in cells if cell.run.repeated]
-    if found:
-        yield f"{named(found)} logged steps twice: after a resume the later value counts, and otherwise the mean"
+def _repeated_steps(cells: Sequence[StudyCell]) -> Iterable[str]:
+    repeating = [cell for cell in cells if cell.run.repeated]
+    if repeating:
+        yield f"{run_list(repeating)} logged steps twice: after a resume the later value counts, and otherwise the mean"
 
 
-def _settings(cells: Sequence[Cell]) -> tuple[list[str], list[str]]:
-    """The settings to keep, and warnings about settings that differ within a variant or together with it."""
-    of_variants, along, within = [], [], []
+def _check_settings(cells: Sequence[StudyCell]) -> tuple[list[str], list[str]]:
+    """The settings with one value in each variant, and warnings on settings that may confound a comparison."""
+    variant_settings, between_variants, within_variant = [], [], []
     variants, seeds = [cell.variant for cell in cells], [cell.seed for cell in cells]
     for name, values in _chosen_settings(cells):
         if _depend_on(values, variants):
-            of_variants.append(name)
+            variant_settings.append(name)
             by_variant = {variant: value for variant, value in zip(variants, values, strict=True) if value}
-            if len({*by_variant.values()}) > 1 and not _names_variants(by_variant) and max(map(len, values)) <= _TEXT:
+            is_short = max(map(len, values)) <= _LONGEST_VALUE
+            if is_short and len({*by_variant.values()}) > 1 and not _names_variants(by_variant):
                 listed = few([f"{variant} {value}" for variant, value in by_variant.items()], _MOST_VALUES)
-                along.append(f"{name} ({listed})")
+                between_variants.append(f"{name} ({listed})")
         elif len(set(values)) < len(values) and not _depend_on(values, seeds):
-            within.append(f"{name} ({few(sorted(set(values)), MOST_NAMED)})")
+            within_variant.append(f"{name} ({few(sorted(set(values)), MOST_NAMED)})")
     warnings = []
-    if within:
-        listed = few(within, MOST_NAMED, "; ")
+    if within_variant:
+        listed = few(within_variant, MOST_NAMED, "; ")
         warnings.append(f"runs of one variant differ in {listed}: compare runs that differ in the seed alone")
-    if along:
-        warnings.append(f"the variants also differ in {few(along, MOST_NAMED, '; ')}: a difference may come from there")
-    return of_variants, warnings
+    if between_variants:
+        listed = few(between_variants, MOST_NAMED, "; ")
+        warnings.append(f"the variants also differ in {listed}: a difference may come from there")
+    return variant_settings, warnings
 
 
-def _chosen_settings(cells: Sequence[Cell]) -> Iterable[tuple[str, list[str]]]:
+def _chosen_settings(cells: Sequence[StudyCell]) -> Iterable[tuple[str, list[str]]]:
     """Each setting with its value in each run, except those that name runs or were measured."""
     for name in dict.fromkeys(key for cell in cells for key in cell.run.settings):
         if name == "variant" or _SEED.search(name) or _OF_RUN.search(name) or any(name in cell.axes for cell in cells):
@@ -202,7 +208,7 @@ def _names_variants(by_variant: Mapping[str, str]) -> bool:
     return all(value and (value <= variant or (are_distinct and variant <= value)) for value, variant in words)
 
 
-def _data_order(cells: Sequence[Cell]) -> Iterable[str]:
+def _data_order(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports a data seed that differs between runs."""
     names = dict.fromkeys(key for cell in cells for key in cell.run.settings if _DATA_SEED.search(key))
     for name in names:
@@ -214,7 +220,7 @@ def _data_order(cells: Sequence[Cell]) -> Iterable[str]:
                 yield f"{name} changes with the seed: the spread over seeds includes the order of the data"
 
 
-def named(cells: Sequence[Cell]) -> str:
+def run_list(cells: Sequence[StudyCell]) -> str:
     """``grpo seeds 0-2, raft seed 1``"""
     by_variant = lists_by_key((cell.variant, cell.seed) for cell in cells)
     if all(cell.is_alone for cell in cells):

@@ -9,11 +9,11 @@ import numpy as np
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.groups import lists_by_key
-from minrl.analysis.imports.study import STATES, Cell
+from minrl.analysis.imports.study import STATES, StudyCell
 from minrl.analysis.imports.words import is_status, words_of
 from minrl.analysis.measures.histories import NEARLY
 
-# What tools and tables call a run that did not reach its end. Next to a curve with all steps, the run stays complete.
+# What tools and tables call a run that did not reach its end. A run with a full curve still counts as complete.
 _FAILURES = (
     "crashed crash killed failed fail failure error errored oom timeout aborted cancelled canceled preempted nan"
 )
@@ -36,27 +36,28 @@ def _flag(name: str) -> str:
 
 
 def with_divergence(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
-    """Gives a run the state "diverged" if one of its metrics ends in NaN (`ordered`), and removes that NaN.
+    """Gives a run the state "diverged" if one of its metrics ends in NaN (see `ordered`), and removes that NaN.
 
-    A metric that ends like this at the same step in every run is only missing there, as next to a last evaluation.
+    If a metric ends in NaN at the same step in every run, it is only missing there. For example, the row of a final
+    evaluation may have no loss.
     """
     ends = [
         {key: int(steps[-1]) for key, (steps, values) in run.metrics.items() if np.isnan(values[-1])} for run in runs
     ]
-    usual = {key for key in {key for each in ends for key in each} if len({each.get(key) for each in ends}) == 1}
-    found = []
+    missing_everywhere = {key for key in set().union(*ends) if len({nan_steps.get(key) for nan_steps in ends}) == 1}
+    marked = []
     for run, ended in zip(runs, ends, strict=True):
         cut = {key: (run.metrics[key][0][:-1], run.metrics[key][1][:-1]) for key in ended}
-        state = {"state": "diverged"} if ended.keys() - usual else {}
-        found.append(replace(run, metrics=run.metrics | cut, settings=run.settings | state))
-    return found
+        state = {"state": "diverged"} if ended.keys() - missing_everywhere else {}
+        marked.append(replace(run, metrics=run.metrics | cut, settings=run.settings | state))
+    return marked
 
 
-def reported_state(cell: Cell) -> str:
+def reported_state(cell: StudyCell) -> str:
     """A word of `UNFINISHED`, or "diverged", if the run's files report that; otherwise "".
 
-    They do so by a column or parameter such as ``status``, ``exit_code``, ``crashed``, ``completed`` or ``error``. Next
-    to results for each problem, only ``state`` and ``status`` are about the run.
+    The source is a column or parameter such as ``status``, ``exit_code``, ``completed`` or ``error``. In a
+    table of problems, only ``state`` and ``status`` count, because ``error`` may be about one problem.
     """
     lasts = {name: f"{values[-1]:g}" for name, (_, values) in cell.run.metrics.items() if len(values)}
     for name, text in (lasts | cell.run.settings).items():
@@ -77,24 +78,25 @@ def _flagged_state(flag: str, text: str, is_metric: bool) -> str:
     return "unfinished" if flag in _ENDED and words in (["0"], ["false"], ["no"]) else ""
 
 
-def with_states(cells: Sequence[Cell]) -> list[Cell]:
-    """Gives each run one of `STATES`, by its own variant alone. Variants may have different lengths.
+def with_states(cells: Sequence[StudyCell]) -> list[StudyCell]:
+    """Gives each run one of `STATES`.
 
-    A run has ended early if it is shorter than `NEARLY` of the longest run of its variant.
+    A run has ended early if it is shorter than `NEARLY` times the longest run of its variant. Other variants do not
+    count, because they may be planned to have other lengths.
     """
-    own = lists_by_key((cell.point, cell.run) for cell in cells)
-    found = []
+    by_point = lists_by_key((cell.point, cell.run) for cell in cells)
+    marked = []
     for cell in cells:
-        ends = [run.last_step for run in own[cell.point]]
+        ends = [run.last_step for run in by_point[cell.point]]
         # In a table of results, each run may have stopped at its best step.
-        is_planned = any(run.has_curves for run in own[cell.point]) or ends.count(max(ends)) > 1
+        is_planned = any(run.has_curves for run in by_point[cell.point]) or ends.count(max(ends)) > 1
         is_early = not cell.is_reference and is_planned and cell.run.last_step < NEARLY * max(ends)
-        found.append(replace(cell, state=_shown_state(cell) or ("interrupted" if is_early else "done")))
-    return found
+        marked.append(replace(cell, state=_state_in_files(cell) or ("interrupted" if is_early else "done")))
+    return marked
 
 
-def _shown_state(cell: Cell) -> str | None:
-    """The state that the run itself shows."""
+def _state_in_files(cell: StudyCell) -> str | None:
+    """The state that the run's files report. None if only its length can show the state."""
     run, reported = cell.run, reported_state(cell)
     if run.settings.get("state") in STATES[1:]:
         return run.settings["state"]

@@ -10,13 +10,13 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun, Series
-from minrl.analysis.imports.checks import named, warnings_of
+from minrl.analysis.imports.checks import run_list, warnings_of
 from minrl.analysis.imports.endings import reported_state, with_states
 from minrl.analysis.imports.groups import sets_by_key
 from minrl.analysis.imports.pieces import NO_STEP, Note
-from minrl.analysis.imports.scores import ByStep, agree, behind, with_shared_ids
-from minrl.analysis.imports.study import Cell
-from minrl.analysis.imports.summaries import with_summaries
+from minrl.analysis.imports.scores import ByStep, Scores, agree, matching_scores, values_by_step, with_shared_ids
+from minrl.analysis.imports.study import StudyCell
+from minrl.analysis.imports.words import is_result
 from minrl.analysis.measures.evaluation_words import (
     counts_problems,
     counts_training,
@@ -28,10 +28,11 @@ from minrl.analysis.measures.histories import NEARLY
 
 @dataclass
 class Joined:
-    """A run from all of its pieces. run: the curves. finals: the values without a step.
+    """A run after detection or a study file has collected all its values.
 
+    run: the curves. finals: the values without a step.
     problems: for each metric that is a mean over problems, their ids. scores: the result on each.
-    is_numbered: `seed` only numbers repeated runs.
+    is_numbered: `seed` only numbers repeated runs, so it gives no pairs.
     """
 
     variant: str
@@ -52,46 +53,57 @@ class Joined:
         return {*self.run.metrics, *self.finals}
 
 
-def cells_of(runs: Sequence[Joined], reference: str | None, notes: list[Note], lasting: list[str]) -> list[Cell]:
-    """Gives each run its seed and state, and each value a step. reference: the variant whose one result is exact."""
+def cells_of(
+    runs: Sequence[Joined], reference: str | None, notes: list[Note], study_warnings: list[str]
+) -> list[StudyCell]:
+    """Gives each run its seed and state, and each value a step. Appends to `notes` and `study_warnings`.
+
+    reference: the variant whose one result applies to every seed and step, such as the untrained model.
+    """
     _place_finals(runs, reference, notes)
-    return with_states(_with_seeds(runs, reference, notes, lasting))
+    return with_states(_with_seeds(runs, reference, notes, study_warnings))
 
 
 def evidence_of(
-    cells: Sequence[Cell], is_cut: bool, is_described: bool = False
+    cells: Sequence[StudyCell], is_cut: bool, is_described: bool = False
 ) -> tuple[dict[str, Any], list[str], list[str]]:
-    """What the plan keeps for conditions and warnings, the settings for the run table, and warnings for this time.
+    """Runs the checks. Returns entries for the study's plan, the settings for the run table, and import warnings.
 
-    is_described: settings of numbers have not become metrics, so the conditions must find them here.
+    is_cut: the user has dropped later steps with `until`.
+    is_described: a study file was read. It keeps numbers such as the count of problems as settings, while detection
+    makes them metrics.
     """
-    lasting, once, settings = warnings_of(cells)
-    found = {"reported": _reported(cells, is_cut), "evaluations": _evaluations(cells, is_described)}
-    plan = {"warnings": lasting, **{key: value for key, value in found.items() if value}}
-    return plan, settings, [*_ended_badly(cells), *once]
+    study_warnings, import_warnings, settings = warnings_of(cells)
+    evidence = {"reported": _reported_failures(cells, is_cut), "evaluations": _evaluation_settings(cells, is_described)}
+    plan = {"warnings": study_warnings, **{key: value for key, value in evidence.items() if value}}
+    return plan, settings, [*_ended_badly(cells), *import_warnings]
 
 
-def _reported(cells: Sequence[Cell], is_cut: bool) -> dict[str, str]:
-    """By run_id, the status of the complete runs that their files call failed, or that planned many more steps."""
-    found = {}
+def _reported_failures(cells: Sequence[StudyCell], is_cut: bool) -> dict[str, str]:
+    """By run_id, the status of runs that look complete, but are marked as failed or ended before `max_steps`."""
+    by_run = {}
     for cell in (cell for cell in cells if cell.state == "done"):
         planned = cell.run.settings.get("max_steps", "")
         is_short = cell.run.has_curves and planned.isdecimal() and cell.run.last_step < NEARLY * int(planned)
         if word := reported_state(cell) or "unfinished" * (is_short and not is_cut):
-            found[cell.run_id] = word
-    return found
+            by_run[cell.run_id] = word
+    return by_run
 
 
-def _evaluations(cells: Sequence[Cell], with_numbers: bool) -> dict[str, dict[str, str]]:
-    """By run_id, the settings that the conditions read. The run table has only those of whole variants."""
+def _evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict[str, dict[str, str]]:
+    """By run_id, the settings that show whether runs are comparable, such as the number of shots.
+
+    The run table cannot provide them, because it only has settings with one value in each variant.
+    """
     tests = (describes_evaluation, counts_training, *((counts_problems, sets_evaluation) * with_numbers))
-    names = {name for name in {name for it in cells for name in it.run.settings} if any(it(name) for it in tests)}
+    all_names = {name for cell in cells for name in cell.run.settings}
+    names = {name for name in all_names if any(test(name) for test in tests)}
     unlimited = {name: "none" for name in names if name.startswith("limit.")}
-    own = {
+    by_run = {
         cell.run_id: unlimited | {name: cell.run.settings[name] for name in sorted(names & cell.run.settings.keys())}
         for cell in cells
     }
-    return {run: settings for run, settings in own.items() if settings}
+    return {run: settings for run, settings in by_run.items() if settings}
 
 
 def _place_finals(runs: Sequence[Joined], reference: str | None, notes: list[Note]) -> None:
@@ -138,44 +150,100 @@ def _with_final(curve: Series | None, value: float, last: int, notes: list[Note]
     return np.append(steps, last), np.append(values, value)
 
 
-def _with_seeds(runs: Sequence[Joined], reference: str | None, notes: list[Note], lasting: list[str]) -> list[Cell]:
+def _with_seeds(
+    runs: Sequence[Joined], reference: str | None, notes: list[Note], study_warnings: list[str]
+) -> list[StudyCell]:
     """Gives every run a seed, because comparisons pair runs by it. The reference gets a copy for each."""
     by_variant = sets_by_key((entry.variant, entry.seed) for entry in runs)
-    known = sorted({entry.seed for entry in runs if entry.seed is not None and entry.variant != reference})
+    study_seeds = sorted({entry.seed for entry in runs if entry.seed is not None and entry.variant != reference})
     are_single = all(len(seeds) == 1 for seeds in by_variant.values())
-    if are_single and len(known) > 1:
+    if are_single and len(study_seeds) > 1:
         notes.append(Note("each variant has one run, with different seeds: these runs are compared"))
-        known = known[:1]
-    if reference is not None and len(by_variant[reference]) == 1 < len(known):
-        lasting.append(f"{reference} has one result, which counts as exact: intervals show only how the others vary")
-    cells: list[Cell] = []
+        study_seeds = study_seeds[:1]
+    if reference is not None and len(by_variant[reference]) == 1 < len(study_seeds):
+        warning = f"{reference} has one result, which counts as exact: intervals show only how the others vary"
+        study_warnings.append(warning)
+    cells: list[StudyCell] = []
     metrics = [entry.run.metrics for entry in runs]
-    scores = with_shared_ids(with_summaries(metrics, [behind(entry.run.metrics, entry.scores) for entry in runs]))
+    matching = [matching_scores(entry.run.metrics, entry.scores) for entry in runs]
+    scores = with_shared_ids(_with_summaries(metrics, matching))
     for entry, by_problem in zip(runs, scores, strict=True):
         run = replace(entry.run, settings={key: value for key, value in entry.run.settings.items() if value})
-        cell = Cell(run, entry.variant, 0, entry.axes, "done", entry.variant == reference, are_single, entry.problems)
-        seeds = _seeds_of(entry.seed, by_variant[entry.variant], known, cell.is_reference, notes)
+        is_reference = entry.variant == reference
+        cell = StudyCell(run, entry.variant, 0, entry.axes, "done", is_reference, are_single, entry.problems)
+        seeds = _seeds_of(entry.seed, by_variant[entry.variant], study_seeds, is_reference, notes)
         cells += [replace(cell, seed=seed, has_seed=entry.has_seed, scores=by_problem) for seed in seeds]
     return cells
 
 
 def _seeds_of(
-    seed: int | None, of_variant: set[int | None], known: list[int], is_reference: bool, notes: list[Note]
+    seed: int | None, of_variant: set[int | None], study_seeds: list[int], is_reference: bool, notes: list[Note]
 ) -> list[int]:
-    """The seeds for which a run counts. known: those of all runs but the reference."""
+    """The seeds for which a run counts. study_seeds: those of all runs except the reference."""
     if is_reference and len(of_variant) == 1:
-        return known or [seed or 0]
+        return study_seeds or [seed or 0]
     if of_variant == {None}:
-        return known[:1] or [0]
+        return study_seeds[:1] or [0]
     if seed is None:
         seed = next(number for number in count() if number not in of_variant)
         notes.append(Note(f"a run without a seed next to others with one gets the number {seed}"))
     return [seed]
 
 
-def _ended_badly(ended: Sequence[Cell]) -> list[str]:
+def _ended_badly(ended: Sequence[StudyCell]) -> list[str]:
     groups = {
         "diverged": [cell for cell in ended if cell.state == "diverged"],
         "without any value, counted as failed": [cell for cell in ended if not cell.run.metrics],
     }
-    return [f"{what}: {named(group)}" for what, group in groups.items() if group]
+    return [f"{what}: {run_list(group)}" for what, group in groups.items() if group]
+
+
+def _with_summaries(
+    metrics: Sequence[Mapping[str, Series]], scores: Sequence[Mapping[str, Mapping[int, Scores]]]
+) -> list[dict[str, Mapping[int, Scores]]]:
+    """Adds the scores of summaries with another name, such as ``accuracy`` next to the column ``correct``.
+
+    Both arguments have an entry for each run. A summary must be the column's mean, or this in percent, wherever a run
+    has both. If several columns fit, they must have the same values.
+    """
+    extended = [dict(run) for run in scores]
+    columns = [*dict.fromkeys(key for run in scores for key in run)]
+    for key in dict.fromkeys(key for run in metrics for key in run if columns and is_result(key)):
+        logged = [values_by_step(run[key]) if key in run else {} for run in metrics]
+        candidates = ((name, unit) for name in columns for unit in (1, 100) if name != key)
+        fitting = [(name, unit) for name, unit in candidates if _is_mean_of(logged, scores, name, unit)]
+        for at, run in enumerate(scores) if fitting else ():
+            if added := _scores_of_summary(run, key, logged[at], fitting):
+                extended[at][key] = {**run.get(key, {}), **added}
+    return extended
+
+
+def _scores_of_summary(
+    run: Mapping[str, Mapping[int, Scores]], key: str, logged: Mapping[int, float], fitting: Sequence[tuple[str, int]]
+) -> dict[int, Scores]:
+    """The scores for each step at which `key` has none. fitting: the columns and their units."""
+    added = {}
+    for step in logged.keys() - run.get(key, {}).keys():
+        columns = [run[name][step].with_mean(logged[step], unit) for name, unit in fitting if step in run.get(name, {})]
+        candidates = [*filter(None, columns)]
+        if candidates and all(np.array_equal(column.values, candidates[0].values) for column in candidates):
+            added[step] = candidates[0]
+    return added
+
+
+def _is_mean_of(
+    logged: Sequence[Mapping[int, float]], scores: Sequence[Mapping[str, Mapping[int, Scores]]], name: str, unit: int
+) -> bool:
+    """Whether the logged summary is the mean of the column `name` times `unit`, wherever a run has both.
+
+    Means of 0 or 1 are no evidence, because many columns have them. A column whose name is not that of a result must
+    match at least twice.
+    """
+    both = [
+        (result, values[step])
+        for values, run in zip(logged, scores, strict=True)
+        for step, result in run.get(name, {}).items()
+        if step in values
+    ]
+    is_shown = sum(result.mean not in (0, 1) for result, _ in both) >= (1 if is_result(name) else 2)
+    return is_shown and all(result.with_mean(value, unit) for result, value in both)

@@ -1,16 +1,25 @@
-"""Groups values by a key, in the order in which the keys appear. A missing key gives an empty group."""
+"""Groups values by a key, and the rows of a table by their columns."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
-from typing import TypeVar
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise, takewhile
+from typing import NamedTuple, TypeVar
+
+import numpy as np
+import numpy.typing as npt
+import pandas as pd
+
+from minrl.analysis.runs.stores.points import Ints
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
+Mask = npt.NDArray[np.bool_]
 
 
 def lists_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Value]]:
+    """The keys keep the order in which they appear. A missing key gives an empty list."""
     groups = defaultdict(list)
     for key, value in pairs:
         groups[key].append(value)
@@ -19,3 +28,57 @@ def lists_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Va
 
 def sets_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, set[Value]]:
     return defaultdict(set, {key: set(values) for key, values in lists_by_key(pairs).items()})
+
+
+def shared_length(sequences: Iterable[Sequence[object]]) -> int:
+    """The number of first items that all sequences have in common: 2 for ``abc`` and ``abd``."""
+    return sum(1 for _ in takewhile(lambda items: len({*items}) == 1, zip(*sequences, strict=False)))
+
+
+class TextColumn(NamedTuple):
+    """A column as text. codes: the position of each cell among `texts`; -1 for an empty one."""
+
+    codes: Ints
+    texts: list[str]
+
+    @staticmethod
+    def of(codes: Ints, texts: Sequence[str | None]) -> TextColumn:
+        """From codes into `texts`, which may have duplicates, and None for empty cells."""
+        merged, different = pd.factorize(np.array(texts, object))
+        return TextColumn(np.append(merged, -1)[codes], [*map(str, different)])
+
+    def at(self, row: int) -> str | None:
+        return self.texts[self.codes[row]] if self.codes[row] >= 0 else None
+
+    def only(self, rows: Mask) -> TextColumn:
+        return TextColumn(self.codes[rows], self.texts)
+
+    def renamed(self, values: Mapping[str, str]) -> TextColumn:
+        """The key ``null`` stands for empty cells."""
+        texts = [*(values.get(text, text) for text in self.texts), values.get("null")]
+        return TextColumn.of(np.where(self.codes < 0, len(self.texts), self.codes), texts) if values else self
+
+
+def group_numbers(columns: Iterable[TextColumn], start: Ints) -> Ints:
+    """A number from 0 for each row. It is equal for rows that agree in these columns, and in their number `start`."""
+    groups = start
+    for codes, texts in columns:
+        groups = pd.factorize(groups * (len(texts) + 1) + codes + 1)[0]
+    return groups
+
+
+def positions_in_group(groups: Ints) -> Ints:
+    """``[0, 1, 0, 2]`` for the groups ``[7, 7, 3, 7]``."""
+    return np.asarray(pd.Series(groups).groupby(groups).cumcount(), np.int64)
+
+
+def spans(*sorted_by: Ints) -> list[tuple[int, int]]:
+    """The start and end of each stretch of rows that agree in all of these columns."""
+    changes = np.flatnonzero(np.any([np.diff(column) != 0 for column in sorted_by], axis=0)) + 1
+    return [*pairwise([0, *changes.tolist(), len(sorted_by[0])])] if len(sorted_by[0]) else []
+
+
+def rows_by(groups: Ints) -> list[Ints]:
+    """The positions of the rows of each group, sorted by group."""
+    order = np.argsort(groups, kind="stable")
+    return [order[start:end] for start, end in spans(groups[order])]

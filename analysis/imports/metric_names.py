@@ -101,12 +101,12 @@ _FIRST_ENTROPIES = 1.5  # equal models whose first entropies differ by this fact
 
 def our_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
     """minrl's name for each metric that has one. No two metrics of one run get the same name."""
-    meanings = {key: next(iter(names)) for key, names in _meanings(runs).items() if len(names) == 1}
-    found = {key: name for key, name in meanings.items() if name != key}
-    owners = sets_by_key((key, place) for place, layout in enumerate(_layouts(runs)) for key in layout)
-    taken = defaultdict(set, {key: set(places) for key, places in owners.items() if key not in found})
+    meanings = {key: next(iter(names)) for key, names in _names_by_metric(runs).items() if len(names) == 1}
+    translated = {key: name for key, name in meanings.items() if name != key}
+    owners = sets_by_key((key, place) for place, layout in enumerate(_runs_by_layout(runs)) for key in layout)
+    taken = defaultdict(set, {key: set(places) for key, places in owners.items() if key not in translated})
     names: dict[str, str] = {}
-    for key, name in found.items():
+    for key, name in translated.items():
         if not taken[name] & owners[key]:
             taken[name] |= owners[key]
             names[key] = name
@@ -118,19 +118,21 @@ def with_token_entropy(run: LoggedRun, arguments: Sequence[str]) -> LoggedRun:
 
     If `actor/entropy` is a sum over each response, the mean over tokens is added where it can be computed.
     """
-    given = dict(each.lstrip("+").partition("=")[::2] for each in arguments)
-    mode, factor = (given.get(f"actor_rollout_ref.actor.{name}", "") for name in ("loss_agg_mode", "loss_scale_factor"))
+    overrides = dict(argument.lstrip("+").partition("=")[::2] for argument in arguments)
+    mode = overrides.get("actor_rollout_ref.actor.loss_agg_mode", "")
+    factor = overrides.get("actor_rollout_ref.actor.loss_scale_factor", "")
     if not mode or "actor/entropy" not in run.metrics:
         return run
     run = replace(run, settings={**run.settings, "actor_rollout_ref.actor.loss_agg_mode": mode})
     divisor = {"seq-mean-token-sum": "1", "seq-mean-token-sum-norm": factor}.get(mode, "")
     lengths = run.metrics.get("response_length_non_aborted/mean")  # verl's mean leaves out empty responses too
-    has_tool_tokens = given.get("actor_rollout_ref.rollout.multi_turn.enable", "").lower() == "true"
+    has_tool_tokens = overrides.get("actor_rollout_ref.rollout.multi_turn.enable", "").lower() == "true"
     if not divisor.isdecimal() or lengths is None or has_tool_tokens:
         return run
     steps, sums = run.metrics["actor/entropy"]
-    steps, own, other = np.intersect1d(steps, lengths[0], return_indices=True)
-    per_token = {keys.ROLLOUT_ENTROPY: (steps, sums[own] * int(divisor) / lengths[1][other])} if len(steps) else {}
+    steps, in_sums, in_lengths = np.intersect1d(steps, lengths[0], return_indices=True)
+    entropies = sums[in_sums] * int(divisor) / lengths[1][in_lengths]
+    per_token = {keys.ROLLOUT_ENTROPY: (steps, entropies)} if len(steps) else {}
     return replace(run, metrics={**run.metrics, **per_token})
 
 
@@ -139,7 +141,7 @@ def name_notes(runs: Sequence[LoggedRun]) -> list[str]:
     names = our_names(runs)
     notes = [
         f"{key} has different meanings in these runs, so it keeps its name: do not compare it between their trainers"
-        for key, meanings in _meanings(runs).items()
+        for key, meanings in _names_by_metric(runs).items()
         if len(meanings) > 1 and not any(form.fullmatch(key) for form in _HELD_OUT)
     ]
     notes += [*_entropy_notes(runs), *_reward_notes(runs, names)]
@@ -188,14 +190,14 @@ def _is_filtered(run: LoggedRun) -> bool:
     return is_set or any(map(_FILTER_METRIC.search, run.metrics))
 
 
-def _layouts(runs: Sequence[LoggedRun]) -> dict[tuple[str, ...], list[LoggedRun]]:
-    """The runs by the names of their metrics. Most runs of a study have the same ones."""
+def _runs_by_layout(runs: Sequence[LoggedRun]) -> dict[tuple[str, ...], list[LoggedRun]]:
+    """Groups runs by their layout: the names of their metrics. Most runs of a study have the same layout."""
     return lists_by_key((tuple(run.metrics), run) for run in runs)
 
 
-def _meanings(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
-    """For each metric, the names that its runs give it. A run without a translation gives the metric's own name."""
-    layouts, filtered = _layouts(runs), _after_filter(runs)
+def _names_by_metric(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
+    """For each metric, minrl's names for it in all runs. A run without a translation adds the logged name."""
+    layouts, filtered = _runs_by_layout(runs), _after_filter(runs)
     shares, rewards = _shares_and_rewards(runs, {key for layout in layouts for key in layout})
     held_out = _held_out(layouts, shares, rewards)
     meanings: dict[str, set[str]] = defaultdict(set)
@@ -231,13 +233,13 @@ def _translations(
     is_by_token = not _other_aggregations(runs) and "actor/entropy" not in filtered
     verl_reward = _VERL_SCORE if any(map(_has_kl_penalty, runs)) else _VERL_REWARD
     for (layout, members), tool in zip(layouts.items(), tools, strict=True):
-        table = {**(tool or {**_TRL, **usual}), **_of_agent(members), verl_reward: keys.REWARD_MEAN}
+        table = {**(tool or {**_TRL, **usual}), **_agent_names(members), verl_reward: keys.REWARD_MEAN}
         if "actor/entropy" in table and not is_by_token:
             table["actor/entropy"] = keys.TRAINED_ENTROPY
         yield layout, members, table
 
 
-def _of_agent(runs: Sequence[LoggedRun]) -> dict[str, str]:
+def _agent_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
     """The names for runs of prime-rl with equal metrics, if they have one agent."""
     agents = [match[1] for match in map(_AGENT_REWARD.fullmatch, runs[0].metrics) if match]
     if len(agents) != 1:
@@ -253,26 +255,26 @@ def _held_out(
 ) -> dict[tuple[str, ...], dict[str, str]]:
     """The names of held-out results. A single set counts as all problems; several sets keep their names."""
     parts = {layout: _best_matches(layout, shares | rewards) for layout in layouts}
-    sets = [{each.get("set") for each in found.values()} for found in parts.values()]
-    is_single = all(len(each) <= 1 for each in sets) and len(set().union(*sets) - {None}) <= 1
+    sets = [{groups.get("set") for groups in matches.values()} for matches in parts.values()]
+    is_single = all(len(of_layout) <= 1 for of_layout in sets) and len(set().union(*sets) - {None}) <= 1
     return {
         layout: {
             key: keys.val(
-                keys.VAL_ALL if is_single else keys.own_set(each.get("set") or "default"),
-                keys.average_at(int(each.get("k") or 1)) if key in shares else keys.SCORE,
+                keys.VAL_ALL if is_single else keys.own_set(groups.get("set") or "default"),
+                keys.average_at(int(groups.get("k") or 1)) if key in shares else keys.SCORE,
             )
-            for key, each in found.items()
+            for key, groups in matches.items()
         }
-        for layout, found in parts.items()
+        for layout, matches in parts.items()
     }
 
 
 def _best_matches(layout: Sequence[str], results: Collection[str]) -> dict[str, dict[str, str | None]]:
     """The metrics that match the first form of `_HELD_OUT` that the run has, with the parts of their names."""
-    given = [key for key in layout if key in results]
+    candidates = [key for key in layout if key in results]
     for form in _HELD_OUT:
-        if found := {key: match.groupdict() for key in given if (match := form.fullmatch(key))}:
-            return found
+        if matches := {key: match.groupdict() for key in candidates if (match := form.fullmatch(key))}:
+            return matches
     return {}
 
 
@@ -354,4 +356,4 @@ _CONDITIONS: Mapping[str, Callable[[LoggedRun], bool]] = {
 def _is_share(runs: Sequence[LoggedRun], key: str) -> bool:
     """Whether all values are between 0 and 1, because a table may contain percentages."""
     values = [run.metrics[key][1] for run in runs if key in run.metrics]
-    return all(bool(np.all((each >= 0) & (each <= 1) | ~np.isfinite(each))) for each in values)
+    return all(bool(np.all((curve >= 0) & (curve <= 1) | ~np.isfinite(curve))) for curve in values)

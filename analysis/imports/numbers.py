@@ -37,13 +37,13 @@ def numbers(column: pd.Series[Any]) -> Floats | None:
     texts = [value.strip() for value in cells if isinstance(value, str)]
     commas = [text for text in texts if "," in text]
     decimal = bool(commas) and all(map(_COMMA.fullmatch, commas)) and not all(map(_THOUSANDS.fullmatch, commas))
-    found = np.empty(len(cells))
+    values = np.empty(len(cells))
     for place, cell in enumerate(cells):
         try:
-            found[place] = np.nan if cell is None else _number(cell, decimal)
+            values[place] = np.nan if cell is None else _number(cell, decimal)
         except (TypeError, ValueError):
             return None
-    return found
+    return values
 
 
 def is_number(text: str) -> bool:

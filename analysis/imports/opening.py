@@ -42,10 +42,10 @@ _LONGEST_NAME = 120  # bytes
 class Sources:
     """What a user has named. minrl's own runs are read by `runs`, because a sweep may still be running.
 
-    own: sweeps, sweep files, archives and imported studies.
+    own: minrl's sweeps, sweep files, archives and imported studies.
     study: all other sources, read as one study.
     lines, warnings: how they were read. See also `lasting_warnings`.
-    arguments: open the same runs in another command.
+    arguments: the words that open the same runs in another command.
     baselines: the runs of baseline files.
     """
 
@@ -68,24 +68,24 @@ class Sources:
         """A title, which is also a file name for results."""
         return ",".join(filter(None, (label(self.own), *(runs.sweep for runs in self.others))))
 
-    def reading(self, found: Sequence[Runs]) -> Sequence[str]:
-        """How the files were read. A study that was imported earlier has kept the choices."""
-        return self.lines or [f"When imported: {each['choice']}" for each in drafts.choices(found)]
+    def reading(self, sweeps: Sequence[Runs]) -> Sequence[str]:
+        """Lines on how the files were read. For a study that was imported earlier, the choices that it has stored."""
+        return self.lines or [f"When imported: {choice['choice']}" for choice in drafts.choices(sweeps)]
 
     def runs(
         self, metric_keys: Sequence[str] = ALL_KEYS, progress: OnRead | None = None, environments: bool = False
     ) -> list[Runs]:
         """minrl's own runs as `open_sources` returns them, then the others."""
-        found = open_sources(self.own, self.runs_dir, self.tracking_uri, metric_keys, progress, environments)
+        sweeps = open_sources(self.own, self.runs_dir, self.tracking_uri, metric_keys, progress, environments)
         for stored in self.baselines:
             name = stored.runs["variant"].iloc[0]
-            if any(other is not stored and name in set(other.runs["variant"]) for other in (*found, *self.others)):
+            if any(other is not stored and name in set(other.runs["variant"]) for other in (*sweeps, *self.others)):
                 raise ConfigError(f"the baseline {stored.source} has the name of other runs, {name}: rename the file")
-        return [*found, *self.others]
+        return [*sweeps, *self.others]
 
 
 def find_sources(
-    given: Sequence[str],
+    sources: Sequence[str],
     runs_dir: Path,
     tracking_uri: str | None = None,
     options: ReadOptions | None = None,
@@ -97,78 +97,64 @@ def find_sources(
     A sweep or an imported study wins over a folder of the same name. Raises `ConfigError` for a name that is not found,
     for sources that form no study, and for reading options without a source to which they apply.
     """
-    stored = [each for each in given if is_baseline_file(each)]
-    found = _sources(
-        [each for each in given if each not in stored],
-        runs_dir,
-        tracking_uri,
-        options or ReadOptions(),
-        command,
-        progress,
-    )
-    if not stored:
-        return found
+    options, baseline_files = options or ReadOptions(), [*filter(is_baseline_file, sources)]
+    sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
+    names = [(source, sorter.own_name(source)) for source in sources if source not in baseline_files]
+    sweeps = tuple(name for _, name in names if name is not None)
+    foreign, flags = [source for source, name in names if name is None], options.arguments()
+    arguments = (*sweeps, *map(public, foreign), *flags, *baseline_files)
+    opened = Sources(sweeps, runs_dir, tracking_uri, warnings=tuple(sorter.warnings), arguments=arguments)
+    if foreign:
+        name = study_name(foreign, options)
+        if _is_stored(name, runs_dir) or name in sweeps:  # or their results would overwrite each other
+            name += "@files"
+        reading = read_files(foreign, options, name, command, progress)
+        warnings = (*opened.warnings, *reading.warnings)
+        opened = replace(opened, study=reading.study.runs(), lines=tuple(reading.lines), warnings=warnings)
+    elif flags:
+        raise _unused_option_error(flags, sweeps, runs_dir, command)
+    if not baseline_files:
+        return opened
     from minrl.analysis.imports.baseline_runs import read_baseline  # only here, because it needs the readers
 
-    baselines = tuple(read_baseline(local_path(each, "SOURCE")) for each in dict.fromkeys(stored))
-    return replace(found, arguments=(*found.arguments, *stored), baselines=baselines)
+    baselines = tuple(read_baseline(local_path(file, "SOURCE")) for file in dict.fromkeys(baseline_files))
+    return replace(opened, baselines=baselines)
 
 
-def is_baseline_file(given: str) -> bool:
+def is_baseline_file(source: str) -> bool:
     """Whether a name is that of a file from `minrl compare --save-baseline`."""
-    return given.lower().endswith(".json") and not _is_address(given) and is_baseline(local_path(given, "SOURCE"))
-
-
-def _sources(
-    given: Sequence[str],
-    runs_dir: Path,
-    tracking_uri: str | None,
-    options: ReadOptions,
-    command: str,
-    progress: OnRead | None,
-) -> Sources:
-    sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
-    names = [sorter.own_name(each) for each in given]
-    own = tuple(name for name in names if name is not None)
-    others = [each for each, name in zip(given, names, strict=True) if name is None]
-    flags = options.arguments()
-    if not others:
-        if flags:
-            raise _not_for_own(flags, own, runs_dir, command)
-        return Sources(own, runs_dir, tracking_uri, warnings=tuple(sorter.warnings), arguments=own)
-    name = study_name(others, options)
-    if _is_stored(name, runs_dir) or name in own:  # or their results would overwrite each other
-        name += "@files"
-    reading = read_files(others, options, name, command, progress)
-    warnings = (*sorter.warnings, *reading.warnings)
-    arguments = (*own, *map(public, others), *flags)
-    return Sources(own, runs_dir, tracking_uri, reading.study.runs(), tuple(reading.lines), warnings, arguments)
+    return source.lower().endswith(".json") and not _is_address(source) and is_baseline(local_path(source, "SOURCE"))
 
 
 def read_files(
-    given: Sequence[str], options: ReadOptions, name: str, command: str, progress: OnRead | None = None
+    sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: OnRead | None = None
 ) -> Reading:
     """Files, folders and servers of other tools as one study. Raises `ConfigError` if they form none."""
     from minrl.analysis.imports.reading import read
 
-    paths = [each for each in given if not _is_address(each) and not each.endswith(ENDING)]  # archives may be built in
-    places = [os.path.realpath(_existing(each)) if each in paths else each for each in given]
-    for each, place in zip(given, places, strict=True):
+    # Archives need not exist as files, because they may be built in.
+    paths = [source for source in sources if not _is_address(source) and not source.endswith(ENDING)]
+    places = [os.path.realpath(_existing(source)) if source in paths else source for source in sources]
+    for source, place in zip(sources, places, strict=True):
         if places.count(place) > 1:
-            raise ConfigError(f"{public(each)} is named twice: name it once")
-    return read(given, options, name, "compare" if command == PYTHON else command, progress)
+            raise ConfigError(f"{public(source)} is named twice: name it once")
+    return read(sources, options, name, "compare" if command == PYTHON else command, progress)
 
 
-def stated_baseline(given: Sequence[str]) -> str | None:
+def stated_baseline(sources: Sequence[str]) -> str | None:
     """The baseline of the study files among these sources. Raises `ConfigError` if one is not valid."""
-    found = (study_file_of(local_path(each, "SOURCE")) for each in given if each and not _is_address(each))
-    return load_description(files, ReadOptions()).baseline if (files := [*filter(None, found)]) else None
+    paths = (local_path(source, "SOURCE") for source in sources if source and not _is_address(source))
+    return (
+        load_description(files, ReadOptions()).baseline
+        if (files := [*filter(None, map(study_file_of, paths))])
+        else None
+    )
 
 
-def as_argument(given: str | os.PathLike[str]) -> str:
+def as_argument(source: str | os.PathLike[str]) -> str:
     """A source as text. A `Path` that exists stays a path, because `Path` drops the ``./`` that would mark it."""
-    text = os.fspath(given)
-    is_bare = not isinstance(given, str) and text == Path(text).name and Path(text).exists()
+    text = os.fspath(source)
+    is_bare = not isinstance(source, str) and text == Path(text).name and Path(text).exists()
     return f"./{text}" if is_bare else text
 
 
@@ -178,19 +164,19 @@ def lasting_warnings(sources: Sequence[Runs]) -> list[str]:
     return list(dict.fromkeys(str(line) for plan in plans for line in plan.get("warnings", ())))
 
 
-def study_name(given: Sequence[str], options: ReadOptions) -> str:
+def study_name(sources: Sequence[str], options: ReadOptions) -> str:
     """A name for these sources that is valid as a folder: ``results`` for ``../results/``, ``a+b`` for two files."""
-    parts = list(dict.fromkeys(_short_name(each, options.experiment) for each in given))
+    parts = list(dict.fromkeys(_short_name(source, options.experiment) for source in sources))
     name = "+".join(parts) if len(parts) <= _JOINED else f"{parts[0]}+{len(parts) - 1}_more"
-    name = "".join(each if each.isprintable() and each not in "/\\:," else "_" for each in name).lstrip(".~- ")
+    name = "".join(char if char.isprintable() and char not in "/\\:," else "_" for char in name).lstrip(".~- ")
     return name.encode()[:_LONGEST_NAME].decode(errors="ignore") or "study"
 
 
-def _short_name(given: str, experiment: str | None) -> str:
-    if _is_address(given):
-        return experiment or re.split("[/?#]", public(given).partition("?")[0].rstrip("/"))[-1]
-    path = Path(os.path.abspath(local_path(given, "SOURCE")))
-    path = next(each for each in (path, *path.parents) if "*" not in str(each) or each.exists())  # above a pattern
+def _short_name(source: str, experiment: str | None) -> str:
+    if _is_address(source):
+        return experiment or re.split("[/?#]", public(source).partition("?")[0].rstrip("/"))[-1]
+    path = Path(os.path.abspath(local_path(source, "SOURCE")))
+    path = next(above for above in (path, *path.parents) if "*" not in str(above) or above.exists())  # above a pattern
     path = path.parent if path.name == NAME else path
     return path.name if path.is_dir() else Path(path.name.removesuffix(".gz")).stem
 
@@ -204,49 +190,49 @@ class _Sorter:
         self._command, self._is_read_anyway = command, is_read_anyway
         self.warnings: list[str] = []
 
-    def own_name(self, given: str) -> str | None:
+    def own_name(self, source: str) -> str | None:
         """The name for `open_sources`, or None for a source of another tool."""
-        if not given:
+        if not source:
             raise ConfigError("a name is empty: give a sweep, a file or a folder")
-        if _is_address(given):
+        if _is_address(source):
             return None
-        path = local_path(given, "SOURCE")
+        path = local_path(source, "SOURCE")
         if path.is_file() and study_file_of(path) is not None:
             return None
-        if not path.is_dir() and (path.suffix in (".yaml", ".yml") or split_archive(given)[0] is not None):
-            return given
-        is_name = given == path.name and is_folder_name(given) and not _is_pattern(given)
-        if is_name and (_is_stored(given, self._runs_dir) or (not path.is_file() and self._is_in_store(given))):
+        if not path.is_dir() and (path.suffix in (".yaml", ".yml") or split_archive(source)[0] is not None):
+            return source
+        is_name = source == path.name and is_folder_name(source) and not _is_pattern(source)
+        if is_name and (_is_stored(source, self._runs_dir) or (not path.is_file() and self._is_in_store(source))):
             if path.exists() and not _is_sweep(path):
-                kinds = "imported study" if imported_study(self._runs_dir, given) else "sweep"
+                kinds = "imported study" if imported_study(self._runs_dir, source) else "sweep"
                 other = "folder" if path.is_dir() else "file"
-                self.warnings.append(f"{given} is the {kinds} of this name: write ./{given} for the {other}")
-            return given
-        return self._of_folder(given, path) if _existing(given).is_dir() else None
+                self.warnings.append(f"{source} is the {kinds} of this name: write ./{source} for the {other}")
+            return source
+        return self._of_folder(source, path) if _existing(source).is_dir() else None
 
     def _is_in_store(self, name: str) -> bool:
         """Whether the store has a sweep that the runs folder lacks. Raises `ConfigError` if it is no folder either."""
         is_folder, file = Path(name).exists(), sqlite_file(self._uri)
-        known, where = [], str(self._runs_dir)
+        sweeps, where = [], str(self._runs_dir)
         if file is None or file.is_file():
             try:
                 with readable(self._uri):
                     store = open_store(self._uri)
                     if store.runs(name, "trial") or store.runs(name, "sweep"):
                         return True
-                    known, where = [] if is_folder else store.sweeps(), public(self._uri)
+                    sweeps, where = [] if is_folder else store.sweeps(), public(self._uri)
             except ConfigError as error:
                 if not is_folder:
                     raise ConfigError(f"{name} not found as a file or folder, and {error}") from error
                 self.warnings.append(f"{name} is read as a folder, because {error}")
         if is_folder:
             return False
-        known = sorted({*known, *_stored_names(self._runs_dir)})
-        near = nearest(name, sorted({*known, *_entries(Path())}), most=3)
-        there = f"It has {few(known, 12)}" if known else "Check the path, or give --runs-dir or --tracking-uri"
-        raise ConfigError(f"{name} not found{near}: no such file or folder, and no sweep {name!r} in {where}. {there}")
+        sweeps = sorted({*sweeps, *_stored_names(self._runs_dir)})
+        near = nearest(name, sorted({*sweeps, *_names_in(Path())}), most=3)
+        hint = f"It has {few(sweeps, 12)}" if sweeps else "Check the path, or give --runs-dir or --tracking-uri"
+        raise ConfigError(f"{name} not found{near}: no such file or folder, and no sweep {name!r} in {where}. {hint}")
 
-    def _of_folder(self, given: str, path: Path) -> str | None:
+    def _of_folder(self, source: str, path: Path) -> str | None:
         folder = Path(os.path.abspath(path))
         if study_file_of(folder) is not None:
             return None
@@ -254,10 +240,10 @@ class _Sorter:
             if folder.parent.resolve() == self._runs_dir.resolve():
                 return folder.name
             how = self._call(folder.name, Path(os.path.normpath(path / "..")))
-            raise ConfigError(f"{given} is a sweep in another runs folder: use {how}")
-        if not self._is_read_anyway and (names := _of_runs_folder(folder)):
+            raise ConfigError(f"{source} is a sweep in another runs folder: use {how}")
+        if not self._is_read_anyway and (names := _studies_in(folder)):
             how = self._call(names[0], path)
-            raise ConfigError(f"{given} is a runs folder with {few(names, 12)}: name one of them, as in {how}")
+            raise ConfigError(f"{source} is a runs folder with {few(names, 12)}: name one of them, as in {how}")
         return None
 
     def _call(self, name: str, runs_dir: Path) -> str:
@@ -267,41 +253,41 @@ class _Sorter:
         return f"`{full_command(shlex.join([self._command, name, *target]), runs_dir, self._tracking_uri)}`"
 
 
-def _not_for_own(flags: Sequence[str], own: Sequence[str], runs_dir: Path, command: str) -> ConfigError:
+def _unused_option_error(flags: Sequence[str], sweeps: Sequence[str], runs_dir: Path, command: str) -> ConfigError:
     flag = f"{flags[0].removeprefix('--')}=" if command == PYTHON else flags[0]
-    if folder := next((name for name in own if name == Path(name).name and Path(name).is_dir()), None):
+    if folder := next((name for name in sweeps if name == Path(name).name and Path(name).is_dir()), None):
         advice = f"leave it out, or write ./{folder} to read the folder"
-    elif any(imported_study(runs_dir, name) for name in own):
+    elif any(imported_study(runs_dir, name) for name in sweeps):
         advice = "leave it out, or import the files again with it and --force"
     else:
         advice = "leave it out"
-    return ConfigError(f"{flag} is for reading files of other tools, not for {few(own, 3)}: {advice}")
+    return ConfigError(f"{flag} is for reading files of other tools, not for {few(sweeps, 3)}: {advice}")
 
 
-def _is_address(given: str) -> bool:
-    return given.startswith("wandb:") or re.match(r"[a-z][\w+]*://", given) is not None
+def _is_address(source: str) -> bool:
+    return source.startswith("wandb:") or re.match(r"[a-z][\w+]*://", source) is not None
 
 
-def _is_pattern(given: str) -> bool:
+def _is_pattern(source: str) -> bool:
     """Whether it names files by ``*``, or a part of a file by ``#``."""
-    if not re.search(r"[*?#[]", given) or Path(given).exists():
+    if not re.search(r"[*?#[]", source) or Path(source).exists():
         return False
     from minrl.analysis.imports.detection.sources import exists
 
-    return exists(given)
+    return exists(source)
 
 
-def _existing(given: str) -> Path:
+def _existing(source: str) -> Path:
     """The path. Raises `ConfigError` if it does not exist, with a similar name for its first missing part."""
-    path = local_path(given, "SOURCE")
-    if path.exists() or _is_pattern(given):
+    path = local_path(source, "SOURCE")
+    if path.exists() or _is_pattern(source):
         return path
     missing = next((part for part in (path, *path.parents) if part.parent.exists()), path)
-    near = nearest(missing.name, _entries(missing.parent))
-    raise ConfigError(f"{given} not found{near}: give a file or a folder that exists")
+    near = nearest(missing.name, _names_in(missing.parent))
+    raise ConfigError(f"{source} not found{near}: give a file or a folder that exists")
 
 
-def _entries(folder: Path) -> list[str]:
+def _names_in(folder: Path) -> list[str]:
     try:
         return sorted(name for name in os.listdir(folder) if not name.startswith("."))
     except OSError:
@@ -319,16 +305,19 @@ def _is_sweep(folder: Path) -> bool:
         trials = read_json(folder / PLAN_FILE).get("trials")
     except (OSError, ValueError, RecursionError):
         return False
-    return isinstance(trials, list) and all(isinstance(each, dict) and "trial_id" in each for each in trials)
+    return isinstance(trials, list) and all(isinstance(trial, dict) and "trial_id" in trial for trial in trials)
 
 
 def _stored_names(runs_dir: Path) -> list[str]:
-    sweeps = [name for name in _entries(runs_dir) if _is_sweep(runs_dir / name)]
-    return [*sweeps, *(name.removesuffix(ENDING) for name in _entries(runs_dir / IMPORTED) if name.endswith(ENDING))]
+    sweeps = [name for name in _names_in(runs_dir) if _is_sweep(runs_dir / name)]
+    return [*sweeps, *(name.removesuffix(ENDING) for name in _names_in(runs_dir / IMPORTED) if name.endswith(ENDING))]
 
 
-def _of_runs_folder(folder: Path) -> list[str]:
-    """The sweeps and studies of a runs folder. None without a sweep if it has other files: TensorBoard uses runs/."""
+def _studies_in(folder: Path) -> list[str]:
+    """The sweeps and imported studies in a runs folder.
+
+    Empty for a folder with other files and no sweep, because TensorBoard also writes to ``runs/``.
+    """
     names = _stored_names(folder)
     has_sweep = any(_is_sweep(folder / name) for name in names)
-    return names if has_sweep or {*_entries(folder)} <= {*names, IMPORTED, "compare", "claims", "reports"} else []
+    return names if has_sweep or {*_names_in(folder)} <= {*names, IMPORTED, "compare", "claims", "reports"} else []

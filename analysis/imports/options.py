@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+ROW = "row"  # in place of a column: numbers the rows that agree in everything else
+
 
 @dataclass(frozen=True)
 class ReadOptions:
@@ -35,7 +37,7 @@ class ReadOptions:
     def arguments(self) -> list[str]:
         """The same options for the command line, without the metrics."""
         named = ("variant", "seed", "pattern", "step", "until", "experiment", "kind")
-        given = [(name, value) for name in named if (value := getattr(self, name)) is not None]
-        pairs = [*given, *(("axis", axis) for axis in self.axes)]
+        values = [(name, value) for name in named if (value := getattr(self, name)) is not None]
+        pairs = [*values, *(("axis", axis) for axis in self.axes)]
         flags = ["--newest"] * self.newest + ["--accept-draft"] * self.accept_draft
         return [text for name, value in pairs for text in (f"--{name}", str(value))] + flags

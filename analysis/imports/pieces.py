@@ -1,4 +1,8 @@
-"""The model that every reader fills. A file has parts, a part has pieces, and pieces are joined to runs."""
+"""The data model of detection.
+
+A file has parts, such as tables. A part has pieces: the values of one run on one benchmark. Parts of the same form are
+a family. A piece is placed when it has its variant and seed, and the pieces of each run are then joined.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,8 @@ class Repair(StrEnum):
 
 
 @dataclass(frozen=True)
-class Doubt:
-    """A choice that the files do not settle. It makes the study a draft.
+class ReadingDoubt:
+    """An open question: the files allow more than one reading. It makes the study a draft.
 
     variants: those whose results depend on it; empty for all.
     """
@@ -37,7 +41,7 @@ class Doubt:
 
 @dataclass(frozen=True)
 class Piece:
-    """Values of one run, of one split and benchmark. Whatever the file does not say is None or empty.
+    """Values of one run, of one split and benchmark. What the file does not record is None or empty.
 
     run: the values. Its name is empty unless a column or a tracker names the run.
     variant, seed: as a column has them.
@@ -63,7 +67,7 @@ class Piece:
 class Edits:
     """What detection has done to a table, in the terms of a study file.
 
-    keys: those that have the same effect, such as ``exclude``. formulas: of the metrics that it has calculated.
+    keys: study file keys with the same effect, such as ``exclude``. formulas: of the metrics that were calculated.
     moved: for each column that has become rows, its variant or seed, and its metric.
     """
 
@@ -94,7 +98,7 @@ class Part:
     counter: str | None = None
     source: int = 0
     columns: Mapping[str, str] = field(default_factory=dict)
-    doubts: Sequence[Doubt] = ()
+    doubts: Sequence[ReadingDoubt] = ()
     edits: Edits = field(default_factory=Edits)
 
     @property
@@ -116,7 +120,7 @@ class Part:
 class Placed:
     """A piece whose place in the study is known.
 
-    step: from its name, for values without one. label: its name as found, for messages and for telling runs apart.
+    step: from its name, for values without one. label: its original name, for messages and to separate runs.
     is_numbered: `seed` only numbers repeated runs.
     """
 
@@ -146,7 +150,7 @@ class Note:
     """A decision that the user must know.
 
     other: what the other reading does. options, sources: the arguments that choose it, if they differ from those given.
-    question: set if the files do not settle it.
+    question: set if the decision is in doubt, which makes the study a draft.
     """
 
     text: str
@@ -160,19 +164,19 @@ class Note:
 class Family:
     """Parts of the same form, such as the training logs of all runs.
 
-    used: the options that have had an effect. in_order: the variants whose repeats are numbered by their order.
+    used_options: those that have had an effect. in_order: the variants whose repeats are numbered by their order.
     """
 
     parts: Sequence[Part]
     placed: list[Placed] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
-    used: set[str] = field(default_factory=set)
+    used_options: set[str] = field(default_factory=set)
     in_order: set[str] = field(default_factory=set)
-    doubts: list[Doubt] = field(default_factory=list)
+    doubts: list[ReadingDoubt] = field(default_factory=list)
 
     @property
     def variants(self) -> list[str]:
-        return [*dict.fromkeys(each.variant for each in self.placed)]
+        return [*dict.fromkeys(entry.variant for entry in self.placed)]
 
     @property
     def metrics(self) -> frozenset[str]:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import numpy as np
 
+from minrl.analysis.imports import Progress
 from minrl.analysis.imports.detection.account import headline_keys
 from minrl.analysis.imports.detection.proposal import as_yaml, main_keys, propose
 from minrl.analysis.imports.detection.reading import read_study
@@ -18,7 +19,6 @@ from minrl.analysis.imports.formats.sheet import shown
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.study import Imported, Reading
 from minrl.analysis.imports.study_file.description import NAME, load_description, study_file_of
-from minrl.analysis.imports.study_file.rows import Progress
 from minrl.analysis.imports.study_file.study import read_described
 from minrl.analysis.runs import IMPORTED
 from minrl.core.addresses import public
@@ -27,61 +27,63 @@ from minrl.core.files import local_path, write_atomically
 from minrl.core.terminal import escape_all
 
 
-def read(given: Sequence[str], options: ReadOptions, name: str, command: str, progress: Progress | None) -> Reading:
+def read(sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: Progress | None) -> Reading:
     """These sources as one study. Advice names `command`. Raises `ConfigError` if they form none."""
-    files = {each: None if "://" in each else study_file_of(local_path(each, "SOURCE")) for each in given}
+    files = {source: None if "://" in source else study_file_of(local_path(source, "SOURCE")) for source in sources}
     if described := [file for file in files.values() if file is not None]:
-        if other := next((each for each, file in files.items() if file is None), None):
+        if other := next((source for source, file in files.items() if file is None), None):
             raise ConfigError(
                 f"{public(other)} is not part of {described[0]}: add it there under sources, or leave it out"
             )
         return read_described(load_description(described, options), name, progress)
-    found = read_study(given, options, name, command, progress)
-    if not found.doubts or options.accept_draft:
-        return found
-    content = propose(found, found.root)
-    arguments = shlex.join([*map(public, given), *options.arguments()])
-    doubts = [{"question": escape_all(it.question), "variants": [*it.variants]} for it in found.doubts]
+    detected = read_study(sources, options, name, command, progress)
+    if not detected.doubts or options.accept_draft:
+        return detected
+    content = propose(detected, detected.root)
+    arguments = shlex.join([*map(public, sources), *options.arguments()])
+    doubts = [{"question": escape_all(doubt.question), "variants": [*doubt.variants]} for doubt in detected.doubts]
     draft = {
         "doubts": doubts,
         "description": as_yaml(content),
         "command": f"minrl describe {arguments}" * bool(content),
     }
-    return replace(found, study=replace(found.study, plan={IMPORTED: {**found.study.plan[IMPORTED], "draft": draft}}))
+    plan = {IMPORTED: {**detected.study.plan[IMPORTED], "draft": draft}}
+    return replace(detected, study=replace(detected.study, plan=plan))
 
 
 def describe(
-    given: Sequence[str], options: ReadOptions, out: Path | None = None, force: bool = False
+    sources: Sequence[str], options: ReadOptions, out: Path | None = None, force: bool = False
 ) -> tuple[Path, list[str]]:
     """Saves how minrl reads these files as a study file, by default in their folder. Returns it, and lines to show.
 
     Raises `ConfigError` if the files form no study, and if the study file exists and `force` is not set.
     """
-    found = read_study(given, options, "study", "describe")
-    target = Path(shown(found.root / NAME)) if out is None else out / NAME if out.is_dir() else out
+    detected = read_study(sources, options, "study", "describe")
+    target = Path(shown(detected.root / NAME)) if out is None else out / NAME if out.is_dir() else out
     if target.suffix not in (".yaml", ".yml") or (target.exists() and not force):
         cause = "exists: edit it, or give --force to replace it" if target.exists() else "must end in .yaml"
         raise ConfigError(f"{target} {cause}")
-    if not (content := propose(found, Path(os.path.abspath(target.parent)))):
+    if not (content := propose(detected, Path(os.path.abspath(target.parent)))):
         raise ConfigError("a study file names only files: use `minrl import` for a server")
-    text = "".join(f"# {escape_all(each.question)}\n" for each in found.doubts) + as_yaml(content)
+    text = "".join(f"# {escape_all(doubt.question)}\n" for doubt in detected.doubts) + as_yaml(content)
     write_atomically(target, text)
-    return target, [*text.splitlines(), "", f"Saved as {target}. {_checked(target, found)}"]
+    return target, [*text.splitlines(), "", f"Saved as {target}. {_round_trip_message(target, detected)}"]
 
 
-def _checked(file: Path, detected: Reading) -> str:
+def _round_trip_message(file: Path, detected: Reading) -> str:
+    """Reads the saved study file, and reports whether it gives the same results as detection."""
     then = f"`minrl compare {shlex.quote(str(file))}`"
     try:
         described = read_described(load_description([file], ReadOptions()), "study")
     except ConfigError as error:
         return f"It needs an edit before {then}: {str(error).removeprefix(f'{file}: ')}."
-    expected = _values(detected.study, main_keys(detected))
-    if _agree(expected, _values(described.study, headline_keys(described.study))):
+    expected = _main_curves(detected.study, main_keys(detected))
+    if _agree(expected, _main_curves(described.study, headline_keys(described.study))):
         return f"It gives the same results as minrl's own reading. Check it, then run {then}."
     return f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
 
 
-def _values(study: Imported, main: Sequence[str]) -> dict[str, list[list[float]]]:
+def _main_curves(study: Imported, main: Sequence[str]) -> dict[str, list[list[float]]]:
     """For each variant, all values of the main metrics: a list for each run and metric, sorted."""
     by_variant: dict[str, list[list[float]]] = defaultdict(list)
     for cell in study.cells:

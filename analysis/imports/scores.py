@@ -17,6 +17,7 @@ from minrl.analysis.runs.problems import SCHEMA, matched_by, position_ids, repro
 from minrl.analysis.runs.stores.points import Floats, Ints
 
 Ids = npt.NDArray[np.object_]
+_LONGEST_ID = 100  # characters
 
 
 @dataclass(frozen=True)
@@ -41,54 +42,66 @@ class Scores:
 
     @cached_property
     def weighted(self) -> Scores:
-        """With values whose mean is that over all responses."""
+        """The scores weighted by their responses, so that their mean is the mean over all responses."""
         if self.responses is None or self.responses.min() == self.responses.max():
             return self
         return replace(self, values=self.values * self.responses / self.responses.mean(), responses=None)
 
-    def giving(self, logged: float, unit: int = 1) -> Scores | None:
-        """The scores, times `unit`, if this is their mean over problems or over responses."""
-        found = next((each for each in (self, self.weighted) if reproduces(unit * each.mean, logged)), None)
-        return found if found is None or unit == 1 else replace(found, values=unit * found.values)
+    def with_mean(self, logged: float, unit: int = 1) -> Scores | None:
+        """The scores times `unit`, if `logged` is their mean over problems or over responses. Otherwise None."""
+        fitting = next((scores for scores in (self, self.weighted) if reproduces(unit * scores.mean, logged)), None)
+        return fitting if fitting is None or unit == 1 else replace(fitting, values=unit * fitting.values)
 
 
 ByStep = Mapping[int | None, Scores]  # None: a final result that has no step yet
 
 
+def is_problem_text(name: str) -> bool:
+    """Whether a cell holds the text of a problem, and not its id."""
+    return " " in name or len(name) > _LONGEST_ID
+
+
 def of_shards(shards: Sequence[Scores]) -> Scores:
     """The scores of all shards. If each shard numbers its problems from the start, only their positions are left."""
-    ids, values = np.concatenate([it.ids for it in shards]), np.concatenate([it.values for it in shards])
+    ids, values = np.concatenate([shard.ids for shard in shards]), np.concatenate([shard.values for shard in shards])
     if matched_by(ids) == "position" or (len({*ids}) < len(ids) and all(map(str.isdigit, ids))):
         return Scores(np.array(position_ids(len(ids)), object), values)
     places, problems = pd.factorize(ids)
     return Scores(problems, np.bincount(places, values) / np.bincount(places))
 
 
-def behind(metrics: Mapping[str, Series], scores: Mapping[str, ByStep]) -> dict[str, dict[int, Scores]]:
-    """Those scores of a run whose mean is the value of their metric. Scores without a step belong to its last one."""
-    found: dict[str, dict[int, Scores]] = defaultdict(dict)
+def matching_scores(metrics: Mapping[str, Series], scores: Mapping[str, ByStep]) -> dict[str, dict[int, Scores]]:
+    """By metric and step, the scores of a run whose mean equals the logged value. Other scores are dropped.
+
+    Scores without a step belong to the metric's last step.
+    """
+    matching: dict[str, dict[int, Scores]] = defaultdict(dict)
     for key in (key for key in scores if key in metrics):
         logged = values_by_step(metrics[key])
-        for step, each in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
+        for step, result in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
             at = max(logged, default=0) if step is None else step
-            if at in logged and (fitting := each.giving(logged[at])):
-                found[key][at] = fitting
-    return dict(found)
+            if at in logged and (fitting := result.with_mean(logged[at])):
+                matching[key][at] = fitting
+    return dict(matching)
 
 
 def with_shared_ids(scores: Sequence[Mapping[str, Mapping[int, Scores]]]) -> list[dict[str, Mapping[int, Scores]]]:
     """Names the problems of a metric by their `other_ids` if some runs have no texts, or if their prompts differ."""
     runs = [dict(run) for run in scores]
     for key in {key for run in runs for key in run}:
-        having = [run for run in runs if key in run]
-        if _need_other_ids([run[key][max(run[key])] for run in having]):
-            for run in having:
+        with_key = [run for run in runs if key in run]
+        if _need_other_ids([run[key][max(run[key])] for run in with_key]):
+            for run in with_key:
                 run[key] = {step: replace(old, ids=old.fallback_ids) for step, old in run[key].items()}
     return runs
 
 
 def _need_other_ids(lasts: Sequence[Scores]) -> bool:
-    """Ids that only count the rows do not show that different prompts are the same problem."""
+    """Whether the runs share no problem by `ids`, but do by `other_ids`.
+
+    Row numbers are no evidence that two different prompts are the same problem, so they count only if a run has no
+    texts.
+    """
     lacking, others = [last.other_ids is None for last in lasts], [last.fallback_ids for last in lasts]
     if all(lacking) or _overlap([last.ids for last in lasts]) or not _overlap(others):
         return False
@@ -106,15 +119,15 @@ def values_by_step(series: Series) -> dict[int, float]:
 
 def table_of(scores: Iterable[tuple[str, str, int, Scores]]) -> pa.Table | None:
     """The table of `analysis.runs.problems` from run id, key, step and scores. None without any."""
-    given = list(scores)
-    if not given:
+    rows = list(scores)
+    if not rows:
         return None
-    run_ids, keys, steps, found = zip(*given, strict=True)
-    places = np.repeat(np.arange(len(found)), [len(each.ids) for each in found])
+    run_ids, keys, steps, results = zip(*rows, strict=True)
+    places = np.repeat(np.arange(len(results)), [len(result.ids) for result in results])
     columns = {
         "key": pa.array(keys).take(places),
-        "problem_id": np.concatenate([each.ids for each in found]),
-        "value": np.concatenate([each.values for each in found]),
+        "problem_id": np.concatenate([result.ids for result in results]),
+        "value": np.concatenate([result.values for result in results]),
         "step": pa.array(steps).take(places),
         "run_id": pa.array(run_ids).take(places),
     }

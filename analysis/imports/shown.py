@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from minrl.analysis.imports.groups import lists_by_key
-from minrl.analysis.imports.study import Cell, Imported
+from minrl.analysis.imports.study import Imported, StudyCell
 from minrl.analysis.runs.replicates import seed_range
+from minrl.core.terminal import escape_all
 from minrl.core.text_table import TextTable
 from minrl.core.values import few, plural
 
@@ -14,7 +15,7 @@ MOST_SEEDS = 12  # columns; further seeds are only counted
 MOST_NAMES = 12
 
 
-def cells_table(cells: Sequence[Cell]) -> TextTable:
+def cells_table(cells: Sequence[StudyCell]) -> TextTable:
     """One row per variant, one column per seed, with the last step of each run."""
     seeds = sorted({cell.seed for cell in cells})
     if all(cell.is_alone for cell in cells):
@@ -38,7 +39,13 @@ def metric_lines(study: Imported) -> Iterator[str]:
         yield f"other metrics keep their names: {few(others, MOST_NAMES)}"
 
 
-def summary(study: Imported) -> str:
+def reading_lines(study: Imported, details: Iterable[str]) -> list[str]:
+    """The lines on how a study was read: a summary, and indented below it the variants and these details."""
+    variants = f"variants: {few([*dict.fromkeys(cell.variant for cell in study.cells)], MOST_NAMES)}"
+    return [escape_all(_summary(study)), *(f"  {escape_all(line)}" for line in (variants, *details))]
+
+
+def _summary(study: Imported) -> str:
     cells = [cell for cell in study.cells if not cell.is_reference]
     count = len(cells) + len({cell.point for cell in study.cells if cell.is_reference})
     variants = plural(len({cell.variant for cell in study.cells}), "variant")
@@ -46,7 +53,7 @@ def summary(study: Imported) -> str:
     return f"Read {plural(count, 'run')}: {', '.join([variants, *axes, *_seeds(cells), _last_steps(cells)])}."
 
 
-def _seeds(cells: Sequence[Cell]) -> list[str]:
+def _seeds(cells: Sequence[StudyCell]) -> list[str]:
     if cells and cells[0].is_alone:
         return ["one run each"]
     seeds = sorted({cell.seed for cell in cells if cell.has_seed})
@@ -56,7 +63,7 @@ def _seeds(cells: Sequence[Cell]) -> list[str]:
     return parts
 
 
-def _last_steps(cells: Sequence[Cell]) -> str:
+def _last_steps(cells: Sequence[StudyCell]) -> str:
     ends = sorted({cell.run.last_step for cell in cells if cell.run.metrics})
     if ends in ([], [1]):
         return "final results"

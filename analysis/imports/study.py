@@ -14,28 +14,27 @@ import pandas as pd
 import pyarrow as pa
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.pieces import Doubt, Family
+from minrl.analysis.imports.pieces import Family, ReadingDoubt
 from minrl.analysis.imports.scores import Scores, table_of
-from minrl.analysis.runs import WITHOUT_SEED, Runs
+from minrl.analysis.runs import MARK, WITHOUT_SEED, Runs
 from minrl.analysis.runs.frames import metric_table, run_table
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.points import Points, join
-from minrl.analysis.runs.untrained import MARK
 from minrl.core import keys
 
 STATES = ("done", "diverged", "failed", "interrupted")
 
 
 @dataclass(frozen=True)
-class Cell:
-    """A run with its variant, seed and axes in a study.
+class StudyCell:
+    """A run at its place in the study's grid of variants, seeds and axes.
 
     is_reference: it has one result, which applies to every seed and step, as that of the untrained model does.
     is_alone: every variant has one run, so messages need not name seeds.
-    scores: for such metrics, the result on each problem by step.
-    has_seed: the files record its seed. Otherwise `seed` only numbers the run.
     problems: for each metric that is a mean over problems, their ids.
+    has_seed: the files record its seed. Otherwise `seed` only numbers the run.
+    scores: for each metric that is a mean over problems, the result on each problem by step.
     """
 
     run: LoggedRun
@@ -72,7 +71,7 @@ class Imported:
     """
 
     name: str
-    cells: Sequence[Cell]
+    cells: Sequence[StudyCell]
     names: Mapping[str, str]
     table: pd.DataFrame
     axes: tuple[str, ...]
@@ -100,16 +99,16 @@ class Imported:
 
 
 def as_study(
-    name: str, cells: Sequence[Cell], settings: Sequence[str], names: Mapping[str, str], plan: Mapping[str, Any]
+    name: str, cells: Sequence[StudyCell], settings: Sequence[str], names: Mapping[str, str], plan: Mapping[str, Any]
 ) -> Imported:
     """Builds the study. The run table keeps `settings`. plan: what else every command must know."""
-    table, axes = run_table([_stored(name, cell, settings) for cell in cells])
+    table, axes = run_table([_stored_run(name, cell, settings) for cell in cells])
     if numbered := sorted(cell.run_id for cell in cells if not cell.has_seed and not cell.is_reference):
         plan = {**plan, WITHOUT_SEED: numbered}
     return Imported(name, cells, names, table, axes, {"imported": {"names": dict(names), **plan}})
 
 
-def _problems(cells: Sequence[Cell], names: Mapping[str, str]) -> pa.Table | None:
+def _problems(cells: Sequence[StudyCell], names: Mapping[str, str]) -> pa.Table | None:
     return table_of(
         (cell.run_id, names.get(key, key), step, scores)
         for cell in cells
@@ -118,7 +117,7 @@ def _problems(cells: Sequence[Cell], names: Mapping[str, str]) -> pa.Table | Non
     )
 
 
-def _stored(name: str, cell: Cell, settings: Sequence[str]) -> StoredRun:
+def _stored_run(name: str, cell: StudyCell, settings: Sequence[str]) -> StoredRun:
     tags = {
         keys.TAG_SWEEP: name,
         keys.TAG_VARIANT: cell.variant,
@@ -150,13 +149,13 @@ class Reading:
     """A study, and how it was read.
 
     lines: a few lines for the user: runs, variants, seeds, steps, the headline, skipped files and other readings.
-    warnings: those that the study does not keep. The others are in its plan.
+    warnings: about this import. Those that apply to every result are in the study's plan.
     doubts, families, root: of a detected reading, its open questions, the files that it uses, and their folder.
     """
 
     study: Imported
     lines: Sequence[str]
     warnings: Sequence[str]
-    doubts: Sequence[Doubt] = ()
+    doubts: Sequence[ReadingDoubt] = ()
     families: Sequence[Family] = ()
     root: Path = Path()

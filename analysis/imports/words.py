@@ -21,7 +21,7 @@ TRAINING = frozenset(("train", "training"))
 HELD_OUT = frozenset(("eval", "evals", "evaluation", "val", "valid", "validation", "test", "dev", "heldout"))
 SPLITS = TRAINING | HELD_OUT
 FINAL = frozenset(("final", "last", "latest", "end"))
-# Words that say what a file contains, and nothing about its run.
+# Words that describe the content of a file, and do not name its run.
 GENERIC = frozenset((
     *SPLITS, "evaluations", "metrics", "metric", "log", "logs", "logging", "result", "results", "summary",
     "history", "stats", "scores", "data", "output", "outputs", "records", "completions", "generations", "predictions",
@@ -78,7 +78,7 @@ def names_method(name: str) -> bool:
 
 
 def is_status(name: str) -> bool:
-    """Whether a column or parameter says how a run has ended."""
+    """Whether a column or parameter records how a run has ended."""
     return words_of(name)[-1:] in (["state"], ["status"], ["outcome"]) or name.lower() in ("stop_reason", "exit_reason")
 
 
@@ -104,7 +104,7 @@ def is_accuracy(name: str) -> bool:
 
 @lru_cache(10_000)
 def rank(name: str) -> Meaning:
-    """The `meaning` of a metric. One that has only the name of a benchmark is its accuracy."""
+    """The `meaning` of a metric; lower is a better main result. A benchmark's name alone counts as its accuracy."""
     if name.lower() in ("overall", "average"):
         return Meaning.held_out_reward
     return Meaning.held_out_accuracy if BENCHMARK.fullmatch(name) else meaning(name)
@@ -113,11 +113,11 @@ def rank(name: str) -> Meaning:
 def are_splits(values: Iterable[str]) -> bool:
     """Whether these values of a column name training and evaluation."""
     kinds = [{*words_of(value)} for value in values]
-    return any(each & HELD_OUT for each in kinds) and any(not each & HELD_OUT or len(each) == 1 for each in kinds)
+    return any(words & HELD_OUT for words in kinds) and any(not words & HELD_OUT or len(words) == 1 for words in kinds)
 
 
 def are_benchmarks(values: Iterable[str]) -> bool:
     """Whether at least half of these names are known benchmarks, and none is a method."""
     names = list(values)
-    known = sum(BENCHMARK.search(name) is not None for name in names)
-    return bool(names) and 2 * known >= len(names) and not any(map(names_method, names))
+    benchmarks = sum(BENCHMARK.search(name) is not None for name in names)
+    return bool(names) and 2 * benchmarks >= len(names) and not any(map(names_method, names))

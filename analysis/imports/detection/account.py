@@ -1,25 +1,25 @@
-"""Puts into a few lines how the files were read, with the command for each other reading."""
+"""Reports in a few lines how the files were read, with the command for each other possible reading."""
 
 from __future__ import annotations
 
 import glob
 import os
 import shlex
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import takewhile
 from pathlib import Path
 from string import ascii_letters, digits
 from typing import Any
 
 from minrl.analysis.imports.detection.families import Choice
-from minrl.analysis.imports.detection.sources import NO_NUMBERS, OTHER_FILES, SETTINGS_READ, Found
+from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.tables import NoNumbersError
-from minrl.analysis.imports.formats.sheet import shown
+from minrl.analysis.imports.formats.sheet import Skip, shown
+from minrl.analysis.imports.groups import lists_by_key, shared_length
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import Family, Note
-from minrl.analysis.imports.shown import summary
+from minrl.analysis.imports.shown import reading_lines
 from minrl.analysis.imports.study import Imported
 from minrl.analysis.measures.headlines import headlines, is_shown_by
 from minrl.core.addresses import public
@@ -30,40 +30,39 @@ MOST_VARIANTS, MOST_FILES, MOST_OTHERS = 12, 3, 3
 
 
 def account(
-    study: Imported, found: Found, choice: Choice, notes: Sequence[Note], command: Sequence[str], options: ReadOptions
+    study: Imported,
+    contents: SourceContents,
+    choice: Choice,
+    notes: Sequence[Note],
+    command: Sequence[str],
+    options: ReadOptions,
 ) -> list[str]:
     """notes: from `all_notes`. command: the name of the command, then the sources as the user gave them."""
-    lines = [summary(study), f"variants: {few([*dict.fromkeys(cell.variant for cell in study.cells)], MOST_VARIANTS)}"]
-    lines += filter(None, (_headline(study), _sources(choice.used)))
-    skipped = _skipped(found, choice, is_complete=command[0] == "import")
-    lines += [_told(note, command, options) for note in (*notes, *skipped)]
-    return [escape_all(lines[0]), *(f"  {escape_all(line)}" for line in lines[1:])]
+    skipped = _skipped_notes(contents, choice, is_complete=command[0] == "import")
+    decisions = [_with_command(note, command, options) for note in (*notes, *skipped)]
+    return reading_lines(study, [*filter(None, (_headline_line(study), _source_line(choice.used))), *decisions])
 
 
 def all_notes(choice: Choice, of_study: Sequence[Note]) -> list[Note]:
     """Every decision about the files that are used, each once."""
-    files_by_text = defaultdict(list)
-    for family in choice.used:
-        for text in _notes(family):
-            files_by_text[str(text)].append(_files(family))
+    by_text = lists_by_key((str(text), _file_summary(family)) for family in choice.used for text in _notes(family))
     of_files = [
-        Note(text if len(files) == len(choice.used) else f"{text}: {few(files, 2)}")
-        for text, files in files_by_text.items()
+        Note(text if len(files) == len(choice.used) else f"{text}: {few(files, 2)}") for text, files in by_text.items()
     ]
     return [*dict.fromkeys((*of_files, *(note for family in choice.used for note in family.notes), *of_study))]
 
 
 def as_choices(notes: Sequence[Note], choice: Choice) -> list[dict[str, Any]]:
     """The decisions as data that a study keeps. `arguments` select the other reading, if there is one."""
-    skipped = [Note(f"skipped {_files(family)}: {why}") for family, why in choice.left[:MOST_VARIANTS]]
+    skipped = [Note(f"skipped {_file_summary(family)}: {why}") for family, why in choice.left_out[:MOST_VARIANTS]]
     return [
         {"choice": escape_all(note.text), "alternative": note.other, "arguments": [*map(escape_all, note.options)]}
         for note in (*notes, *skipped)
     ]
 
 
-def _headline(study: Imported) -> str:
-    """Names the headline as the files do."""
+def _headline_line(study: Imported) -> str:
+    """Names the main result, by the names that its metrics have in the files."""
     plan = study.plan["imported"]
     base = f"; untrained model: {plan['base']}" if "base" in plan else ""
     copied = {
@@ -78,9 +77,9 @@ def _headline(study: Imported) -> str:
         first = next(iter(plan["benchmarks"].values()))
         example = "" if (name := theirs.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
         return f"headline: the mean over {few([*plan['benchmarks']], 8)}{example}{origin}{base}"
-    found = headline_keys(study)
-    origin *= any(key.endswith("accuracy") for key in found)
-    return f"headline: {few(found, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
+    main_keys = headline_keys(study)
+    origin *= any(key.endswith("accuracy") for key in main_keys)
+    return f"headline: {few(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
 
 
 def headline_keys(study: Imported) -> list[str]:
@@ -97,10 +96,10 @@ def headline_keys(study: Imported) -> list[str]:
     return [key for key in logged if is_shown_by(study.names.get(key, key), chosen)]
 
 
-def _sources(families: Sequence[Family]) -> str:
+def _source_line(families: Sequence[Family]) -> str:
     if len(families) == 1 and len(families[0].parts) == 1 and not families[0].parts[0].title:
         return ""
-    return f"from {few([*dict.fromkeys(map(_files, families))], 5)}"
+    return f"from {few([*dict.fromkeys(map(_file_summary, families))], 5)}"
 
 
 def _notes(family: Family) -> list[str]:
@@ -113,13 +112,13 @@ def _title(family: Family) -> str:
     return f"#{min(titles)}" if len(titles) == 1 and min(titles) else ""
 
 
-def _paths(family: Family) -> list[Path]:
+def _files(family: Family) -> list[Path]:
     return [*dict.fromkeys(part.file for part in family.parts if part.file is not None)]
 
 
-def _files(family: Family) -> str:
+def _file_summary(family: Family) -> str:
     """``logs/*/metrics.csv (6 files)``"""
-    files, title = _paths(family), _title(family)
+    files, title = _files(family), _title(family)
     if not files:
         return public(family.placed[0].piece.run.source)
     return _pattern(files) + title + (f" ({len(files)} files)" if len(files) > 1 else "")
@@ -135,63 +134,57 @@ def _pattern(files: Sequence[Path]) -> str:
 
 
 def _wildcard(names: Sequence[str]) -> str:
+    """``seed_*.csv`` for ``seed_10.csv`` and ``seed_11.csv``. The star replaces whole words."""
     if len({*names}) == 1:
         return names[0]
-    start = _shared_start(names)
-    end = _shared_start([name[len(start) :][::-1] for name in names])[::-1]
+    start = names[0][: shared_length(names)]
+    end = names[0][len(names[0]) - shared_length(name[len(start) :][::-1] for name in names) :]
     start, end = start.rstrip(ascii_letters + digits), end.lstrip(ascii_letters + digits)
     return f"{glob.escape(start)}*{glob.escape(end)}"
 
 
-def _shared_start(names: Sequence[str]) -> str:
-    return "".join(each[0] for each in takewhile(lambda each: len({*each}) == 1, zip(*names, strict=False)))
-
-
-def _skipped(found: Found, choice: Choice, is_complete: bool) -> Iterator[Note]:
+def _skipped_notes(contents: SourceContents, choice: Choice, is_complete: bool) -> Iterator[Note]:
     """All files that are not in the study. Those that could be a study of their own come with their command.
 
     is_complete: lists every file. Otherwise long lists are cut.
     """
     by_reason: dict[str, list[str]] = defaultdict(list)
-    others = [family for family, _ in choice.left if len(family.variants) > 1][:MOST_OTHERS]
-    for family, why in choice.left:
-        if any(family is other for other in others):
-            files, title = _paths(family), _title(family)
+    alternatives = [family for family, _ in choice.left_out if len(family.variants) > 1][:MOST_OTHERS]
+    for family, why in choice.left_out:
+        if any(family is other for other in alternatives):
+            files, title = _files(family), _title(family)
             sources = (
                 [f"{shown(file)}{title}" for file in files] if len(files) <= MOST_FILES else [_pattern(files) + title]
             )
-            yield Note(
-                f"skipped {_files(family)}: {why} ({few(family.variants, 3)})", "For these", sources=tuple(sources)
-            )
+            text = f"skipped {_file_summary(family)}: {why} ({few(family.variants, 3)})"
+            yield Note(text, "For these", sources=tuple(sources))
         else:
-            by_reason[why].append(_files(family))
-    for kind in dict.fromkeys(found.other_kinds.values()):
-        count = sum(each == kind for each in found.other_kinds.values())
-        yield Note(
-            f"skipped {plural(count, 'file')} of the kind {kind}, as another tool has the runs",
-            "For these",
-            ("--kind", kind),
-        )
-    for file, error in found.errors.items():
+            by_reason[why].append(_file_summary(family))
+    for kind, count in Counter(contents.other_kinds.values()).items():
+        text = f"skipped {plural(count, 'file')} of the kind {kind}, as another tool has the runs"
+        yield Note(text, "For these", ("--kind", kind))
+    for file, error in contents.errors.items():
         if isinstance(error, NoNumbersError):
-            by_reason[NO_NUMBERS].append(shown(file))
+            by_reason[Skip.NO_NUMBERS].append(shown(file))
         else:
             by_reason["cannot be read"].append(str(error).replace(f"{Path.cwd()}{os.sep}", "").partition(". ")[0])
-    for file, why in found.skipped.items():
-        by_reason[why].append(f"*{file.suffix}" if why == OTHER_FILES and file.suffix else shown(file))
+    for file, why in contents.skipped.items():
+        by_reason[why].append(f"*{file.suffix}" if why == Skip.OTHER_FILES and file.suffix else shown(file))
     for why, names in by_reason.items():
         names = [*dict.fromkeys(names)]
-        listed = few(names, len(names) if (is_complete and why != SETTINGS_READ) or why == OTHER_FILES else MOST_FILES)
-        yield Note(f"{why}: {listed}" if why == SETTINGS_READ else f"skipped ({why}): {listed}")
+        lists_all = (is_complete and why != Skip.SETTINGS_READ) or why == Skip.OTHER_FILES
+        listed = few(names, len(names) if lists_all else MOST_FILES)
+        yield Note(f"{why}: {listed}" if why == Skip.SETTINGS_READ else f"skipped ({why}): {listed}")
 
 
-def _told(note: Note, command: Sequence[str], options: ReadOptions) -> str:
+def _with_command(note: Note, command: Sequence[str], options: ReadOptions) -> str:
+    """The note's text, followed by the command that chooses the other reading, if there is one."""
     if not note.other:
         return note.text
-    given = options.arguments()
-    if note.options and note.options[0] in given and len(note.options) > 1:
-        at = given.index(note.options[0])
-        del given[at : at + 2]
-    sources = note.sources or [public(each) if "://" in each else each for each in command[1:]]
-    arguments = [*sources, *([] if note.sources else given), *note.options]
+    user_options = options.arguments()
+    if note.options and note.options[0] in user_options and len(note.options) > 1:
+        at = user_options.index(note.options[0])
+        del user_options[at : at + 2]
+    sources = note.sources or [public(source) if "://" in source else source for source in command[1:]]
+    arguments = [*sources, *([] if note.sources else user_options), *note.options]
     return f"{note.text}. {note.other}: `minrl {command[0]} {shlex.join(arguments)}`"

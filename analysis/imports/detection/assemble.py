@@ -10,7 +10,7 @@ from dataclasses import replace
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.cells import own_words, shared_words
+from minrl.analysis.imports.cells import distinct_words, shared_words
 from minrl.analysis.imports.detection.joining import JoinedRuns
 from minrl.analysis.imports.endings import with_divergence
 from minrl.analysis.imports.finishing import Joined, cells_of, evidence_of
@@ -18,39 +18,37 @@ from minrl.analysis.imports.groups import lists_by_key, sets_by_key
 from minrl.analysis.imports.metric_names import filtered_results, name_notes, our_names
 from minrl.analysis.imports.pieces import Note
 from minrl.analysis.imports.scores import ByStep
-from minrl.analysis.imports.study import Cell, Imported, as_study
+from minrl.analysis.imports.study import Imported, StudyCell, as_study
 from minrl.analysis.imports.words import BENCHMARK, SETTING, UNTRAINED, is_result, names_method, rank
-from minrl.analysis.measures.evaluation_words import (
-    counts_training,
-)
+from minrl.analysis.measures.evaluation_words import counts_training
 from minrl.analysis.measures.headlines import Meaning
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
 # Runs with the same number of points count steps in different units if their last steps differ by this factor.
-_UNITS = 8.0
+_UNIT_FACTOR = 8.0
+_MIN_POINTS = 5  # shorter curves are not checked for units
 _NOT_TRAINED = re.compile(r"(?<![a-z])(no|without|w/o|pre)[-_ ](rl|training|grpo|finetuning)(?![a-z])", re.IGNORECASE)
 _MODEL = re.compile(
     r"(qwen|llama|gemma|mistral|smollm|phi|olmo)([-_. ]?([\d.]+[bm]?|math|coder|instruct|it))+",
     re.IGNORECASE,
 )
 _REFERENCES = ("baseline", "sft", "baseline sft", "sft baseline")
-_MOST = 0.5  # a headline needs this share of the variants that the most widely logged result has
-_POINTS = 5  # minimum number of points for this check
+_HEADLINE_SHARE = 0.5  # a headline needs this share of the variants that the most widely logged result has
 
 
 def assemble(
     name: str, joined: JoinedRuns, until: int | None = None, axes: Collection[str] = ()
 ) -> tuple[Imported, list[str], list[Note]]:
-    """The study, warnings that it does not keep, and notes. axes: those that the user has named.
+    """The study, the import warnings, and notes. axes: those that the user has named.
 
     Raises `ConfigError` if the runs do not form a study.
     """
-    lasting, notes = list(joined.lasting), list[Note]()
-    runs = _without_empty([*joined.runs.values()], lasting)
+    study_warnings, notes = list(joined.study_warnings), list[Note]()
+    runs = _without_empty([*joined.runs.values()], study_warnings)
     if until is not None:
-        runs = [_cut(entry, until, notes) for entry in runs]
+        runs = [_cut_at(entry, until, notes) for entry in runs]
     base = _untrained(runs)
     with_steps = [entry for entry in runs if entry.run.metrics]
     for entry, run in zip(with_steps, with_divergence([entry.run for entry in with_steps]), strict=True):
@@ -58,26 +56,26 @@ def assemble(
     # In a table of final results, a variant with several seeds may be the usual configuration, and trained.
     base_seeds = {entry.seed for entry in runs if entry.variant == base}
     is_untrained = len(base_seeds) == 1 or not all(map(_has_one_step, runs))
-    cells = cells_of(runs, (base if is_untrained else None) or _reference(runs), notes, lasting)
+    cells = cells_of(runs, (base if is_untrained else None) or _reference(runs), notes, study_warnings)
     _check_steps(cells)
-    evidence, settings, once = evidence_of(cells, is_cut=until is not None)
+    evidence, settings, import_warnings = evidence_of(cells, is_cut=until is not None)
     logged = [cell.run for cell in cells]
-    names, benchmarks = benchmarks_of(cells, joined.measured, our_names(logged))
+    names, benchmarks = _names_and_benchmarks(cells, joined.measured, our_names(logged))
     plan = {
         "has_seeds": any(entry.has_seed for entry in runs),
         "base" if is_untrained else "baseline": base,
         "benchmarks": benchmarks,
-        "minor": _minor(cells, names, joined.side_notes),
+        "minor": _minor_metrics(cells, names, joined.side_notes),
         "filtered": filtered_results(logged),
         "averaged": [cell.run_id for cell in cells if cell.run.is_averaged],
         "guessed_axes": _guessed_axes(cells, axes),
     }
     plan = {key: value for key, value in plan.items() if value not in (True, None, {}, [])}
-    plan |= evidence | {"warnings": [*lasting, *evidence["warnings"], *name_notes(logged)]}
-    return as_study(name, cells, settings, names, plan), [*joined.warnings, *once], [*dict.fromkeys(notes)]
+    plan |= evidence | {"warnings": [*study_warnings, *evidence["warnings"], *name_notes(logged)]}
+    return as_study(name, cells, settings, names, plan), [*joined.warnings, *import_warnings], [*dict.fromkeys(notes)]
 
 
-def _without_empty(runs: Sequence[Joined], lasting: list[str]) -> list[Joined]:
+def _without_empty(runs: Sequence[Joined], study_warnings: list[str]) -> list[Joined]:
     """Leaves out runs without a seed whose variant has no values. Raises `ConfigError` if no run has any."""
     measured = {entry.variant for entry in runs if entry.keys}
     if not measured:
@@ -85,30 +83,29 @@ def _without_empty(runs: Sequence[Joined], lasting: list[str]) -> list[Joined]:
         raise ConfigError(f"{where} no metric: there is nothing to compare")
     empty = [entry for entry in runs if entry.variant not in measured and entry.seed is None and not entry.run.unused]
     if empty:
-        lasting.append(f"left out runs without any metric: {few([entry.run.name for entry in empty], 12)}")
+        study_warnings.append(f"left out runs without any metric: {few([entry.run.name for entry in empty], 12)}")
     return [entry for entry in runs if not any(entry is other for other in empty)]
 
 
-def _guessed_axes(cells: Sequence[Cell], asked: Collection[str]) -> list[str]:
+def _guessed_axes(cells: Sequence[StudyCell], user_axes: Collection[str]) -> list[str]:
     """The axes that the user has not named, and that are no known settings."""
-    given = {form for axis in asked for form in (axis, f"{axis}_name")}
-    return sorted({axis for cell in cells for axis in cell.axes if not SETTING.search(axis)} - given)
+    spellings = {form for axis in user_axes for form in (axis, f"{axis}_name")}
+    return sorted({axis for cell in cells for axis in cell.axes if not SETTING.search(axis)} - spellings)
 
 
-def _minor(cells: Sequence[Cell], names: Mapping[str, str], side_notes: Collection[str]) -> list[str]:
-    """The accuracies and rewards that are no headline: side notes, and those that only few variants have."""
-    having = sets_by_key(
-        (names.get(key, key), cell.variant) for cell in cells for key in filter(is_result, cell.run.metrics)
-    )
+def _minor_metrics(cells: Sequence[StudyCell], names: Mapping[str, str], side_notes: Collection[str]) -> list[str]:
+    """The accuracies and rewards that must not be the main result: side notes, and those that few variants have."""
+    results = ((key, cell.variant) for cell in cells for key in filter(is_result, cell.run.metrics))
+    variants_by_key = sets_by_key((names.get(key, key), variant) for key, variant in results)
     aside = {names.get(key, key) for key in side_notes}
-    most = max((len(variants) for key, variants in having.items() if key not in aside), default=0)
-    least = max(min(2, most), _MOST * most)
-    return sorted(key for key, variants in having.items() if len(variants) < least or (key in aside and most))
+    most = max((len(variants) for key, variants in variants_by_key.items() if key not in aside), default=0)
+    least = max(min(2, most), _HEADLINE_SHARE * most)
+    return sorted(key for key, variants in variants_by_key.items() if len(variants) < least or (key in aside and most))
 
 
-def _cut(each: Joined, until: int, notes: list[Note]) -> Joined:
+def _cut_at(entry: Joined, until: int, notes: list[Note]) -> Joined:
     """The run up to this step, without the final results of a longer one."""
-    run = each.run
+    run = entry.run
     metrics = {
         key: (steps[steps <= until], values[steps <= until])
         for key, (steps, values) in run.metrics.items()
@@ -116,24 +113,25 @@ def _cut(each: Joined, until: int, notes: list[Note]) -> Joined:
     }
     if run.metrics and not metrics:
         raise ConfigError(f"--until {until}: the run {run.name!r} begins later, at step {run.first_step}")
-    if each.finals and run.last_step > until:
+    if entry.finals and run.last_step > until:
         notes.append(Note(f"final results of runs that are longer than {until} steps are left out"))
     if run.last_step <= until:
-        return each
+        return entry
     scores: dict[str, ByStep] = {
-        key: {step: it for step, it in own.items() if step is not None} for key, own in each.scores.items()
+        key: {step: result for step, result in by_step.items() if step is not None}
+        for key, by_step in entry.scores.items()
     }
-    return replace(each, run=replace(run, metrics=metrics), finals={}, scores=scores)
+    return replace(entry, run=replace(run, metrics=metrics), finals={}, scores=scores)
 
 
-def _has_one_step(each: Joined) -> bool:
-    return len({int(step) for steps, _ in each.run.metrics.values() for step in steps[:2]}) <= 1
+def _has_one_step(entry: Joined) -> bool:
+    return len({int(step) for steps, _ in entry.run.metrics.values() for step in steps[:2]}) <= 1
 
 
-def _is_trained(each: Joined) -> bool:
+def _is_trained(entry: Joined) -> bool:
     """Whether the run has a curve, or records that it has taken steps."""
-    lengths = {**each.run.settings, **{key: f"{value:g}" for key, value in each.finals.items()}}
-    return not _has_one_step(each) or any(counts_training(key) and it.strip("0.") for key, it in lengths.items())
+    lengths = {**entry.run.settings, **{key: f"{value:g}" for key, value in entry.finals.items()}}
+    return not _has_one_step(entry) or any(counts_training(key) and text.strip("0.") for key, text in lengths.items())
 
 
 def _untrained(runs: Sequence[Joined]) -> str | None:
@@ -151,28 +149,28 @@ def _untrained(runs: Sequence[Joined]) -> str | None:
 
 
 def _words_of_model(name: str, shared: Collection[str]) -> set[str]:
-    return {word for word in own_words(name, shared).split() if not BENCHMARK.fullmatch(word) and word != "model"}
+    return {word for word in distinct_words(name, shared).split() if not BENCHMARK.fullmatch(word) and word != "model"}
 
 
 def _reference(runs: Sequence[Joined]) -> str | None:
     """A variant such as ``sft`` that has one value, although the others have curves or seeds."""
-    variants = {each.variant for each in runs}
+    variants = {entry.variant for entry in runs}
     shared = shared_words(variants)
-    for name in sorted(name for name in variants if own_words(name, shared) in _REFERENCES):
-        own = [each for each in runs if each.variant == name]
-        if all(each.seed is None and (each.finals or each.run.metrics) and not each.run.last_step for each in own):
+    for name in sorted(name for name in variants if distinct_words(name, shared) in _REFERENCES):
+        of_variant = [entry for entry in runs if entry.variant == name]
+        if all(entry.seed is None and entry.keys and not entry.run.last_step for entry in of_variant):
             return name
     return None
 
 
-def _check_steps(chosen: Sequence[Cell]) -> None:
+def _check_steps(cells: Sequence[StudyCell]) -> None:
     """Raises `ConfigError` if runs count steps in different units (updates, samples or tokens).
 
     Such runs have equally many points, but very different last steps.
     """
-    for points, same in lists_by_key((_points(cell.run), cell) for cell in chosen).items():
-        low, high = (pick(same, key=lambda cell: cell.run.last_step) for pick in (min, max))
-        if points >= _POINTS and high.run.last_step >= _UNITS * max(low.run.last_step, 1):
+    for points, equally_long in lists_by_key((_point_count(cell.run), cell) for cell in cells).items():
+        low, high = (pick(equally_long, key=lambda cell: cell.run.last_step) for pick in (min, max))
+        if points >= _MIN_POINTS and high.run.last_step >= _UNIT_FACTOR * max(low.run.last_step, 1):
             raise ConfigError(
                 f"the runs count steps in different units: {low.label} has {points} points up to step "
                 f"{low.run.last_step}, {high.label} as many up to step {high.run.last_step}. Log both by the same "
@@ -180,7 +178,7 @@ def _check_steps(chosen: Sequence[Cell]) -> None:
             )
 
 
-def _points(run: LoggedRun) -> int:
+def _point_count(run: LoggedRun) -> int:
     return max((len(steps) for steps, _ in run.metrics.values()), default=0)
 
 
@@ -190,40 +188,40 @@ def _points(run: LoggedRun) -> int:
 
 _ACCURACY = re.compile(r"(?i)((eval|val|test)[/_])?(acc|accuracy|(is_?)?(correct|passed|success|solved|matched))")
 _PLAIN = re.compile(r"value|overall|score|", re.IGNORECASE)
-_OURS = re.compile(rf"val/[^/]+/{keys.AVERAGE_AT}\d+")
+_OUR_ACCURACY = re.compile(rf"val/[^/]+/{keys.AVERAGE_AT}\d+")
 
 
-def benchmarks_of(
-    cells: Sequence[Cell], measured: Mapping[str, tuple[str, str]], names: Mapping[str, str]
+def _names_and_benchmarks(
+    cells: Sequence[StudyCell], measured: Mapping[str, tuple[str, str]], names: Mapping[str, str]
 ) -> tuple[dict[str, str], dict[str, str]]:
     """minrl's names of metrics, with those added here, and the metric of each benchmark if there are several.
 
     measured: benchmark and metric for the keys whose benchmark a column or a file has named.
     """
     runs = [cell.run for cell in cells]
-    having = sets_by_key((key, cell.variant) for cell in cells for key in cell.run.metrics)
-    logged, counts = [*having], {key: len(variants) for key, variants in having.items()}
-    chosen = _main({key: parts for key, parts in measured.items() if key in counts}, counts, True)
+    variants_by_key = sets_by_key((key, cell.variant) for cell in cells for key in cell.run.metrics)
+    logged, counts = [*variants_by_key], {key: len(variants) for key, variants in variants_by_key.items()}
+    main_keys = _main_per_benchmark({key: parts for key, parts in measured.items() if key in counts}, counts, True)
     names = dict(names)
-    for benchmark, key in chosen.items():
+    for benchmark, key in main_keys.items():
         ours = keys.val(keys.own_set(benchmark.replace("/", "_")), keys.average_at(1))
         if _is_accuracy(runs, key, measured[key][1]) and ours not in (*logged, *names.values()):
             names[key] = ours
-    if not any(_OURS.fullmatch(names.get(key, key)) for key in logged):
-        chosen = chosen or _main(_in_names(logged), counts, False)
+    if not any(_OUR_ACCURACY.fullmatch(names.get(key, key)) for key in logged):
+        main_keys = main_keys or _main_per_benchmark(_benchmarks_in_names(logged), counts, False)
         accuracies = [key for key in logged if _is_accuracy(runs, key, key)]
-        if accuracies and not chosen:
+        if accuracies and not main_keys:
             names[max(accuracies, key=counts.__getitem__)] = keys.val(keys.VAL_ALL, keys.average_at(1))
-    chosen = chosen if _are_comparable(cells, chosen.values()) else {}
-    return names, {benchmark: names.get(key, key) for benchmark, key in chosen.items()}
+    main_keys = main_keys if _are_comparable(cells, main_keys.values()) else {}
+    return names, {benchmark: names.get(key, key) for benchmark, key in main_keys.items()}
 
 
-def _are_comparable(cells: Sequence[Cell], metrics: Collection[str]) -> bool:
+def _are_comparable(cells: Sequence[StudyCell], metrics: Collection[str]) -> bool:
     """Whether several variants have all of these metrics. Otherwise there are no two means to compare."""
     return len({cell.variant for cell in cells if cell.run.metrics.keys() >= {*metrics}}) > 1
 
 
-def _in_names(logged: Sequence[str]) -> dict[str, tuple[str, str]]:
+def _benchmarks_in_names(logged: Sequence[str]) -> dict[str, tuple[str, str]]:
     """Benchmark and metric of columns such as ``GSM8K`` or ``eval/aime24/pass@1``."""
     matches = {key: match for key in logged if (match := BENCHMARK.search(key))}
     return {
@@ -232,25 +230,28 @@ def _in_names(logged: Sequence[str]) -> dict[str, tuple[str, str]]:
     }
 
 
-def _main(measured: Mapping[str, tuple[str, str]], counts: Mapping[str, int], is_named: bool) -> dict[str, str]:
-    """The key of each benchmark for the best metric that several have.
+def _main_per_benchmark(
+    measured: Mapping[str, tuple[str, str]], counts: Mapping[str, int], is_named: bool
+) -> dict[str, str]:
+    """For each benchmark, the key of the best metric that several benchmarks have.
 
-    A benchmark needs more than half as many variants as the most usual one. is_named: they are surely benchmarks.
+    counts: the number of variants with each key. A benchmark needs more than half as many as the most common one.
+    is_named: a column or file has named the benchmarks, so a single unknown metric is accepted, too.
     """
     by_metric: dict[str, dict[str, str]] = defaultdict(dict)
     for key, (benchmark, metric) in measured.items():
         by_metric[metric].setdefault(benchmark, key)
-    for metric, found in by_metric.items():
-        most = max(counts[key] for key in found.values())
-        by_metric[metric] = {benchmark: key for benchmark, key in found.items() if 2 * counts[key] > most}
+    for metric, by_benchmark in by_metric.items():
+        most = max(counts[key] for key in by_benchmark.values())
+        by_metric[metric] = {benchmark: key for benchmark, key in by_benchmark.items() if 2 * counts[key] > most}
 
     def merit(metric: str) -> tuple[object, ...]:
-        known = Meaning.held_out_reward if _PLAIN.fullmatch(metric) else rank(metric)
-        return known, -len(by_metric[metric]), not _ACCURACY.fullmatch(metric), len(metric), metric
+        meaning = Meaning.held_out_reward if _PLAIN.fullmatch(metric) else rank(metric)
+        return meaning, -len(by_metric[metric]), not _ACCURACY.fullmatch(metric), len(metric), metric
 
-    several = sorted((metric for metric, found in by_metric.items() if len(found) > 1), key=merit)
-    is_known = several and (merit(several[0])[0] != Meaning.unknown or (is_named and len(several) == 1))
-    return by_metric[several[0]] if is_known else {}
+    several = sorted((metric for metric, by_benchmark in by_metric.items() if len(by_benchmark) > 1), key=merit)
+    is_main = several and (merit(several[0])[0] != Meaning.unknown or (is_named and len(several) == 1))
+    return by_metric[several[0]] if is_main else {}
 
 
 def _is_accuracy(runs: Sequence[LoggedRun], key: str, metric: str) -> bool:

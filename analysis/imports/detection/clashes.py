@@ -12,7 +12,7 @@ import numpy as np
 from minrl.analysis.imports import Series
 from minrl.analysis.imports.cells import axis_name
 from minrl.analysis.imports.groups import lists_by_key, sets_by_key
-from minrl.analysis.imports.pieces import Doubt, Family, Note, Placed
+from minrl.analysis.imports.pieces import Family, Note, Placed, ReadingDoubt
 from minrl.analysis.imports.scores import agree
 from minrl.analysis.imports.words import (
     BASELINES,
@@ -25,19 +25,26 @@ from minrl.analysis.imports.words import (
 )
 from minrl.core.values import few
 
-OWN = re.compile(r"(^|[._/])(id|name|dir|path|time|date|timestamp|notes|status|state|created|host\w*)$", re.I)
+# Settings that differ between any two runs, and so do not describe a variant.
+PER_RUN_SETTING = re.compile(
+    r"(^|[._/])(id|name|dir|path|time|date|timestamp|notes|status|state|created|host\w*)$", re.I
+)
 
 
 def use_dimensions(family: Family, is_named: bool) -> None:
-    """Keeps every column that tells rows apart. is_named: something else has already named the variants."""
-    asked = {axis.lower() for each in family.placed for axis in each.axes}
-    names = dict.fromkeys(name for each in family.placed for name in each.piece.dimensions if name.lower() not in asked)
-    for place_of_name, name in enumerate(names):
-        values = [each.piece.dimensions.get(name, "") for each in family.placed]
-        _use_dimension(family, name, values, is_named or place_of_name > 0)
-    for at, each in enumerate(family.placed):
-        if each.piece.benchmark and any(each.piece.benchmark == value for value in each.axes.values()):
-            family.placed[at] = replace(each, benchmark="")
+    """Makes each dimension (a column that separates rows of one run and step) part of the pieces' places.
+
+    is_named: the pieces already have different variants.
+    """
+    user_axes = {axis.lower() for entry in family.placed for axis in entry.axes}
+    dimensions = dict.fromkeys(name for entry in family.placed for name in entry.piece.dimensions)
+    names = [name for name in dimensions if name.lower() not in user_axes]
+    for position, name in enumerate(names):
+        values = [entry.piece.dimensions.get(name, "") for entry in family.placed]
+        _use_dimension(family, name, values, is_named or position > 0)
+    for at, entry in enumerate(family.placed):
+        if entry.piece.benchmark and any(entry.piece.benchmark == value for value in entry.axes.values()):
+            family.placed[at] = replace(entry, benchmark="")
 
 
 def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: bool) -> None:
@@ -47,7 +54,9 @@ def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: b
     if is_named and are_benchmarks(filter(None, {*values})) and not any(entry.benchmark for entry in family.placed):
         family.placed = [replace(entry, benchmark=value) for entry, value in pairs]
     elif is_of_files and not SETTING.search(name) and not has_methods:
-        family.placed = [replace(entry, prefix=join_names(entry.prefix, _shown(name, value))) for entry, value in pairs]
+        family.placed = [
+            replace(entry, prefix=join_names(entry.prefix, _value_label(name, value))) for entry, value in pairs
+        ]
         family.notes.append(Note(f"{name} tells rows apart: its values are parts of the metrics' names"))
     elif is_named and not has_methods and _is_crossed(pairs):
         family.placed = [replace(entry, axes={**entry.axes, axis_name(name): value}) for entry, value in pairs]
@@ -66,20 +75,22 @@ def _is_crossed(pairs: Sequence[tuple[Placed, str]]) -> bool:
 def _with_values_in_variants(pairs: Sequence[tuple[Placed, str]], name: str, is_named: bool) -> list[Placed]:
     """The values become the variants. Named variants get them at their end, if they need them."""
     if not is_named:
-        return [replace(entry, variant=_shown(name, value) or entry.variant) for entry, value in pairs]
+        return [replace(entry, variant=_value_label(name, value) or entry.variant) for entry, value in pairs]
     by_slot = sets_by_key((slot(entry), value) for entry, value in pairs)
     needed = {entry.variant for entry, _ in pairs if len(by_slot[slot(entry)]) > 1 or SETTING.search(name)}
     return [
-        replace(entry, variant=_longer(entry.variant, _shown(name, value))) if entry.variant in needed else entry
+        replace(entry, variant=_with_suffix(entry.variant, _value_label(name, value)))
+        if entry.variant in needed
+        else entry
         for entry, value in pairs
     ]
 
 
-def _longer(variant: str, text: str) -> str:
+def _with_suffix(variant: str, text: str) -> str:
     return text if text.startswith(variant) else f"{variant} {text}".strip()
 
 
-def _shown(name: str, value: str) -> str:
+def _value_label(name: str, value: str) -> str:
     """A number or a truth value needs the name of its column: ``lr=0.1``."""
     return f"{name}={value}" if re.fullmatch(r"[-+]?[\d.]+(e[-+]?\d+)?|true|false", value, re.IGNORECASE) else value
 
@@ -100,13 +111,13 @@ def differ(first: Mapping[str, Series], second: Mapping[str, Series]) -> bool:
 
 
 def _clashes(placed: Sequence[Placed], extra: Sequence[str] | None = None) -> list[list[int]]:
-    """Groups of pieces with one slot that contradict each other, even with this further value."""
+    """Groups of pieces that have one slot and different values. extra: a further part of the slot of each piece."""
     groups = lists_by_key(((slot(entry), extra and extra[at]), at) for at, entry in enumerate(placed))
     metrics = [entry.run.metrics for entry in placed]
     return [group for group in groups.values() if any(differ(metrics[group[0]], metrics[at]) for at in group[1:])]
 
 
-def tell_apart(family: Family, names: Sequence[str], paths: Sequence[str], newest: bool) -> None:
+def resolve_clashes(family: Family, names: Sequence[str], paths: Sequence[str], newest: bool) -> None:
     """Lengthens the variants by paths, settings or names until no pieces clash, except attempts at one run."""
     if _clashes(family.placed):
         _lengthen(family, paths, in_front=True)
@@ -121,7 +132,8 @@ def _use_setting(family: Family) -> None:
     placed = family.placed
     if not (clashes := _clashes(placed)):
         return
-    for key in (key for key in placed[clashes[0][0]].run.settings if not OWN.search(key) or key == "model.path"):
+    settings = placed[clashes[0][0]].run.settings
+    for key in (key for key in settings if not PER_RUN_SETTING.search(key) or key == "model.path"):
         values = [entry.run.settings.get(key, "") for entry in placed]
         if 1 < len({*values}) <= len(placed) / 2 and not _clashes(placed, values):
             _use_dimension(family, key, values, is_named=True)
@@ -129,9 +141,9 @@ def _use_setting(family: Family) -> None:
 
 
 def _use_labels(family: Family) -> None:
-    """Names clashing runs of equal length as their files do."""
+    """Gives clashing runs of equal length their full names from the files, which makes them separate variants."""
     placed, clashes = family.placed, _clashes(family.placed)
-    tied = {placed[group[0]].variant for group in clashes if _are_equals([placed[at] for at in group])}
+    tied = {placed[group[0]].variant for group in clashes if _are_equally_long([placed[at] for at in group])}
     family.placed = [
         replace(entry, variant=entry.label or entry.variant) if entry.variant in tied else entry for entry in placed
     ]
@@ -139,15 +151,18 @@ def _use_labels(family: Family) -> None:
         family.notes.append(Note("runs of one name and length count as variants", "For the newest", ("--newest",)))
 
 
-def _are_equals(same: Sequence[Placed]) -> bool:
+def _are_equally_long(rivals: Sequence[Placed]) -> bool:
     """Whether runs without repeats have the same length, so that none is a failed attempt."""
-    lengths = sorted(entry.run.last_step for entry in same)
-    has_seed = re.search(SEED_MARK, same[0].label, re.IGNORECASE) or same[0].piece.seed is not None
+    lengths = sorted(entry.run.last_step for entry in rivals)
+    has_seed = re.search(SEED_MARK, rivals[0].label, re.IGNORECASE) or rivals[0].piece.seed is not None
     return lengths[-1] == lengths[-2] and not has_seed
 
 
 def _lengthen(family: Family, texts: Sequence[str], in_front: bool) -> None:
-    """Adds these texts to the variants if fewer pieces clash then. An untrained model that never clashes stays one."""
+    """Adds these texts to the variants if that reduces the clashes: ``qwen/grpo`` and ``llama/grpo`` for ``grpo``.
+
+    Without `in_front`, the texts replace the variants. An untrained model without a clash keeps its name.
+    """
     placed, pairs = family.placed, [*zip(family.placed, texts, strict=True)]
     if not in_front and all(entry.seed is not None for entry in placed):
         return
@@ -176,13 +191,14 @@ def only_real_benchmarks(families: Sequence[Family]) -> None:
     by_run: dict[object, set[str]] = defaultdict(set)
     by_family: dict[object, set[str]] = defaultdict(set)
     for at, family in enumerate(families):
-        for each in family.placed:
-            by_run[each.variant, each.seed, *each.axes.items()] |= {each.benchmark} - {""}
-            by_family[at, each.variant, each.seed, *each.axes.items()].add(each.benchmark)
-    if all(len(found) < 2 for found in (*by_run.values(), *by_family.values())):
+        for entry in family.placed:
+            by_run[entry.variant, entry.seed, *entry.axes.items()] |= {entry.benchmark} - {""}
+            by_family[at, entry.variant, entry.seed, *entry.axes.items()].add(entry.benchmark)
+    if all(len(benchmarks) < 2 for benchmarks in (*by_run.values(), *by_family.values())):
         for family in families:
-            sets = {each.benchmark or "none": each.variant for each in family.placed if each.piece.problems}
+            sets = {entry.benchmark or "none": entry.variant for entry in family.placed if entry.piece.problems}
             if len(sets) > 1:
-                told = few([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
-                family.doubts.append(Doubt(f"the files name different tasks ({told}). Are the problems the same?"))
-            family.placed = [replace(each, benchmark="") for each in family.placed]
+                tasks = few([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
+                question = f"the files name different tasks ({tasks}). Are the problems the same?"
+                family.doubts.append(ReadingDoubt(question))
+            family.placed = [replace(entry, benchmark="") for entry in family.placed]

@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.imports.groups import TextColumn, group_numbers, lists_by_key
 from minrl.analysis.imports.numbers import is_missing, is_number, numbers
 from minrl.analysis.imports.words import VARIANTS, is_result, names_measure
 from minrl.analysis.runs.stores.points import Floats, Ints
@@ -24,31 +25,34 @@ _FRACTION = re.compile(r"(\d{1,9}) ?/ ?([1-9]\d{0,8})")
 
 
 class Frame:
-    """A table and its source. Rows are numbered as in the file. left_out: columns that it has lost on the way."""
+    """A table and its source. Rows are numbered as in the file. left_out: columns that reshaping has dropped."""
 
     def __init__(self, frame: pd.DataFrame, source: str, left_out: Sequence[str] = ()) -> None:
         self.table, self.source, self.left_out = _plain(frame), source, left_out
         self.names = [str(name) for name in self.table.columns]
-        self._by_key: dict[str, list[str]] = {}
-        for name in self.names:
-            self._by_key.setdefault(name_key(name), []).append(name)
+        self._by_key = lists_by_key((name_key(name), name) for name in self.names)
         self._numbers: dict[str, Floats | None] = {}
         self.in_words: list[str] = []  # the columns that `numbers` has read with `verdicts`
-        self._codes: dict[str, tuple[Ints, list[str]]] = {}
+        self._cells: dict[str, TextColumn] = {}
 
     def __len__(self) -> int:
         return len(self.table)
 
-    def first(self, known: Iterable[str]) -> str | None:
+    def with_table(self, table: pd.DataFrame) -> Frame:
+        return Frame(table, self.source, self.left_out)
+
+    def first(self, names: Iterable[str]) -> str | None:
         """The first column with one of these names. Raises `ConfigError` if several columns fit a name equally."""
-        for name in known:
+        for name in names:
             if name in self.names:
                 return name
-            found = self._by_key.get(name_key(name), [])
-            if len(found) > 1:
-                raise ConfigError(f"{self.source}: {name!r} may be the column {found[0]!r} or {found[1]!r}: rename one")
-            if found:
-                return found[0]
+            matching = self._by_key.get(name_key(name), [])
+            if len(matching) > 1:
+                raise ConfigError(
+                    f"{self.source}: {name!r} may be the column {matching[0]!r} or {matching[1]!r}: rename one"
+                )
+            if matching:
+                return matching[0]
         return None
 
     def listed(self) -> str:
@@ -72,14 +76,14 @@ class Frame:
         if self.numbers(name) is not None:
             return True
         cells = [str(cell) for cell in dict.fromkeys(self.table[name].to_numpy()[:5000]) if not is_missing(cell)][:100]
-        found = [*map(is_number, cells)]
-        return sum(found) > (0 if names_measure(name) else 2) and 2 * sum(found) >= len(found)
+        are_numbers = [*map(is_number, cells)]
+        return sum(are_numbers) > (0 if names_measure(name) else 2) and 2 * sum(are_numbers) >= len(are_numbers)
 
     def floats(self, name: str) -> Floats:
         """The column as numbers, with NaN for cells that are missing or are no number."""
-        if (found := self.numbers(name)) is not None:
-            return found
-        codes, cells = self.codes(name)
+        if (clean := self.numbers(name)) is not None:
+            return clean
+        codes, cells = self.cells(name)
         values = numbers(pd.Series([cell if is_number(cell) else None for cell in cells] + [None], dtype=object))
         if values is None:
             raise ConfigError(f"{self.first_text(name)}: correct or empty it")
@@ -95,26 +99,22 @@ class Frame:
         column = self.table[name]
         return bool(column.notna().any() if pd.api.types.is_numeric_dtype(column) else self.distinct(name))
 
-    def codes(self, name: str) -> tuple[Ints, list[str]]:
-        """The different texts of a column, and the position of each cell among them; -1 for a missing one."""
-        if name not in self._codes:
+    def cells(self, name: str) -> TextColumn:
+        """The column as text. Words for a missing value count as empty cells."""
+        if name not in self._cells:
             codes, values = pd.factorize(self.table[name])
             exact = name_key(name) in VARIANTS
-            merged, texts = pd.factorize(np.array([_text(value, exact) for value in values], object))
-            self._codes[name] = np.append(merged, -1)[codes], list(map(str, texts))
-        return self._codes[name]
+            self._cells[name] = TextColumn.of(codes, [_text(value, exact) for value in values])
+        return self._cells[name]
 
     def distinct(self, name: str) -> list[str]:
         """The different cells as text. Whole numbers lose their decimals, except as variants."""
-        return self.codes(name)[1]
+        return self.cells(name).texts
 
     def groups(self, names: Iterable[str | None], start: Ints | None = None) -> Ints:
-        """A number from 0 for each row. It is equal for rows that agree in these columns, and in `start`."""
-        found = np.zeros(len(self), np.int64) if start is None else start
-        for name in filter(None, names):
-            codes, texts = self.codes(name)
-            found = pd.factorize(found * (len(texts) + 1) + codes + 1)[0]
-        return found
+        """The `group_numbers` of the rows by these columns."""
+        columns = map(self.cells, filter(None, names))
+        return group_numbers(columns, np.zeros(len(self), np.int64) if start is None else start)
 
 
 def _plain(frame: pd.DataFrame) -> pd.DataFrame:
@@ -124,10 +124,10 @@ def _plain(frame: pd.DataFrame) -> pd.DataFrame:
         frame = frame.rename(columns={unnamed.pop(0): "name"})
     frame = frame.drop(columns=unnamed) if unnamed else frame
     mixed = [name for name, kind in frame.dtypes.items() if kind == np.dtype(object)]
-    return frame.assign(**{str(name): _flat(frame[name]) for name in mixed}) if mixed else frame
+    return frame.assign(**{str(name): _with_lists_as_text(frame[name]) for name in mixed}) if mixed else frame
 
 
-def _flat(column: pd.Series[Any]) -> pd.Series[Any]:
+def _with_lists_as_text(column: pd.Series[Any]) -> pd.Series[Any]:
     if pd.api.types.infer_dtype(column) == "string":
         return column
     cells = [str(cell) if isinstance(cell, list | dict | np.ndarray) else cell for cell in column]
@@ -147,13 +147,13 @@ def _text(value: Any, exact: bool) -> str | None:
 
 def verdicts(column: pd.Series[Any]) -> Floats | None:
     """A column of results such as ``yes``, ``wrong`` or ``40/100`` as shares; None if it has other cells."""
-    found = np.full(len(column), np.nan)
+    shares = np.full(len(column), np.nan)
     for place, cell in enumerate(column):
         text = str(cell).strip().lower()
         if text in _VERDICTS:
-            found[place] = _VERDICTS[text]
+            shares[place] = _VERDICTS[text]
         elif (match := _FRACTION.fullmatch(text)) and int(match[1]) <= int(match[2]):
-            found[place] = int(match[1]) / int(match[2])
+            shares[place] = int(match[1]) / int(match[2])
         elif not is_missing(cell):
             return None
-    return found
+    return shares

@@ -26,7 +26,7 @@ MOST_VALUES = 30  # of a column of numbers that tells runs apart
 class Roles:
     """The column for each role; None if there is none.
 
-    steps: for each row, NaN if it has none; None if no row has one. counted: they are the positions of the rows.
+    steps: for each row, NaN if it has none; None if no row has one.
     is_numbered: the column `seed` only numbers repeated runs.
     key, value: of a table with a row for each value.
     """
@@ -65,18 +65,19 @@ def count(groups: Ints) -> int:
     return int(groups.max(initial=-1)) + 1
 
 
-def _places(frame: Frame, roles: Roles, more: Sequence[str] = ()) -> Ints:
+def _row_keys(frame: Frame, roles: Roles, more: Sequence[str] = ()) -> Ints:
+    """A number for each row, equal for rows with the same run, step, problem and columns `more`."""
     steps = None if roles.steps is None else pd.factorize(roles.steps, use_na_sentinel=False)[0]
     return frame.groups((*roles.identity, roles.key, roles.problem, *more), steps)
 
 
 def conflicts(frame: Frame, roles: Roles, more: Sequence[str] = ()) -> int:
     """The number of rows with a value for a run, step and metric that an earlier row has, too."""
-    places = _places(frame, roles, more)
-    if count(places) == len(frame):
+    keys = _row_keys(frame, roles, more)
+    if count(keys) == len(frame):
         return 0
-    filled = (places[~np.isnan(frame.floats(name))] for name in roles.metrics if name not in more)
-    return max((len(each) - len(np.unique(each)) for each in filled), default=0)
+    filled = (keys[~np.isnan(frame.floats(name))] for name in roles.metrics if name not in more)
+    return max((len(row_keys) - len(np.unique(row_keys)) for row_keys in filled), default=0)
 
 
 def is_benchmark(frame: Frame, roles: Roles, name: str) -> bool:
@@ -90,7 +91,7 @@ def _separates(frame: Frame, roles: Roles, name: str) -> bool:
     """Whether rows of one run and step differ in this column, or each run has one of its values."""
     runs = frame.groups(roles.identity)
     is_fixed = count(frame.groups((name,), runs)) == count(runs)
-    return is_fixed or count(_places(frame, roles, (name,))) > count(_places(frame, roles))
+    return is_fixed or count(_row_keys(frame, roles, (name,))) > count(_row_keys(frame, roles))
 
 
 def find_dimensions(frame: Frame, roles: Roles) -> None:
@@ -148,7 +149,7 @@ def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) ->
     if len(values) > MOST_VALUES or (names_measure(name) and not has_setting_name):
         return False
     if roles.steps is not None:  # a setting has about as many steps with each value; a metric has not
-        times = np.bincount(frame.codes(name)[0] + 1)[1:]
+        times = np.bincount(frame.cells(name).codes + 1)[1:]
         return is_repeated and (has_setting_name or 5 * int(times.min()) >= int(times.max()) > 2)
     counts_rows = values[:3] in (["0", "1", "2"], ["1", "2", "3"]) and len(values) == len(frame)
     return is_repeated or (not counts_rows and (name == frame.names[0] or has_setting_name))
@@ -156,4 +157,4 @@ def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) ->
 
 def _is_crossed(frame: Frame, roles: Roles, name: str) -> bool:
     """Whether nearly every problem has all values of this column. Then it is no property of a response."""
-    return count(_places(frame, roles, (name,))) > 0.95 * count(_places(frame, roles)) * len(frame.distinct(name))
+    return count(_row_keys(frame, roles, (name,))) > 0.95 * count(_row_keys(frame, roles)) * len(frame.distinct(name))

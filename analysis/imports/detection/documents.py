@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from minrl.analysis.imports.formats.reading import Row
 from minrl.analysis.imports.formats.sheet import Sheet
 from minrl.analysis.imports.formats.table_files import json_in
 from minrl.analysis.imports.words import (
@@ -26,7 +27,6 @@ from minrl.analysis.imports.words import (
 )
 from minrl.core.tables.json_rows import rows_of
 
-Row = dict[str, Any]
 _SCALARS = {str, int, float, bool, type(None)}
 _WRAPPER = re.compile(r"(\w+_)?(data|metrics|results?|summary|stats|values|aggregated?)", re.IGNORECASE)
 _OF_RUNS = re.compile(r"(\w+_)?(runs|models|methods|variants|experiments|conditions|algorithms|arms)", re.IGNORECASE)
@@ -62,9 +62,11 @@ def _is_frame(content: Mapping[str, Any]) -> bool:
 
 @dataclass
 class _Fields:
-    """The content of one object, with that of the objects in it. above: the values that it inherits.
+    """Sorts the content of one JSON object, and of the objects in it.
 
-    row: single values. keyed: name, column and entries of the objects whose keys are values of a column.
+    above: the values that it inherits. row: single values. lists: by their path.
+    keyed: objects whose keys are values of a column, such as ``{"grpo": {...}, "raft": {...}}``. Each has its name,
+    that column and its entries.
     """
 
     above: Row
@@ -80,7 +82,7 @@ class _Fields:
         if not prefix and _is_flat(content) and self.row.keys().isdisjoint(content):
             self.row.update(content)
             return
-        alike = {} if SETTING.search(prefix) or _BREAKDOWN.search(prefix) else _alike(content)
+        alike = {} if SETTING.search(prefix) or _BREAKDOWN.search(prefix) else _similar_entries(content)
         if alike and (column := _column_of(name, [*alike])) and column not in self.above:
             self.keyed.append((name, column, alike))
         else:
@@ -106,7 +108,10 @@ class _Fields:
         return f"{path}/" if path else ""
 
     def take_arrays(self) -> list[dict[str, list[Any]]]:
-        """The lists of numbers, as one table for each length. Those of one step or problem give `row` their mean."""
+        """The lists of numbers, as one table for each length.
+
+        If the object is about one step or problem, a list of results holds its responses, and `row` gets their mean.
+        """
         is_single = any(key in STEPS or _OF_PROBLEM.search(key) for key in self.row) or "step" in self.above
         has_counter = not self.lists.keys().isdisjoint(_PLURALS)
         by_length: dict[int, dict[str, list[Any]]] = defaultdict(dict)
@@ -154,18 +159,18 @@ class _Tables:
         naming = above | naming
         for columns in arrays:
             rows = (dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True))
-            self.rows[_within(table, next(iter(columns)))] += [naming | row for row in rows]
+            self.rows[_table_name(table, next(iter(columns)))] += [naming | row for row in rows]
         for name, values in fields.lists.items():
             self._add_list(name, values, table, naming)
         for name, column, children in fields.keyed:
-            self._add_keyed(column, children, _within(table, name or column), naming)
+            self._add_keyed(column, children, _table_name(table, name or column), naming)
 
     def _add_list(self, name: str, values: list[Any], table: str, above: Row) -> None:
         """Adds a list of objects, or of pairs of a step and a value."""
         if isinstance(values[0], dict):
-            self.add(_with_clear_keys(name, values), _within(table, name), above)
+            self.add(_with_clear_keys(name, values), _table_name(table, name), above)
         elif all(isinstance(pair, list) and len(pair) == 2 and type(pair[0]) is int for pair in values):
-            self.rows[_within(table, "curves")] += [above | {"step": step, name: value} for step, value in values]
+            self.rows[_table_name(table, "curves")] += [above | {"step": step, name: value} for step, value in values]
 
     def _add_keyed(self, column: str, children: Row, table: str, above: Row) -> None:
         for key, child in children.items():
@@ -203,16 +208,16 @@ def _renamed(records: list[Any], old: str, new: str) -> list[Row]:
 
 def _of_numbers(content: Row, prefix: str) -> str | None:
     """The column for the keys of ``{"100": 0.3, "200": 0.4}``, if they are steps or seeds."""
-    is_curve = len(content) > 1 and all(_STEP.fullmatch(key) and type(it) is float for key, it in content.items())
+    is_curve = len(content) > 1 and all(_STEP.fullmatch(key) and type(value) is float for key, value in content.items())
     is_of_metric = not prefix or (names_measure(prefix) and not re.search(r"pass|maj|@|(^|_)k\b|level", prefix))
     return _column_of("", [*content]) if is_curve and is_of_metric and not _BREAKDOWN.search(prefix) else None
 
 
-def _within(table: str, name: str) -> str:
+def _table_name(table: str, name: str) -> str:
     return f"{table}/{name}" if table else name
 
 
-def _alike(content: Mapping[str, Any]) -> Row:
+def _similar_entries(content: Mapping[str, Any]) -> Row:
     """The largest group of entries with the same form, if it has several."""
     forms = {key: form for key, value in content.items() if (form := _form(value)) and not SETTING.search(f"{key}/")}
     groups = [

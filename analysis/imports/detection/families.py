@@ -10,11 +10,11 @@ from enum import StrEnum
 from math import log2
 from pathlib import Path
 
-from minrl.analysis.imports.cells import core_words, label_of, own_words, shared_words
+from minrl.analysis.imports.cells import core_words, distinct_words, label_of, shared_words
 from minrl.analysis.imports.detection.clashes import only_real_benchmarks
 from minrl.analysis.imports.detection.layouts import VALUE
 from minrl.analysis.imports.detection.placing import GENERAL, place
-from minrl.analysis.imports.detection.sources import Found
+from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.tables import NoNumbersError
 from minrl.analysis.imports.groups import lists_by_key, sets_by_key
 from minrl.analysis.imports.options import ReadOptions
@@ -38,7 +38,7 @@ from minrl.analysis.measures.headlines import Meaning
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
-_SAMPLE = 20  # fewer problems are examples to look at, and no evaluation
+_MIN_PROBLEMS = 20  # fewer problems are examples to look at, and no evaluation
 
 
 class Mismatch(StrEnum):
@@ -55,38 +55,35 @@ class Mismatch(StrEnum):
     OTHER_AXES = "other settings"
 
 
-OTHER_NAMES = Mismatch.OTHER_NAMES
-
-
 @dataclass
 class Choice:
-    """used: the families of the study, the main one first. left: the others, each with the reason."""
+    """used: the families of the study, the main one first. left_out: the others, each with the reason."""
 
     used: list[Family] = field(default_factory=list)
-    left: list[tuple[Family, str]] = field(default_factory=list)
+    left_out: list[tuple[Family, str]] = field(default_factory=list)
 
 
-def choose(found: Found, options: ReadOptions) -> Choice:
+def choose(contents: SourceContents, options: ReadOptions) -> Choice:
     """Raises `ConfigError` if a file of the main family cannot be read, or if no family fits the options."""
     families, errors = [], []
-    for parts in _grouped(found.parts):
+    for parts in _grouped(contents.parts):
         try:
-            families.append(place(parts, found.root, options))
+            families.append(place(parts, contents.root, options))
         except ConfigError as error:
             errors.append((parts, error))
     families.sort(key=lambda family: _merit(family, options), reverse=True)
     for parts, failure in errors:
         if not families or len(parts) >= len(families[0].parts):
             raise failure
-        found.errors |= {part.file: failure for part in parts if part.file is not None}
-    _check_members(families[0], found.errors)
+        contents.errors |= {part.file: failure for part in parts if part.file is not None}
+    _check_members(families[0], contents.errors)
     choice = Choice(families[:1])
     for family in families[1:]:
-        is_only = family.parts[0].source not in {part.source for used in choice.used for part in used.parts}
-        if (why := _match(family, choice.used, is_only)) is None:
+        is_new_source = family.parts[0].source not in {part.source for used in choice.used for part in used.parts}
+        if (why := _match(family, choice.used, is_new_source)) is None:
             choice.used.append(family)
         else:
-            choice.left.append((family, why))
+            choice.left_out.append((family, why))
     only_real_benchmarks(choice.used)
     return choice
 
@@ -95,21 +92,21 @@ def _grouped(parts: Sequence[Part]) -> list[list[Part]]:
     """Parts of one kind with similar metrics. An empty log belongs to the first group of its kind."""
     groups: dict[tuple[object, ...], list[tuple[frozenset[str], list[Part]]]] = defaultdict(list)
     for part in (part for part in parts if part.metrics or part.named_by is None or part.pieces[0].run.unused):
-        metrics, same = part.metrics, groups[_form(part)]
-        group = next((group for known, group in same if _are_alike(part, metrics, group[0], known)), None)
+        metrics, of_form = part.metrics, groups[_form(part)]
+        group = next((group for keys, group in of_form if _are_alike(part, metrics, group[0], keys)), None)
         if group is None:
-            same.append((metrics, [part]))
+            of_form.append((metrics, [part]))
         else:
             group.append(part)
-    found = [group for same in groups.values() for _, group in same]
-    grouped = {id(part) for group in found for part in group}
+    families = [group for of_form in groups.values() for _, group in of_form]
+    grouped = {id(part) for group in families for part in group}
     for part in (part for part in parts if id(part) not in grouped):
-        fitting = [group for group in found if group[0].kind == part.kind and _is_member(part.file, group)]
+        fitting = [group for group in families if group[0].kind == part.kind and _is_member(part.file, group)]
         if fitting:
             max(fitting, key=len).append(part)
         else:
-            found.append([part])
-    return found
+            families.append([part])
+    return families
 
 
 def _form(part: Part) -> tuple[object, ...]:
@@ -121,15 +118,16 @@ def _form(part: Part) -> tuple[object, ...]:
     return part.kind, title, role, has_steps, has_problems, is_named, part.is_counted
 
 
-def _are_alike(part: Part, metrics: frozenset[str], first: Part, known: frozenset[str]) -> bool:
-    if part.kind not in GENERAL or part.file is None or first.file is None or not metrics or not known:
+def _are_alike(part: Part, metrics: frozenset[str], first: Part, first_metrics: frozenset[str]) -> bool:
+    if part.kind not in GENERAL or part.file is None or first.file is None or not metrics or not first_metrics:
         return True
-    shared = metrics & known
-    if (part.file.name == first.file.name and part.file != first.file) or 2 * len(shared) >= len(metrics | known):
+    shared = metrics & first_metrics
+    has_same_name = part.file.name == first.file.name and part.file != first.file
+    if has_same_name or 2 * len(shared) >= len(metrics | first_metrics):
         return True
-    best = min(map(rank, metrics | known))
+    best = min(map(rank, metrics | first_metrics))
     has_same_result = best < Meaning.unknown and any(rank(key) == best for key in shared)
-    is_close = part.file.parent == first.file.parent or 2 * len(shared) >= min(len(metrics), len(known))
+    is_close = part.file.parent == first.file.parent or 2 * len(shared) >= min(len(metrics), len(first_metrics))
     return has_same_result and is_close
 
 
@@ -139,12 +137,12 @@ def _is_member(file: Path | None, parts: Sequence[Part]) -> bool:
     if file is None or not others or others[0].suffix != file.suffix:
         return False
     seeded = re.compile(r"(?<![a-z])" + SEED_MARK, re.IGNORECASE)
-    has_seeds = all(seeded.search(each.name) for each in (file, others[0])) and file.parent == others[0].parent
-    return has_seeds or any(each.name == file.name for each in others)
+    has_seeds = all(seeded.search(path.name) for path in (file, others[0])) and file.parent == others[0].parent
+    return has_seeds or any(path.name == file.name for path in others)
 
 
 def _check_members(main: Family, errors: Mapping[Path, ConfigError]) -> None:
-    """A run must not get lost because its file is corrupted."""
+    """Raises the error of a file that cannot be read and belongs to the main family, so that no run is lost."""
     for file, error in errors.items():
         if not isinstance(error, NoNumbersError) and main.parts[0].kind in GENERAL and _is_member(file, main.parts):
             raise error
@@ -153,9 +151,9 @@ def _check_members(main: Family, errors: Mapping[Path, ConfigError]) -> None:
 def is_evaluation(family: Family) -> bool:
     """Whether its files hold evaluations alone, and no log of training."""
     return all(
-        each.split.lower() not in TRAINING
-        and (not each.piece.has_steps or each.piece.problems or each.split in HELD_OUT)
-        for each in family.placed
+        entry.split.lower() not in TRAINING
+        and (not entry.piece.has_steps or entry.piece.problems or entry.split in HELD_OUT)
+        for entry in family.placed
     )
 
 
@@ -182,9 +180,9 @@ def _merit(family: Family, options: ReadOptions) -> tuple[object, ...]:
         (1, first.kind == "markdown" and first.title in ("", "1") and bool(results)),
         (-3, is_plain and (3 * len(values) > len(family.variants) or not results)),
     )
-    asked = sum(name in metrics for name in options.metrics)
+    user_metrics = sum(name in metrics for name in options.metrics)
     score = sum(weight * sign for weight, sign in signs)
-    return bool(metrics), len(family.used), len(family.variants) > 1, asked, score
+    return bool(metrics), len(family.used_options), len(family.variants) > 1, user_metrics, score
 
 
 def _are_held_out(family: Family, results: Sequence[str]) -> bool:
@@ -201,55 +199,57 @@ def _lacks_benchmarks(family: Family) -> bool:
 
 
 def _is_sample(family: Family) -> bool:
-    """Whether it has a few problems for each run, or a file for each response, whose verdicts are all 0 or 1."""
-    series = [(key, values) for each in family.placed for key, (_, values) in each.run.metrics.items()]
+    """Whether it holds examples and no evaluation: a few problems for each run, or one file for each response."""
+    series = [(key, values) for entry in family.placed for key, (_, values) in entry.run.metrics.items()]
     verdicts = [values for key, values in series if is_accuracy(key)]
-    are_single = len(family.parts) >= 10 and not any(each.run.has_curves for each in family.placed)
+    are_single = len(family.parts) >= 10 and not any(entry.run.has_curves for entry in family.placed)
     are_responses = are_single and bool(verdicts) and all(float(values[0]).is_integer() for values in verdicts)
     are_responses = are_responses and any(values[0] <= 1 for values in verdicts) and not family.placed[0].piece.problems
-    return are_responses or all(0 < len(each.piece.problems) < _SAMPLE for each in family.placed)
+    return are_responses or all(0 < len(entry.piece.problems) < _MIN_PROBLEMS for entry in family.placed)
 
 
 def is_side_note(family: Family) -> bool:
-    """Whether its values should not sum up a study: they are of a few examples, or found among printed text."""
-    return _is_sample(family) or (family.parts[0].kind == "console" and not any(it.has_steps for it in family.placed))
+    """Whether its metrics must not be the main result: they are from a few examples, or from printed text."""
+    is_printed = family.parts[0].kind == "console" and not any(entry.has_steps for entry in family.placed)
+    return is_printed or _is_sample(family)
 
 
-def _match(family: Family, used: Sequence[Family], is_only: bool) -> Mismatch | None:
+def _match(family: Family, used: Sequence[Family], is_new_source: bool) -> Mismatch | None:
     """Gives the runs of a family the names that the study has for them. Returns why it does not belong to the study.
 
-    is_only: its source has given nothing else.
+    is_new_source: the study has no other files from the same argument of the command. The user has asked for these
+    files, so they are included even if their runs have other names.
     """
     if not family.metrics:
         return Mismatch.NO_RESULTS
-    known, main = [*dict.fromkeys(variant for other in used for variant in other.variants)], used[0]
-    names, placed = _renamed(family, known)
-    if not is_only and (why := _mismatch_of_files(family, used, names, known)):
+    study_variants, main = [*dict.fromkeys(variant for other in used for variant in other.variants)], used[0]
+    names, placed = _renamed(family, study_variants)
+    if not is_new_source and (why := _mismatch_of_files(family, used, names, study_variants)):
         return why
     is_better = min(map(rank, family.metrics)) < min(map(rank, main.metrics))
-    if not (is_only or is_better or family.metrics & _results(main)):  # other runs would have nothing to compare
-        others = [name for name in family.variants if name not in names]
-        placed = [entry for entry in placed if entry.variant not in others]
+    if not (is_new_source or is_better or family.metrics & _results(main)):  # other runs would have nothing to compare
+        unmatched = [name for name in family.variants if name not in names]
+        placed = [entry for entry in placed if entry.variant not in unmatched]
         if not placed:
             return Mismatch.OTHER_NAMES
-        if others:
-            question = f"only further files have {few(others, 3)}. Are these runs part of the study?"
-            text = f"left out, because only further files have them: {few(others, 6)}"
-            family.notes.append(Note(text, question=question * (len(others) >= len(known))))
+        if unmatched:
+            question = f"only further files have {few(unmatched, 3)}. Are these runs part of the study?"
+            text = f"left out, because only further files have them: {few(unmatched, 6)}"
+            family.notes.append(Note(text, question=question * (len(unmatched) >= len(study_variants))))
     in_order = {names.get(name, name) for other in (family, *used) for name in map(label_of, other.in_order)}
     if why := _mismatch_of_runs(placed, used, in_order):
         return why
-    family.placed = _with_known_seeds(placed, used, is_only)
+    family.placed = _with_study_seeds(placed, used, is_new_source)
     return None
 
 
-def _renamed(family: Family, known: Sequence[str]) -> tuple[dict[str, str], list[Placed]]:
-    """The known variant for each variant that has one, and the pieces with these names."""
-    names = _same_variants(family.variants, known) if len(family.variants) > 1 else _one_of(family, known)
+def _renamed(family: Family, variants: Sequence[str]) -> tuple[dict[str, str], list[Placed]]:
+    """For each variant that matches one of the study's `variants`, this name. Also the pieces with these names."""
+    names = _same_variants(family.variants, variants) if len(family.variants) > 1 else _single_run(family, variants)
     prefixes = {}
     for name in family.variants:
         folder, _, last = name.rpartition("/")
-        if folder in known and name not in names and not names_method(last):  # a further file or table of that run
+        if folder in variants and name not in names and not names_method(last):  # a further file or table of that run
             names[name], prefixes[name] = folder, last
     placed = []
     for entry in family.placed:
@@ -259,11 +259,11 @@ def _renamed(family: Family, known: Sequence[str]) -> tuple[dict[str, str], list
 
 
 def _mismatch_of_files(
-    family: Family, used: Sequence[Family], names: Mapping[str, str], known: Sequence[str]
+    family: Family, used: Sequence[Family], names: Mapping[str, str], study_variants: Sequence[str]
 ) -> Mismatch | None:
     """Why these files are about something else than the study. names: from `_renamed`."""
     first = family.parts[0]
-    if 2 * len(names) < min(len(family.variants), len(known)) and not _has_more_runs(family, used[0]):
+    if 2 * len(names) < min(len(family.variants), len(study_variants)) and not _has_more_runs(family, used[0]):
         return Mismatch.OTHER_NAMES
     if any(re.search(r"(?i)[_ ](vs\.?|minus)[_ ]", name) for name in family.variants if name not in names):
         return Mismatch.DIFFERENCES
@@ -285,23 +285,28 @@ def _has_more_runs(family: Family, main: Family) -> bool:
 
 
 def _mismatch_of_runs(placed: Sequence[Placed], used: Sequence[Family], in_order: set[str]) -> Mismatch | None:
-    """Why these pieces do not fit the study's seeds or axes. in_order: as in `Family`; such seeds allow no gaps."""
-    seeds, known = _seeds(placed), _seeds(*(family.placed for family in used))
-    if any(known[variant] == {None} and len(seeds[variant]) > 1 for variant in seeds):
+    """Why these pieces do not fit the study's seeds or axes.
+
+    in_order: variants whose repeats are numbered by their order. Both sides must have all of these runs, because a
+    missing one would shift the numbers.
+    """
+    seeds, study_seeds = _seeds(placed), _seeds(*(family.placed for family in used))
+    if any(study_seeds[variant] == {None} and len(seeds[variant]) > 1 for variant in seeds):
         return Mismatch.MORE_SEEDS
-    has_gaps = any(known[variant] and seeds[variant] != known[variant] for variant in in_order & {*seeds})
-    if has_gaps or any(seeds[variant] == {None} and len(known[variant]) > 1 for variant in seeds):
+    has_gaps = any(study_seeds[variant] and seeds[variant] != study_seeds[variant] for variant in in_order & {*seeds})
+    if has_gaps or any(seeds[variant] == {None} and len(study_seeds[variant]) > 1 for variant in seeds):
         return Mismatch.FEWER_SEEDS
-    axes, known_axes = ({axis for entry in entries for axis in entry.axes} for entries in (placed, used[0].placed))
-    return Mismatch.OTHER_AXES if axes != known_axes else None
+    axes, study_axes = ({axis for entry in entries for axis in entry.axes} for entries in (placed, used[0].placed))
+    return Mismatch.OTHER_AXES if axes != study_axes else None
 
 
-def _with_known_seeds(placed: Sequence[Placed], used: Sequence[Family], is_only: bool) -> list[Placed]:
+def _with_study_seeds(placed: Sequence[Placed], used: Sequence[Family], is_new_source: bool) -> list[Placed]:
     """A variant with one run on both sides gets the study's seed, unless another source records a different one."""
-    seeds, known = _seeds(placed), _seeds(*(family.placed for family in used))
-    single = [variant for variant in seeds if len(seeds[variant]) == 1 == len(known[variant])]
-    same = {name: next(iter(known[name])) for name in single if not is_only or None in seeds[name] | known[name]}
-    return [replace(entry, seed=same[entry.variant]) if entry.variant in same else entry for entry in placed]
+    seeds, study_seeds = _seeds(placed), _seeds(*(family.placed for family in used))
+    single = [variant for variant in seeds if len(seeds[variant]) == 1 == len(study_seeds[variant])]
+    single = [name for name in single if not is_new_source or None in seeds[name] | study_seeds[name]]
+    seed_of = {name: next(iter(study_seeds[name])) for name in single}
+    return [replace(entry, seed=seed_of[entry.variant]) if entry.variant in seed_of else entry for entry in placed]
 
 
 def _seeds(*placed: Sequence[Placed]) -> dict[str, set[int | None]]:
@@ -313,35 +318,39 @@ def _results(family: Family) -> frozenset[str]:
     return frozenset(filter(is_result, family.metrics)) or family.metrics
 
 
-def _same_variants(variants: Sequence[str], known: Sequence[str]) -> dict[str, str]:
-    """The known variant for each name that differs only in separators, or in words that all names of one side have."""
-    found = {name: name for name in variants if name in known}
-    own, theirs = shared_words(variants), shared_words(known)
-    is_nested = _plain(own) <= _plain(theirs) or _plain(theirs) <= _plain(own)
-    for shared in (frozenset(), own | theirs) if is_nested else (frozenset[str](),):
-        new = _by_words((name for name in variants if name not in found), shared)
-        old = _by_words((name for name in known if name not in found.values()), shared)
-        found |= {same[0]: old[words][0] for words, same in new.items() if len(same) == 1 == len(old.get(words, ()))}
-    return found
+def _same_variants(variants: Sequence[str], study_variants: Sequence[str]) -> dict[str, str]:
+    """Matches names to the study's, ignoring separators and words that all names of one side have."""
+    matched = {name: name for name in variants if name in study_variants}
+    family_words, study_words = shared_words(variants), shared_words(study_variants)
+    one, other = map(_without_benchmarks, (family_words, study_words))
+    is_nested = one <= other or other <= one
+    for shared in (frozenset(), family_words | study_words) if is_nested else (frozenset[str](),):
+        new = _by_words((name for name in variants if name not in matched), shared)
+        old = _by_words((name for name in study_variants if name not in matched.values()), shared)
+        matched |= {names[0]: old[key][0] for key, names in new.items() if len(names) == 1 == len(old.get(key, ()))}
+    return matched
 
 
 def _by_words(names: Iterable[str], shared: frozenset[str]) -> dict[str, list[str]]:
     """Groups names by their words without spaces. Only numbers stay apart."""
-    return lists_by_key((re.sub(r"(?<!\d) | (?!\d)", "", own_words(name, shared)), name) for name in names)
+    return lists_by_key((re.sub(r"(?<!\d) | (?!\d)", "", distinct_words(name, shared)), name) for name in names)
 
 
-def _plain(words: frozenset[str]) -> set[str]:
+def _without_benchmarks(words: frozenset[str]) -> set[str]:
     return {word for word in words if not BENCHMARK.fullmatch(word)}
 
 
-def _one_of(family: Family, known: Sequence[str]) -> dict[str, str]:
-    """The known variant that the only run of a family belongs to, by its name or one of its folders."""
-    (name,), shared = family.variants, shared_words(known)
+def _single_run(family: Family, study_variants: Sequence[str]) -> dict[str, str]:
+    """The study's variant to which the only run of a family belongs, by its name or one of its folders."""
+    (name,), shared = family.variants, shared_words(study_variants)
     parts = name.split("/")
     ranges = [parts[start:end] for start in range(len(parts)) for end in range(len(parts), start, -1)]
     for text in map("/".join, ranges):
         for words in (frozenset[str](), shared):
-            same = [each for each in known if own_words(each, words) == own_words(text, words) != ""]
-            if len(same) == 1:
-                return {name: same[0]}
+            distinct = distinct_words(text, words)
+            matching = [
+                variant for variant in study_variants if distinct and distinct_words(variant, words) == distinct
+            ]
+            if len(matching) == 1:
+                return {name: matching[0]}
     return {}

@@ -20,77 +20,85 @@ from minrl.core.errors import ConfigError
 from minrl.core.terminal import escape_all
 from minrl.core.values import few
 
-_OWN = ("run_id", "output_dir", "run_name")  # different in every run
+_PER_RUN = ("run_id", "output_dir", "run_name")  # different in every run
 Key = tuple[str, int | None, tuple[tuple[str, str], ...]]  # variant, seed and axes
 
 
 @dataclass
 class JoinedRuns:
-    """measured: benchmark and metric of each key that has a benchmark. lasting: warnings for every comparison.
+    """The runs of all families.
 
+    measured: benchmark and metric of each key that has a benchmark.
     side_notes: the keys that only families of `is_side_note` have.
+    warnings: about the import. study_warnings: repeated with every result.
     """
 
     runs: dict[Key, Joined] = field(default_factory=dict)
     measured: dict[str, tuple[str, str]] = field(default_factory=dict)
     side_notes: set[str] = field(default_factory=set)
     warnings: list[str] = field(default_factory=list)
-    lasting: list[str] = field(default_factory=list)
+    study_warnings: list[str] = field(default_factory=list)
 
     @property
     def keys(self) -> set[str]:
-        return {key for each in self.runs.values() for key in each.keys}
+        return {key for entry in self.runs.values() for key in entry.keys}
 
 
 def join(families: Sequence[Family], newest: bool) -> JoinedRuns:
     """Raises `ConfigError` if two complete attempts at one run contradict each other."""
-    found = JoinedRuns()
+    study = JoinedRuns()
     seeds = dict.fromkeys((entry.variant, entry.seed) for family in families for entry in family.placed)
-    merged, found.lasting = spellings([*seeds])
-    texts = axis_values(value for family in families for each in family.placed for value in each.axes.values())
+    merged, study.study_warnings = spellings([*seeds])
+    texts = axis_values(value for family in families for entry in family.placed for value in entry.axes.values())
     evaluated = is_evaluation(families[0]) and any(map(is_accuracy, families[0].metrics))
     for family in families:
         placed = []
         for entry in family.placed:
             axes = {axis: texts[value] for axis, value in entry.axes.items()}
             placed.append(replace(entry, variant=merged.get(entry.variant, entry.variant), axes=axes))
-        chosen = _one_attempt(placed, newest, found.warnings)
-        own = _of_family(chosen, found.measured, False)
-        if evaluated and not is_evaluation(family) and not _is_summed_up(found, own):
-            own = _of_family(chosen, found.measured, True)
-        before = found.keys
-        _add(found, own, family)
+        attempts = _one_attempt(placed, newest, study.warnings)
+        family_runs = _of_family(attempts, study.measured, False)
+        if evaluated and not is_evaluation(family) and not _repeats_accuracies(study, family_runs):
+            family_runs = _of_family(attempts, study.measured, True)
+        before = study.keys
+        _add_family(study, family_runs, family)
         if family is not families[0] and is_side_note(family):
-            found.side_notes |= {key for key in found.keys - before if not has_word(key, HELD_OUT | {"final"})}
-    return found
+            study.side_notes |= {key for key in study.keys - before if not has_word(key, HELD_OUT | {"final"})}
+    return study
 
 
-def _is_summed_up(found: JoinedRuns, own: Mapping[Key, Joined]) -> bool:
-    """Whether the accuracies of the study repeat values of these logs. The logs then have evaluations, too."""
-    shared = [(found.runs[place], each) for place, each in own.items() if place in found.runs]
+def _repeats_accuracies(study: JoinedRuns, log_runs: Mapping[Key, Joined]) -> bool:
+    """Whether these logs have the same accuracies as the study's evaluation files.
+
+    Then their ``accuracy`` is a held-out result, too, and must not be renamed to ``train/accuracy``.
+    """
+    shared = [(study.runs[place], entry) for place, entry in log_runs.items() if place in study.runs]
     both = [(first, second, key) for first, second in shared for key in second.run.metrics if key in first.keys]
-    both = [each for each in both if is_accuracy(each[2])]
-    return bool(both) and not any(_clash(*each) for each in both)
+    both = [pair for pair in both if is_accuracy(pair[2])]
+    return bool(both) and not any(_clash(*pair) for pair in both)
 
 
-def _label(each: Placed) -> str:
-    seed = [] if each.seed is None else [f"seed {each.seed}"]
-    return ", ".join([each.variant, *(f"{name}={value}" for name, value in each.axes.items()), *seed])
+def _label(entry: Placed) -> str:
+    seed = [] if entry.seed is None else [f"seed {entry.seed}"]
+    return ", ".join([entry.variant, *(f"{name}={value}" for name, value in entry.axes.items()), *seed])
 
 
 def _one_attempt(placed: Sequence[Placed], newest: bool, warnings: list[str]) -> list[Placed]:
-    """Of pieces that contradict each other, keeps the longest, or the newest on request, and what resumes it."""
+    """Keeps one of several attempts at a run: the longest, or with `newest` the newest.
+
+    Logs that begin at a later step have resumed the run, and stay.
+    """
     chosen: list[Placed] = []
     copied: list[str] = []
-    for same in lists_by_key((slot(entry), entry) for entry in placed).values():
-        same = [entry for entry in same if entry.run.metrics] or same[:1]
-        same.sort(key=lambda entry: _first_step(entry.run))
-        rivals = [entry for entry in same if _first_step(entry.run) == _first_step(same[0].run)]
+    for of_slot in lists_by_key((slot(entry), entry) for entry in placed).values():
+        of_slot = [entry for entry in of_slot if entry.run.metrics] or of_slot[:1]
+        of_slot.sort(key=lambda entry: _first_step(entry.run))
+        rivals = [entry for entry in of_slot if _first_step(entry.run) == _first_step(of_slot[0].run)]
         if any(differ(rivals[0].run.metrics, entry.run.metrics) for entry in rivals[1:]):
-            chosen += [_best_attempt(rivals, newest, warnings), *same[len(rivals) :]]
+            chosen += [_best_attempt(rivals, newest, warnings), *of_slot[len(rivals) :]]
         else:
-            chosen += same
-            copied += [_label(same[0])] if sum(entry.run.has_curves for entry in rivals) > 1 else []
+            chosen += of_slot
+            copied += [_label(of_slot[0])] if sum(entry.run.has_curves for entry in rivals) > 1 else []
     if copied:
         warnings.append(f"logs that agree in every shared value count as one run: {few(copied, 4, '; ')}")
     return chosen
@@ -103,7 +111,7 @@ def _best_attempt(rivals: Sequence[Placed], newest: bool, warnings: list[str]) -
     best = [max(rivals, key=lambda entry: (entry.run.started_ms, entry.label))] if newest else best
     if len(best) > 1:
         two = " and ".join(f"{entry.label!r} ({entry.run.source})" for entry in best[:2])
-        raise ConfigError(f"{len(best)} runs are {_label(best[0])}: {two}. {_apart(best[0].run, best[1].run)}")
+        raise ConfigError(f"{len(best)} runs are {_label(best[0])}: {two}. {_duplicate_hint(best[0].run, best[1].run)}")
     why = "is newer" if newest else f"reached step {longest}"
     warnings += [
         f"left out a run of {_label(entry)} that ended at step {entry.run.last_step}: another one {why}"
@@ -118,17 +126,17 @@ def _first_step(run: LoggedRun) -> int:
     return max(1, run.first_step)
 
 
-def _apart(first: LoggedRun, second: LoggedRun) -> str:
+def _duplicate_hint(first: LoggedRun, second: LoggedRun) -> str:
     """A hint for two runs with the same variant and seed."""
     one, other = ({**run.tags, **run.settings} for run in (first, second))
-    differing = [key for key in one if one[key] != other.get(key) and key not in _OWN]
+    differing = [key for key in one if one[key] != other.get(key) and key not in _PER_RUN]
     if not differing:
         return "Take the newest with `--newest`, or remove the others"
     return f"They differ in {few(differing, 5)}: name one with --variant or --axis, or take the newest with `--newest`"
 
 
 def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], is_training: bool) -> dict[Key, Joined]:
-    """The runs of one family. is_training: other files have the evaluations.
+    """The runs of one family. is_training: its accuracies are of training, as other files have evaluations.
 
     A metric has its split in its name if several have it, or if it is a training accuracy.
     """
@@ -176,8 +184,8 @@ def _add_metric(joined: Joined, key: str, entry: Placed, metric: str) -> None:
 
 def _has_both(placed: Sequence[Placed], metric: str) -> bool:
     """Whether any run has the metric both with a split and without one."""
-    having = [entry for entry in placed if metric in entry.run.metrics]
-    by_run = sets_by_key(((entry.variant, entry.seed), bool(entry.split)) for entry in having)
+    with_metric = [entry for entry in placed if metric in entry.run.metrics]
+    by_run = sets_by_key(((entry.variant, entry.seed), bool(entry.split)) for entry in with_metric)
     return {True, False} in by_run.values()
 
 
@@ -185,8 +193,8 @@ def _continued(first: Series | None, second: Series) -> Series:
     """The values of both. For steps that both have, `second` has resumed `first`."""
     if first is None:
         return second
-    kept = ~np.isin(first[0], second[0])
-    steps, values = (np.concatenate([one[kept], other]) for one, other in zip(first, second, strict=True))
+    only_first = ~np.isin(first[0], second[0])
+    steps, values = (np.concatenate([one[only_first], other]) for one, other in zip(first, second, strict=True))
     order = np.argsort(steps)
     return steps[order], values[order]
 
@@ -199,44 +207,44 @@ def _with_settings(run: LoggedRun, other: LoggedRun) -> LoggedRun:
     return replace(run, settings=run.settings | both, repeated=repeated, unused=unused, is_averaged=is_averaged)
 
 
-def _add(found: JoinedRuns, own: Mapping[Key, Joined], family: Family) -> None:
+def _add_family(study: JoinedRuns, family_runs: Mapping[Key, Joined], family: Family) -> None:
     """Adds the runs of a family. A metric that contradicts the study's gets the name of its files in front."""
-    shared = [(found.runs[key], each) for key, each in own.items() if key in found.runs]
-    others = {key for first, second in shared for key in second.keys if _clash(first, second, key)}
-    prefix = _title(family)
-    while any(f"{prefix}/{key}" in (*each.run.metrics, *each.finals) for key in others for each in found.runs.values()):
+    shared = [(study.runs[key], entry) for key, entry in family_runs.items() if key in study.runs]
+    clashing = {key for first, second in shared for key in second.keys if _clash(first, second, key)}
+    prefix = _family_prefix(family)
+    while clashing and not study.keys.isdisjoint(f"{prefix}/{key}" for key in clashing):
         prefix += "+"
-    if others:
-        found.warnings.append(
-            f"two files have different values of {few(sorted(others), 3)}: those of {prefix} begin with {prefix}/"
-        )
-    for place, each in own.items():
-        names = {key: f"{prefix}/{key}" if key in others else key for key in each.keys}
-        empty = replace(each, run=replace(each.run, metrics={}), finals={}, problems={}, scores={})
-        joined = found.runs.setdefault(place, empty)
-        joined.run = replace(_with_settings(joined.run, each.run), settings=each.run.settings | joined.run.settings)
-        for key, series in each.run.metrics.items():
-            there = joined.run.metrics.get(names[key])
-            joined.run.metrics[names[key]] = series if there is None else _continued(series, there)
-        joined.finals = {names[key]: value for key, value in each.finals.items()} | joined.finals
-        joined.problems |= {names[key]: ids for key, ids in each.problems.items()}
-        joined.scores |= {names[key]: {**it, **joined.scores.get(names[key], {})} for key, it in each.scores.items()}
+    if clashing:
+        listed = few(sorted(clashing), 3)
+        study.warnings.append(f"two files have different values of {listed}: those of {prefix} begin with {prefix}/")
+    for place, entry in family_runs.items():
+        names = {key: f"{prefix}/{key}" if key in clashing else key for key in entry.keys}
+        empty = replace(entry, run=replace(entry.run, metrics={}), finals={}, problems={}, scores={})
+        joined = study.runs.setdefault(place, empty)
+        joined.run = replace(_with_settings(joined.run, entry.run), settings=entry.run.settings | joined.run.settings)
+        for key, series in entry.run.metrics.items():
+            existing = joined.run.metrics.get(names[key])
+            joined.run.metrics[names[key]] = series if existing is None else _continued(series, existing)
+        joined.finals = {names[key]: value for key, value in entry.finals.items()} | joined.finals
+        joined.problems |= {names[key]: ids for key, ids in entry.problems.items()}
+        for key, by_step in entry.scores.items():
+            joined.scores[names[key]] = {**by_step, **joined.scores.get(names[key], {})}
 
 
 def _clash(first: Joined, second: Joined, key: str) -> bool:
     """Whether both have the metric, and nothing shows that they mean the same."""
-    if any(key not in each.run.metrics and key not in each.finals for each in (first, second)):
+    if any(key not in entry.run.metrics and key not in entry.finals for entry in (first, second)):
         return False
     if key in first.run.metrics and key in second.run.metrics:
         shared = np.intersect1d(first.run.metrics[key][0], second.run.metrics[key][0])
         return not len(shared) or differ({key: first.run.metrics[key]}, {key: second.run.metrics[key]})
-    one, other = (each.finals[key] if key in each.finals else each.run.metrics[key][1][-1] for each in (first, second))
+    one, other = (side.finals[key] if key in side.finals else side.run.metrics[key][1][-1] for side in (first, second))
     return not agree(one, other)
 
 
-def _title(family: Family) -> str:
+def _family_prefix(family: Family) -> str:
     """A word for the files of a family: what all their names contain."""
     names = [words_of(part.file.stem) for part in family.parts if part.file is not None]
-    shared = [word for word in (names[0] if names else ()) if all(word in each for each in names)]
+    shared = [word for word in (names[0] if names else ()) if all(word in words for words in names)]
     title = family.parts[0].title
     return escape_all("_".join(shared[:3] or [family.parts[0].kind]) + (f"_{title}" if title else ""))

@@ -30,36 +30,36 @@ _SEED_COLUMN = re.compile(r"(?:seed|run|s)?[\s_=-]*(\d+)", re.IGNORECASE)
 _HAS_SEED = re.compile(START + r"(?:seed|s)[-_=: ]?\d+" + END + r"|(?<![\d.]e)[-_]\d$", re.IGNORECASE)
 _SUMMARY = re.compile(r"mean|avg|average|std|sd|median|delta|diff\w*|Δ.*|improvement|gain|change", re.IGNORECASE)
 
-Cells = Mapping[str, tuple[str, str]]  # by column: the value of the new column, and the metric
+Moved = Mapping[str, tuple[str, str]]  # for each column that becomes rows: its run or seed, and its metric
 
 
-def long_form(frame: Frame, by_columns: bool = False) -> tuple[Frame, Cells]:
-    """The same table with a column `name` or `seed` in place of columns for each, and these columns.
+def long_form(frame: Frame, by_columns: bool = False) -> tuple[Frame, Moved]:
+    """Turns columns such as ``grpo`` or ``seed 0`` into rows with a `name` or `seed`. Also returns these columns.
 
     by_columns: every column of numbers is a run. Raises `ConfigError` for a chart of grouped runs, which has no seeds.
     """
     if by_columns:
         numeric = [name for name in filter(frame.holds_numbers, frame.names) if name_key(name) not in (*STEPS, "epoch")]
-        cells: Cells = {name: (name, VALUE) for name in numeric}
-    elif frame.first(("seed",)) is None and (cells := _of_seeds(frame)):
-        return _melted(frame, "seed", cells), cells
+        moved: Moved = {name: (name, VALUE) for name in numeric}
+    elif frame.first(("seed",)) is None and (moved := _of_seeds(frame)):
+        return _melted(frame, "seed", moved), moved
     elif frame.first((*VARIANTS, "name", "run", "run_name")) is None:
-        cells = _of_chart(frame) or _of_variants(frame)
+        moved = _of_chart(frame) or _of_variants(frame)
     else:
-        cells = {}
-    return _melted(frame, "name", cells) if cells else frame, cells
+        moved = {}
+    return _melted(frame, "name", moved) if moved else frame, moved
 
 
-def _of_seeds(frame: Frame) -> Cells:
+def _of_seeds(frame: Frame) -> Moved:
     """Columns such as ``seed 0`` in a table with a row for each variant."""
     others = [name for name in frame.names[1:] if not _SUMMARY.fullmatch(name) and name_key(name) not in VARIANTS]
-    found = {name: (match[1], VALUE) for name in others if (match := _SEED_COLUMN.fullmatch(name.strip()))}
-    is_said = all(name.lower().startswith("seed") for name in found)
-    is_small = len(found) == len(others) and any(int(seed) % 5 for seed, _ in found.values())
-    return found if len(found) > 1 and (is_said or is_small) else {}
+    moved = {name: (match[1], VALUE) for name in others if (match := _SEED_COLUMN.fullmatch(name.strip()))}
+    say_seed = all(name.lower().startswith("seed") for name in moved)
+    is_small = len(moved) == len(others) and any(int(seed) % 5 for seed, _ in moved.values())
+    return moved if len(moved) > 1 and (say_seed or is_small) else {}
 
 
-def _of_chart(frame: Frame) -> Cells:
+def _of_chart(frame: Frame) -> Moved:
     """A chart exported from W&B, with columns ``<run> - <metric>`` and the minimum and maximum of each point."""
     step = frame.first(STEPS)
     is_export = " - " not in frame.names[0] and any(" - " in name and _EXTREMES.search(name) for name in frame.names)
@@ -71,12 +71,12 @@ def _of_chart(frame: Frame) -> Cells:
     if not all(map(_names_run, numeric)):
         return {}
     _reject_grouped_runs(frame, columns)
-    cells = {name: name.rpartition(" - ")[::2] if " - " in name else (name, VALUE) for name in numeric}
-    if step is None and not any(metric in STEPS for _, metric in cells.values()):
+    moved = {name: name.rpartition(" - ")[::2] if " - " in name else (name, VALUE) for name in numeric}
+    if step is None and not any(metric in STEPS for _, metric in moved.values()):
         raise ConfigError(
             f"{frame.source} is a chart over {axis!r}, without steps. Set its x axis to Step in W&B and export it again"
         )
-    return cells
+    return moved
 
 
 def _names_run(column: str) -> bool:
@@ -97,17 +97,17 @@ def _spreads(frame: Frame, name: str) -> bool:
     return low is not None and high is not None and bool((low < high).any())
 
 
-def _of_variants(frame: Frame) -> Cells:
+def _of_variants(frame: Frame) -> Moved:
     """Columns such as ``grpo`` or ``base_accuracy``."""
     numeric = [name for name in frame.names if frame.holds_numbers(name) and name_key(name) not in (*STEPS, "seed")]
     numeric = [name for name in numeric if not _SUMMARY.fullmatch(name)]
     if _is_transposed(frame, numeric):
         return {name: (name, VALUE) for name in numeric}
-    cells = {name: _split(name) for name in numeric}
-    metrics = {metric for variant, metric in cells.values() if names_method(variant)}
-    cells = {name: cell for name, cell in cells.items() if cell[0] and cell[1] in metrics}
-    cells = {name: cell for name, cell in cells.items() if cell[1] != VALUE or names_method(cell[0])}
-    return cells if _compare_methods(cells, numeric) else {}
+    moved = {name: _variant_and_metric(name) for name in numeric}
+    metrics = {metric for variant, metric in moved.values() if names_method(variant)}
+    moved = {name: target for name, target in moved.items() if target[0] and target[1] in metrics}
+    moved = {name: target for name, target in moved.items() if target[1] != VALUE or names_method(target[0])}
+    return moved if _compare_methods(moved, numeric) else {}
 
 
 def _is_transposed(frame: Frame, numeric: Sequence[str]) -> bool:
@@ -122,17 +122,17 @@ def _is_transposed(frame: Frame, numeric: Sequence[str]) -> bool:
     return frame.first((VALUE,)) is None and max(map(len, labels)) < 100 and are_variants
 
 
-def _compare_methods(cells: Cells, numeric: Sequence[str]) -> bool:
+def _compare_methods(moved: Moved, numeric: Sequence[str]) -> bool:
     """Whether these columns give one metric for several variants, and the other numeric columns matter little."""
-    metrics, others = [metric for _, metric in cells.values()], {*numeric} - {*cells}
-    methods = {variant for variant, metric in cells.values() if metrics.count(metric) > 1 and names_method(variant)}
-    is_most = 2 * len(cells) >= len(numeric) or (len(methods) > 1 and not any(map(names_measure, others)))
+    metrics, others = [metric for _, metric in moved.values()], {*numeric} - {*moved}
+    methods = {variant for variant, metric in moved.values() if metrics.count(metric) > 1 and names_method(variant)}
+    is_most = 2 * len(moved) >= len(numeric) or (len(methods) > 1 and not any(map(names_measure, others)))
     is_of_loss = all("loss" in metric.lower() for metric in metrics)  # parts of one loss, such as sft_loss and ppo_loss
     loses_result = any(map(is_result, others))  # it would belong to no variant
     return bool(methods) and is_most and not is_of_loss and not loses_result
 
 
-def _split(column: str) -> tuple[str, str]:
+def _variant_and_metric(column: str) -> tuple[str, str]:
     """The variant and the metric in the name of a column."""
     parts = re.split(r"([-_/ .]+)", column)
     of_metric = [at for at in range(0, len(parts), 2) if is_measure(parts[at]) or parts[at].lower() in GENERIC]
@@ -144,22 +144,22 @@ def _split(column: str) -> tuple[str, str]:
     return "".join(parts[end:]), "".join(parts[: end - 1])
 
 
-def _melted(frame: Frame, column: str, cells: Cells) -> Frame:
-    kept = [name for name in frame.names if name not in cells and not _EXTREMES.search(name)]
-    shared = [name for name in kept if frame.numbers(name) is None or not _is_of_all(name)]
+def _melted(frame: Frame, column: str, moved: Moved) -> Frame:
+    remaining = [name for name in frame.names if name not in moved and not _EXTREMES.search(name)]
+    shared = [name for name in remaining if frame.numbers(name) is None or not _is_of_all(name)]
     by_value: dict[str, dict[str, str]] = {}
     has_steps = frame.first(STEPS) is not None  # otherwise each run may have its own column of steps
-    for name, (value, metric) in cells.items():
+    for name, (value, metric) in moved.items():
         if not has_steps or name_key(metric) not in map(name_key, STEPS):
             by_value.setdefault(value, {})[name] = metric
-    tables = [_of_one(frame, shared, names).assign(**{column: value}) for value, names in by_value.items()]
+    tables = [_rows_of_run(frame, shared, names).assign(**{column: value}) for value, names in by_value.items()]
     table = pd.concat(tables)
     first = frame.names[0]
     if column == "name" and first in shared and frame.numbers(first) is None and VALUE in table:
         labels = frame.distinct(first)
         if not are_benchmarks(labels) and any(map(names_measure, labels)):
             table = table.rename(columns={first: "metric"})
-    return Frame(table, frame.source, left_out=[name for name in kept if name not in shared])
+    return Frame(table, frame.source, left_out=[name for name in remaining if name not in shared])
 
 
 def _is_of_all(name: str) -> bool:
@@ -167,7 +167,7 @@ def _is_of_all(name: str) -> bool:
     return bool(_SUMMARY.fullmatch(name)) or names_measure(name)
 
 
-def _of_one(frame: Frame, shared: Sequence[str], names: Mapping[str, str]) -> pd.DataFrame:
+def _rows_of_run(frame: Frame, shared: Sequence[str], names: Mapping[str, str]) -> pd.DataFrame:
     """The rows in which a run has a value. An empty cell is no run."""
-    own = frame.table[[*names]].rename(columns=dict(names))
-    return pd.concat([frame.table[[*shared]], own], axis=1)[own.notna().any(axis=1).to_numpy()]
+    values = frame.table[[*names]].rename(columns=dict(names))
+    return pd.concat([frame.table[[*shared]], values], axis=1)[values.notna().any(axis=1).to_numpy()]

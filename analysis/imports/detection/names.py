@@ -27,6 +27,7 @@ from minrl.analysis.imports.words import (
     join_names,
     words_of,
 )
+from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
 _ENDS = "-_./,: "
@@ -90,7 +91,7 @@ class Name:
 def read_names(names: Sequence[Name], has_steps: bool, are_paths: bool) -> list[Note]:
     """Leaves only the variant in the parts of each name. Returns notes on numbers that may mean something else."""
     notes = []
-    _without_own_steps(names)
+    _without_content_steps(names)
     _without_stamps(names)
     for name in names:
         if (seed := name.take(_SEED, "-")) is not None:
@@ -105,16 +106,16 @@ def read_names(names: Sequence[Name], has_steps: bool, are_paths: bool) -> list[
         _benchmarks(names)
     if are_paths:
         _without_generic(names, only_whole=has_steps and all(name.seed is not None for name in names))
-        without_shared(names)
+        _without_shared(names)
         _without_repeated_words(names)
-    without_shared(names)
+    _without_shared(names)
     notes += _without_ids(names) + (_bare_numbers(names, has_steps) or _some_repeats(names))
-    without_shared(names)
+    _without_shared(names)
     return notes
 
 
 def _without_stamps(names: Sequence[Name]) -> None:
-    """Removes start times. A date stays if several seeds have it, and it tells their runs from others."""
+    """Removes start times. Dates stay if they separate groups of seeds that otherwise have the same names."""
     copies = [Name(list(name.parts)) for name in names]
     stamps = [copy.take(STAMP) or "" for copy in copies]
     are_dates = all(re.fullmatch(_DATE, stamp) and stamps.count(stamp) > 1 for stamp in stamps)
@@ -126,20 +127,20 @@ def _without_stamps(names: Sequence[Name]) -> None:
 
 def _without_ids(names: Sequence[Name]) -> list[Note]:
     """Removes the last word if it is different for every run, and the rest are variants with several seeds."""
-    found = [match for name in names if name.seed is not None and (match := _ID.fullmatch(name.text))]
-    stems, runs = {match[1] for match in found}, {(name.text, name.seed) for name in names}
-    is_own = len(found) == len(names) and len({match[2] for match in found}) == len(runs)
-    if not is_own or not 1 < len(stems) <= len(runs) / 2:
+    matches = [match for name in names if name.seed is not None and (match := _ID.fullmatch(name.text))]
+    stems, runs = {match[1] for match in matches}, {(name.text, name.seed) for name in names}
+    are_ids = len(matches) == len(names) and len({match[2] for match in matches}) == len(runs)
+    if not are_ids or not 1 < len(stems) <= len(runs) / 2:
         return []
-    if len({(match[1], name.seed) for match, name in zip(found, names, strict=True)}) < len(runs):
+    if len({(match[1], name.seed) for match, name in zip(matches, names, strict=True)}) < len(runs):
         return []
-    for name, match in zip(names, found, strict=True):
+    for name, match in zip(names, matches, strict=True):
         name.parts = match[1].split("/")
-    return [Note(f"ids such as {found[0][2]} are no part of the variants", "To keep them", AS_WRITTEN)]
+    return [Note(f"ids such as {matches[0][2]} are no part of the variants", "To keep them", AS_WRITTEN)]
 
 
-def _without_own_steps(names: Sequence[Name]) -> None:
-    """Removes a number such as ``s12`` if it is the step that the content has, in most names."""
+def _without_content_steps(names: Sequence[Name]) -> None:
+    """Removes a number such as ``s12`` if in most names it equals the step in the file, and so is not a seed."""
     for pattern in (_SHORT, _BARE_END):
         copies = [Name(list(name.parts)) for name in names]
         fits = [
@@ -160,7 +161,7 @@ def _are_steps(by_stem: dict[str, list[int]], least: int) -> bool:
     series = [numbers for numbers in by_stem.values() if len(numbers) >= least]
     gaps = [{second - first for first, second in pairwise(numbers)} for numbers in series]
     are_even = all(
-        len(gap) == 1 and min(gap) > 1 and each[0] % min(gap) == 0 for gap, each in zip(gaps, series, strict=True)
+        len(gap) == 1 and min(gap) > 1 and numbers[0] % min(gap) == 0 for gap, numbers in zip(gaps, series, strict=True)
     )
     return are_even and 2 * len(series) > len(by_stem)
 
@@ -184,14 +185,14 @@ def _short_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
             name.parts, name.seed = copy.parts, int(number)
     shown = few([f"s{number}" for number in next(iter(by_stem.values()), [])], 4)
     if as_steps:
-        other, question = _pattern(names, _SHORT, "seed"), f"are {shown} in the names steps, or seeds?"
+        other, question = _pattern_option(names, _SHORT, "seed"), f"are {shown} in the names steps, or seeds?"
         return [Note(f"{shown} in the names count as steps", "If they are seeds", other, question=question)]
     if len(by_stem) == 1 and len({name.text for name in names}) == 1 < len(names):
         return [Note(f"{shown} in the names count as seeds", "If they are variants", AS_WRITTEN)]
     return []
 
 
-def _pattern(names: Sequence[Name], number: re.Pattern[str], field_name: str) -> tuple[str, ...]:
+def _pattern_option(names: Sequence[Name], number: re.Pattern[str], field_name: str) -> tuple[str, ...]:
     """The option that reads the last number of this form in the names as this field."""
     for name in names:
         for at in reversed(range(len(name.raw))):
@@ -205,21 +206,24 @@ def _pattern(names: Sequence[Name], number: re.Pattern[str], field_name: str) ->
 
 
 def _benchmarks(names: Sequence[Name]) -> None:
-    """Takes benchmarks out of the names, if that brings files of one run together."""
+    """Moves benchmarks out of the names if a run then has several, as with ``grpo_gsm8k`` and ``grpo_math``."""
     copies = [Name(list(name.parts)) for name in names]
     for name, copy in zip(names, copies, strict=True):
-        own = re.compile(START + f"({re.escape(name.benchmark)})" + END, re.IGNORECASE) if name.benchmark else None
-        found = (own and copy.take(own)) or copy.take(BENCHMARK)
-        copy.benchmark = name.benchmark or (found or "").lower()
+        of_content = re.compile(START + f"({re.escape(name.benchmark)})" + END, re.I) if name.benchmark else None
+        in_name = (of_content and copy.take(of_content)) or copy.take(BENCHMARK)
+        copy.benchmark = name.benchmark or (in_name or "").lower()
     runs = [(core_words(copy.text), name.seed) for name, copy in zip(names, copies, strict=True)]
     by_run = sets_by_key(zip(runs, (copy.benchmark for copy in copies), strict=True))
-    if any(len(each - {""}) > 1 for each in by_run.values()):
+    if any(len(benchmarks - {""}) > 1 for benchmarks in by_run.values()):
         for name, copy in zip(names, copies, strict=True):
             name.parts, name.benchmark = copy.parts, copy.benchmark
 
 
 def _without_generic(names: Sequence[Name], only_whole: bool) -> None:
-    """Removes words such as ``metrics``, and keeps the split that they name. only_whole: not next to other words."""
+    """Removes words such as ``metrics``, and records the split that they name.
+
+    only_whole: removes only parts that have no other word, so ``grpo_results`` stays.
+    """
     generic = rf"(?:{'|'.join(sorted(GENERIC, key=len, reverse=True))})"
     whole = re.compile(rf"(?:{generic}[-_. ]*)+", re.IGNORECASE)
     ends = re.compile(rf"^(?:{generic}[-_. ]+)+|(?:[-_. ]+{generic})+$", re.IGNORECASE)
@@ -244,7 +248,7 @@ def _without_repeated_words(names: Sequence[Name]) -> None:
             del name.parts[-2]
 
 
-def without_shared(names: Sequence[Name]) -> None:
+def _without_shared(names: Sequence[Name]) -> None:
     """Removes folders and files that all names have in common."""
     for name in names:
         name.parts = [part for part in name.parts if part]
@@ -265,12 +269,12 @@ def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
     is_recorded = all(name.seed == number for name, (_, number) in zip(trained, ends, strict=True))
     as_seeds = is_recorded or _end_in_seeds(trained, by_stem)
     if not as_seeds and (has_steps or not _end_in_steps(names, by_stem)):
-        return [_unread_note(names, numbers)] if _are_same(by_stem) and len(trained) == len(names) else []
+        return [_unused_numbers_note(names, numbers)] if _are_same(by_stem) and len(trained) == len(names) else []
     for name, (stem, number) in zip(trained, ends, strict=True):
         name.is_numbered = as_seeds and not is_recorded and _is_repeat(name)
         name.parts = stem.split("/")
         name.seed, name.step = (number, name.step) if as_seeds else (name.seed, number)
-    return [] if is_recorded else [_read_note(trained, numbers, as_seeds)]
+    return [] if is_recorded else [_used_numbers_note(trained, numbers, as_seeds)]
 
 
 def _bare_number(name: Name) -> tuple[str, int] | None:
@@ -298,13 +302,13 @@ def _end_in_steps(names: Sequence[Name], by_stem: dict[str, list[int]]) -> bool:
     return are_round and all(name.step is None for name in names) and _are_steps(by_stem, 3)
 
 
-def _unread_note(names: Sequence[Name], numbers: Sequence[int]) -> Note:
-    shown, options = f"{few([*map(str, numbers)], 4)} in the names", _pattern(names, _BARE, "seed")
+def _unused_numbers_note(names: Sequence[Name], numbers: Sequence[int]) -> Note:
+    shown, options = f"{few([*map(str, numbers)], 4)} in the names", _pattern_option(names, _BARE, "seed")
     question = "" if are_settings(numbers) else f"every variant has {shown}. Are they seeds?"
     return Note(f"{shown} count as parts of the variants", "If they are seeds", options, question=question)
 
 
-def _read_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: bool) -> Note:
+def _used_numbers_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: bool) -> Note:
     shown, are_repeats = f"{few([*map(str, numbers)], 4)} in the names", any(name.is_numbered for name in names)
     meaning = "repeats" if are_repeats else "seeds" if as_seeds else "steps"
     are_usual = numbers[-1] - numbers[0] < len(numbers) or {*numbers} <= {0, 1, *USUAL_SEEDS}
@@ -316,11 +320,11 @@ def _some_repeats(names: Sequence[Name]) -> list[Note]:
     """Reads ``run1`` and ``run2`` as repeats if other variants have no such names."""
     matches = [(name, match) for name in names if name.seed is None and (match := _REPEAT.fullmatch(name.text))]
     others = {name.text for name in names if name.seed is not None or not _REPEAT.fullmatch(name.text)}
-    numbers = {stem: {int(it[2]) for _, it in matches if it[1] == stem} for stem in {it[1] for _, it in matches}}
-    stems = {stem for stem, own in numbers.items() if len(own) > 1 and min(own) <= 1} - others
+    numbers = sets_by_key((match[1], int(match[2])) for _, match in matches)
+    stems = {stem for stem, of_stem in numbers.items() if len(of_stem) > 1 and min(of_stem) <= 1} - others
     if not stems or len(numbers) + len(others) < 2:
         return []
-    for name, match in (each for each in matches if each[1][1] in stems):
+    for name, match in (pair for pair in matches if pair[1][1] in stems):
         name.parts, name.seed, name.is_numbered = match[1].split("/"), int(match[2]), True
     return [Note(f"the numbered runs of {few(sorted(stems), 4)} count as repeats", "If they are not", AS_WRITTEN)]
 
@@ -334,3 +338,52 @@ def are_settings(numbers: Sequence[int]) -> bool:
     """Whether they look like sizes (4, 8, 16) or like steps (10, 20, 30)."""
     are_sizes = max(numbers) >= 4 and all(number & (number - 1) == 0 for number in numbers)
     return are_sizes or all(number % 5 == 0 for number in numbers)
+
+
+# --- --pattern --------------------------------------------------------------------------------------------------------
+
+
+_FIELDS = {"variant": r".+?", "seed": r"\d+", "step": r"\d+", "benchmark": r"[^/]+?", "split": r"[^/]+?"}
+
+
+def by_pattern(names: Sequence[Name], pattern: str) -> bool:
+    """Reads the names with the user's pattern. Other fields, such as ``{date}``, are skipped.
+
+    Returns False if no name matches. Raises `ConfigError` if only some do, or if the pattern is not valid.
+    """
+    parts = re.split(r"\{(\w*)\}", pattern)
+    fields = [name for name in parts[1::2] if name]
+    if not {*_FIELDS} & {*fields}:
+        raise ConfigError(f"--pattern {pattern!r} must hold {{variant}} or {{seed}}, as in '{{variant}}-s{{seed}}'")
+    if len({*fields}) < len(fields):
+        raise ConfigError(f"--pattern {pattern!r} names a part twice: use each name once")
+    groups = {name: f"(?P<{name}>{form})" for name, form in _FIELDS.items()} | {"": r"(?:\D.*)?"}
+    expression = re.compile(
+        "".join(groups.get(part, ".*?") if at % 2 else re.escape(part) for at, part in enumerate(parts))
+    )
+    matches = [next(filter(None, map(expression.fullmatch, forms)), None) for forms in _spellings(names)]
+    if not any(matches):
+        return False
+    for name, match in zip(names, matches, strict=True):
+        if match is None:
+            raise pattern_error("/".join(name.raw), pattern)
+        values = match.groupdict()
+        name.parts = [values.get("variant") or ""]
+        name.seed = int(values["seed"]) if "seed" in values else name.seed
+        name.step = int(values["step"]) if "step" in values else name.step
+        name.split, name.benchmark = values.get("split", ""), values.get("benchmark", name.benchmark)
+    return True
+
+
+def pattern_error(name: str, pattern: str) -> ConfigError:
+    return ConfigError(f"the run's name {name!r} does not match --pattern {pattern!r}")
+
+
+def _spellings(names: Sequence[Name]) -> list[list[str]]:
+    """The texts to try for each name: first without the folders and files that all have, then with them."""
+    copies = [Name(list(name.raw)) for name in names]
+    _without_shared(copies)
+    return [
+        [copy.text, *("/".join(name.raw[start:]) for start in reversed(range(len(name.raw))))]
+        for name, copy in zip(names, copies, strict=True)
+    ]

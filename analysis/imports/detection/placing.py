@@ -6,20 +6,19 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations, product, takewhile
+from itertools import combinations, product
 from pathlib import Path
 
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.cells import label_of
-from minrl.analysis.imports.detection.clashes import OWN, differ, slot, tell_apart, use_dimensions
-from minrl.analysis.imports.detection.names import AS_WRITTEN, STAMP, Name, read_names
-from minrl.analysis.imports.detection.patterns import by_pattern
+from minrl.analysis.imports.detection.clashes import PER_RUN_SETTING, differ, resolve_clashes, slot, use_dimensions
+from minrl.analysis.imports.detection.names import AS_WRITTEN, STAMP, Name, by_pattern, read_names
 from minrl.analysis.imports.detection.roles import COLUMNS, RUNS
-from minrl.analysis.imports.groups import lists_by_key, sets_by_key
+from minrl.analysis.imports.groups import lists_by_key, sets_by_key, shared_length
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import Doubt, Family, Note, Part, Piece, Placed
+from minrl.analysis.imports.pieces import Family, Note, Part, Piece, Placed, ReadingDoubt
 from minrl.analysis.imports.scores import of_shards
 from minrl.analysis.imports.words import (
     END,
@@ -70,15 +69,15 @@ class _Named:
 def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
     """Raises `ConfigError` if only some pieces fit an option."""
     family = Family(parts)
-    parts = with_benchmarks(without_shards(parts, family.notes))
-    pieces = [(part, _own_benchmark(part, piece)) for part in parts for piece in part.pieces]
+    parts = _with_benchmarks(_without_shards(parts, family.notes))
+    pieces = [(part, _without_training_set(part, piece)) for part in parts for piece in part.pieces]
     paths = _names(family, pieces, lambda part, _: _path(part, root), options, are_paths=True)
-    inner = _names(family, pieces, _inner, options, are_paths=False)
+    inner = _names(family, pieces, _name_in_content, options, are_paths=False)
     named = [_Named(part, piece, paths[at], inner[at]) for at, (part, piece) in enumerate(pieces)]
     variants, prefixes = _without_subfolders(_variants(family, named, options))
     seeds = _seeds(family, named, options)
-    seeds = seeds if options.seed else _of_whole_runs(variants, seeds, named)
-    axes = {axis: values for axis in options.axes if (values := _asked(family, named, axis, "--axis"))}
+    seeds = seeds if options.seed else _with_shared_seeds(variants, seeds, named)
+    axes = {axis: values for axis in options.axes if (values := _user_setting(family, named, axis, "--axis"))}
     splits = [path.split for path in paths]
     has_splits = all(splits) or len({*zip(variants, splits, strict=True)}) >= 1.5 * len({*variants})
     for at, entry in enumerate(named):
@@ -87,25 +86,28 @@ def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
     before = list(family.placed)
     use_dimensions(family, is_named=len({*variants}) > 1)
     if not options.newest and options.seed is None and options.pattern is None:
-        number_repeats(family, ["/".join(name.raw) for name in paths])
-    tell_apart(family, [name.text for name in inner], [name.text for name in paths], options.newest)
+        _number_repeats(family, ["/".join(name.raw) for name in paths])
+    resolve_clashes(family, [name.text for name in inner], [name.text for name in paths], options.newest)
     _check_names(family, before, options)
     family.placed = [replace(entry, variant=label_of(entry.variant)) for entry in family.placed]
     return family
 
 
 def _check_names(family: Family, named: Sequence[Placed], options: ReadOptions) -> None:
-    """Variants that had to get longer names are in doubt. Raises `ConfigError` if the user has chosen these names."""
+    """Adds a doubt if variants needed longer names to keep their results apart.
+
+    Raises `ConfigError` instead if the user has chosen the names with `--variant`.
+    """
     split: dict[str, dict[str, Placed]] = defaultdict(dict)
     for before, after in zip(named, family.placed, strict=True):
         split[before.variant].setdefault(after.variant, after)
-    several = {name: [*own.values()] for name, own in split.items() if len(own) > 1 and len(split) > 1}
+    several = {name: [*longer.values()] for name, longer in split.items() if len(longer) > 1 and len(split) > 1}
     if not several:
         return
     name, (first, second, *_) = next(iter(several.items()))
-    one, other = ({**it.run.settings, **it.piece.dimensions} for it in (first, second))
+    one, other = ({**entry.run.settings, **entry.piece.dimensions} for entry in (first, second))
     differing = few([key for key in one if one[key] != other.get(key)], 3) or "their paths"
-    if f"--variant {options.variant}" in family.used:
+    if f"--variant {options.variant}" in family.used_options:
         raise ConfigError(
             f"--variant {options.variant}: several rows or runs are {name}, and differ in {differing}. Name that with "
             "--axis, or choose rows in a study file (`minrl describe`)"
@@ -114,23 +116,33 @@ def _check_names(family: Family, named: Sequence[Placed], options: ReadOptions) 
         f"several results are called {name}, and differ in {differing}. Are {first.variant!r} and {second.variant!r} "
         "different variants, or must --variant name another column?"
     )
-    family.doubts.append(Doubt(question, tuple(label_of(it.variant) for own in several.values() for it in own)))
+    affected = tuple(label_of(entry.variant) for longer in several.values() for entry in longer)
+    family.doubts.append(ReadingDoubt(question, affected))
 
 
 def _without_subfolders(variants: Sequence[str]) -> tuple[list[str], list[str]]:
-    """The variants, and the folder of each that several runs have within their own. It has more of their metrics."""
-    known = {*variants}
-    inside = [name.rpartition("/") for name in known if name.rpartition("/")[0] in known]
-    shared = {last for _, _, last in inside if sum(each[2] == last for each in inside) > 1 and not names_method(last)}
-    found = {f"{run}/{last}": (run, last) for run, _, last in inside if last in shared}
-    pairs = [found.get(name, (name, "")) for name in variants]
+    """Splits ``grpo/eval`` into the variant ``grpo`` and the metric prefix ``eval``. Returns both for each name.
+
+    This applies if ``grpo`` is a variant, too, and several variants have such a subfolder. It then holds more metrics
+    of the same run.
+    """
+    names = {*variants}
+    inside = [name.rpartition("/") for name in names if name.rpartition("/")[0] in names]
+    shared = {last for _, _, last in inside if sum(other[2] == last for other in inside) > 1 and not names_method(last)}
+    splits = {f"{run}/{last}": (run, last) for run, _, last in inside if last in shared}
+    pairs = [splits.get(name, (name, "")) for name in variants]
     return [name for name, _ in pairs], [folder for _, folder in pairs]
 
 
-def _of_whole_runs(variants: Sequence[str], seeds: Sequence[int | None], named: Sequence[_Named]) -> list[int | None]:
-    """Gives all files of a variant its only seed, if that is from settings which only some of the files have."""
+def _with_shared_seeds(
+    variants: Sequence[str], seeds: Sequence[int | None], named: Sequence[_Named]
+) -> list[int | None]:
+    """Gives a file without a seed the seed of its variant, if the variant has only one, from its settings.
+
+    For example, ``grpo/train/`` has a ``config.json`` with the seed, while ``grpo/eval/`` of the same run has none.
+    """
     recorded = sets_by_key(
-        (variant, seed if entry.piece.seed is None and seed == _recorded(entry.piece) else None)
+        (variant, seed if entry.piece.seed is None and seed == _recorded_seed(entry.piece) else None)
         for variant, seed, entry in zip(variants, seeds, named, strict=True)
         if seed is not None
     )
@@ -140,10 +152,10 @@ def _of_whole_runs(variants: Sequence[str], seeds: Sequence[int | None], named: 
     ]
 
 
-def _own_benchmark(part: Part, piece: Piece) -> Piece:
-    """A log with one data set has trained on it: it is no benchmark."""
+def _without_training_set(part: Part, piece: Piece) -> Piece:
+    """Clears the benchmark of a training log that names only one data set: the run has trained on it."""
     is_trained_on = part.kind in GENERAL and piece.run.has_curves and not piece.problems
-    if piece.benchmark and is_trained_on and len({each.benchmark for each in part.pieces}) == 1:
+    if piece.benchmark and is_trained_on and len({other.benchmark for other in part.pieces}) == 1:
         return replace(piece, benchmark="")
     return piece
 
@@ -155,7 +167,7 @@ def _path(part: Part, root: Path) -> tuple[str, ...]:
     return (root.name, *inside[:-1], _ENDINGS.sub("", inside[-1])) if inside else (part.named_by.name,)
 
 
-def _inner(_: Part, piece: Piece) -> tuple[str, ...]:
+def _name_in_content(_: Part, piece: Piece) -> tuple[str, ...]:
     """The name in the content. A variant next to a seed stays as it is written."""
     if piece.run.name:
         return tuple(piece.run.name.split("/"))
@@ -189,7 +201,7 @@ def _take_apart(family: Family, names: Sequence[Name], has_steps: bool, options:
         for name in names:
             name.parts, name.raw = name.parts[1:] or name.parts, name.raw[1:] or name.raw
     if options.pattern and by_pattern(names, options.pattern):
-        family.used.add("--pattern")
+        family.used_options.add("--pattern")
     elif names:
         notes = read_names(names, has_steps, are_paths)
         family.notes += notes if options.variant is None and options.seed is None else []
@@ -201,20 +213,20 @@ def _take_apart(family: Family, names: Sequence[Name], has_steps: bool, options:
 def _of_content(piece: Piece) -> tuple[int | None, int | None, str]:
     """The seed, the only step and the benchmark, as far as the content has them."""
     step = piece.run.last_step if piece.has_steps and not piece.run.has_curves else None
-    return _recorded(piece), step, piece.benchmark
+    return _recorded_seed(piece), step, piece.benchmark
 
 
-def _recorded(piece: Piece) -> int | None:
-    text = piece.seed or known(piece.run, SEEDS)
-    return seed_of(text) if text else None
+def _recorded_seed(piece: Piece) -> int | None:
+    text = piece.seed or _setting(piece.run, SEEDS)
+    return _seed_in(text) if text else None
 
 
-def seed_of(text: str) -> int | None:
-    found = re.fullmatch(r"\s*[^\d\s-]*[-_= ]?(\d{1,18})(?:\.0+)?\s*", text)
-    return None if found is None else int(found[1])
+def _seed_in(text: str) -> int | None:
+    match = re.fullmatch(r"\s*[^\d\s-]*[-_= ]?(\d{1,18})(?:\.0+)?\s*", text)
+    return None if match is None else int(match[1])
 
 
-def known(run: LoggedRun, names: Iterable[str]) -> str:
+def _setting(run: LoggedRun, names: Iterable[str]) -> str:
     """The first of these settings or tags that the run has with one value, also below a prefix; "" if there is none."""
     for name, settings in product(names, (run.settings, run.tags)):
         values = {value for key, value in settings.items() if key.lower() == name}
@@ -224,14 +236,14 @@ def known(run: LoggedRun, names: Iterable[str]) -> str:
     return ""
 
 
-def _asked(family: Family, named: Sequence[_Named], name: str, option: str) -> list[str]:
+def _user_setting(family: Family, named: Sequence[_Named], name: str, option: str) -> list[str]:
     """The setting that the user named, for each run; nothing if no run has it."""
     runs = [entry.piece.run for entry in named]
-    wanted = "model.path" if name.lower() in ("model", "model_name") else name.lower()
-    values = [run.settings.get(name) or run.tags.get(name) or known(run, (name.lower(), wanted)) for run in runs]
+    alias = "model.path" if name.lower() in ("model", "model_name") else name.lower()
+    values = [run.settings.get(name) or run.tags.get(name) or _setting(run, (name.lower(), alias)) for run in runs]
     if not any(values):
         return []
-    family.used.add(f"{option} {name}")
+    family.used_options.add(f"{option} {name}")
     lacking = [run for run, value in zip(runs, values, strict=True) if run.metrics and not value]
     if lacking and option != "--seed":
         which = f"the run {lacking[0].name!r}" if lacking[0].name else "a run"
@@ -240,14 +252,14 @@ def _asked(family: Family, named: Sequence[_Named], name: str, option: str) -> l
 
 
 def _variants(family: Family, named: Sequence[_Named], options: ReadOptions) -> list[str]:
-    """The first source of names that tells runs apart."""
-    if options.variant is not None and (asked := _asked_variants(family, named, options.variant)):
-        return asked
+    """The variant of each piece, from the first source with different values: option, column, name or setting."""
+    if options.variant is not None and (user_variants := _user_variants(family, named, options.variant)):
+        return user_variants
     names = [entry.inner.text or entry.path.text for entry in named]
-    if "--pattern" in family.used and "{variant}" in str(options.pattern):
+    if "--pattern" in family.used_options and "{variant}" in str(options.pattern):
         return names
     of_column = [
-        entry.inner.text if _is_name(entry.piece) else entry.piece.variant or known(entry.piece.run, VARIANTS[:1])
+        entry.inner.text if _is_name(entry.piece) else entry.piece.variant or _setting(entry.piece.run, VARIANTS[:1])
         for entry in named
     ]
     of_settings = _varying_settings(named, (*VARIANTS[1:], "group"))
@@ -260,24 +272,24 @@ def _variants(family: Family, named: Sequence[_Named], options: ReadOptions) -> 
     return next((variants for variants in choices if len({*variants}) > 1), of_column)
 
 
-def _asked_variants(family: Family, named: Sequence[_Named], asked: str) -> list[str]:
+def _user_variants(family: Family, named: Sequence[_Named], name: str) -> list[str]:
     """The values of the column or setting that `--variant` names; nothing if no run has it."""
-    pieces, column = [entry.piece for entry in named], "name" if asked == COLUMNS else asked.lower()
-    if all(piece.variant is not None for piece in pieces) and any(known(piece.run, [column]) for piece in pieces):
-        family.used.add(f"--variant {asked}")
+    pieces, column = [entry.piece for entry in named], "name" if name == COLUMNS else name.lower()
+    if all(piece.variant is not None for piece in pieces) and any(_setting(piece.run, [column]) for piece in pieces):
+        family.used_options.add(f"--variant {name}")
         return [str(piece.variant) for piece in pieces]
-    return _asked(family, named, asked, "--variant")
+    return _user_setting(family, named, name, "--variant")
 
 
 def _varying_settings(named: Sequence[_Named], keys: Iterable[str]) -> dict[str, list[str]]:
     """The value for each run, of those settings that all runs have and that differ."""
-    settings = {key: [known(entry.piece.run, (key,)) for entry in named] for key in keys}
+    settings = {key: [_setting(entry.piece.run, (key,)) for entry in named] for key in keys}
     return {key: values for key, values in settings.items() if all(values) and len({*values}) > 1}
 
 
 def _naming_setting(named: Sequence[_Named], names: Sequence[str], settings: Mapping[str, Sequence[str]]) -> str | None:
     """The setting that names the variants if every run has a different name, such as those that W&B invents."""
-    seeds = [_recorded(entry.piece) for entry in named]
+    seeds = [_recorded_seed(entry.piece) for entry in named]
     in_names = [{entry.inner.seed, entry.path.seed} for entry in named]
     if None in seeds or any(in_name - {None, seed} for in_name, seed in zip(in_names, seeds, strict=True)):
         return None
@@ -293,18 +305,19 @@ def _seeds(family: Family, named: Sequence[_Named], options: ReadOptions) -> lis
     texts = [piece.seed or "" for piece in pieces]
     if options.seed is not None:
         if any(texts):
-            family.used.add(f"--seed {options.seed}")
+            family.used_options.add(f"--seed {options.seed}")
         else:
-            texts = _asked(family, named, options.seed, "--seed") or texts
+            texts = _user_setting(family, named, options.seed, "--seed") or texts
     for piece, text in zip(pieces, texts, strict=True):
-        if text and seed_of(text) is None:
+        if text and _seed_in(text) is None:
             raise ConfigError(f"{piece.run.source}: the seed {text!r} must be a whole number")
-    given = [seed_of(text) if text else _recorded(piece) for piece, text in zip(pieces, texts, strict=True)]
-    if f"--seed {options.seed}" in family.used or (len({*given} - {None}) > 1 and "--pattern" not in family.used):
-        return given
+    seeds = [_seed_in(text) if text else _recorded_seed(piece) for piece, text in zip(pieces, texts, strict=True)]
+    are_different = len({*seeds} - {None}) > 1 and "--pattern" not in family.used_options
+    if are_different or f"--seed {options.seed}" in family.used_options:
+        return seeds
     return [
         next((seed for seed in (entry.inner.seed, entry.path.seed) if seed not in (None, recorded)), recorded)
-        for entry, recorded in zip(named, given, strict=True)
+        for entry, recorded in zip(named, seeds, strict=True)
     ]
 
 
@@ -316,7 +329,7 @@ _ID = re.compile(REPEAT_MARK + r"\d+|(?=.*[a-f])(?=.*\d)[\da-f][\da-f-]{7,}", re
 Run = tuple[str, str, int]  # label, source, and the position among the runs that have both in common
 
 
-def number_repeats(family: Family, paths: Sequence[str]) -> None:
+def _number_repeats(family: Family, paths: Sequence[str]) -> None:
     """Numbers the runs of a variant that have the same settings, and differ in nothing but a start time or an id.
 
     Results on problems are no repeats, because they may be evaluations of one model. Other results without curves may
@@ -326,12 +339,12 @@ def number_repeats(family: Family, paths: Sequence[str]) -> None:
     """
     by_variant = lists_by_key(((entry.variant, *entry.axes.items()), at) for at, entry in enumerate(family.placed))
     alike = [places for places in by_variant.values() if len({_without_ids(paths[at]) for at in places}) == 1]
-    found = [(places, runs) for places in alike if (runs := _repeats([family.placed[at] for at in places]))]
-    pieces = [family.placed[at].piece for places, _ in found for at in places]
+    repeats = [(places, runs) for places in alike if (runs := _repeats([family.placed[at] for at in places]))]
+    pieces = [family.placed[at].piece for places, _ in repeats for at in places]
     are_runs = any(piece.run.has_curves or piece.variant is not None for piece in pieces)
-    if len(by_variant) < 2 or len(found) < (1 if are_runs else 2):
+    if len(by_variant) < 2 or len(repeats) < (1 if are_runs else 2):
         return
-    for places, runs in found:
+    for places, runs in repeats:
         numbers = {run: number for number, run in enumerate(sorted({*runs}))}
         for at, run in zip(places, runs, strict=True):
             family.placed[at] = replace(family.placed[at], seed=numbers[run], is_numbered=True)
@@ -341,30 +354,34 @@ def number_repeats(family: Family, paths: Sequence[str]) -> None:
 
 def _repeats(pieces: Sequence[Placed]) -> list[Run]:
     """The run of each piece; nothing unless they are several repeats."""
-    if any(each.seed is not None or each.piece.problems or not each.run.metrics for each in pieces):
+    if any(entry.seed is not None or entry.piece.problems or not entry.run.metrics for entry in pieces):
         return []
     slots = lists_by_key((slot(entry), entry) for entry in pieces)
     runs, seen = [], defaultdict[object, int](int)
-    for each in pieces:
-        run = each.label, each.run.source
-        runs.append((*run, seen[run, slot(each)]))
-        seen[run, slot(each)] += 1
+    for entry in pieces:
+        run = entry.label, entry.run.source
+        runs.append((*run, seen[run, slot(entry)]))
+        seen[run, slot(entry)] += 1
     count = len({*runs})
     return runs if count > 1 and all(len(same) == count and _are_repeats(same) for same in slots.values()) else []
 
 
-def _are_repeats(same: Sequence[Placed]) -> bool:
+def _are_repeats(pieces: Sequence[Placed]) -> bool:
     """Copies of a log, resumed runs and one complete run next to failed attempts are no repeats."""
-    runs = [each.run for each in same]
+    runs = [entry.run for entry in pieces]
     lengths = sorted(run.last_step for run in runs)
     if len({max(1, run.first_step) for run in runs}) > 1 or lengths[-1] != lengths[-2]:
         return False
     settings = {
-        frozenset((key, value) for key, value in it.run.settings.items() if value != it.label and not OWN.search(key))
-        | {("model", it.run.settings.get("model.path", ""))}
-        for it in same
+        frozenset(
+            (key, value)
+            for key, value in entry.run.settings.items()
+            if value != entry.label and not PER_RUN_SETTING.search(key)
+        )
+        | {("model", entry.run.settings.get("model.path", ""))}
+        for entry in pieces
     }
-    is_alike = len(settings) == 1 and len({_without_ids(each.label) for each in same}) == 1
+    is_alike = len(settings) == 1 and len({_without_ids(entry.label) for entry in pieces}) == 1
     return is_alike and all(differ(one.metrics, other.metrics) for one, other in combinations(runs, 2))
 
 
@@ -380,24 +397,28 @@ def _without_ids(label: str) -> tuple[str, ...]:
 SHARD = re.compile(r"[-_.]?" + START + r"(?:shard|part|chunk|gpu|worker)[-_]?\d+(?:[-_]?of[-_]?\d+)?" + END, re.I)
 
 
-def without_shards(parts: Sequence[Part], notes: list[Note]) -> list[Part]:
+def _without_shards(parts: Sequence[Part], notes: list[Note]) -> list[Part]:
     """One part for all shards of an evaluation. Each shard counts with its number of problems."""
     groups: dict[object, list[Part]] = defaultdict(list)
     for part in parts:
         is_plain = len(part.pieces) == 1 and part.pieces[0].problems and not part.pieces[0].run.has_curves
-        groups[_whole(part.named_by) if is_plain and part.named_by else id(part)].append(part)
-    found = []
-    for path, same in groups.items():
-        if isinstance(path, Path) and len({part.named_by for part in same}) == len(same) > 1:
-            found.append(replace(same[0], named_by=path, pieces=[_joined([part.pieces[0] for part in same])]))
+        groups[_unsharded_path(part.named_by) if is_plain and part.named_by else id(part)].append(part)
+    joined = []
+    for path, shards in groups.items():
+        if isinstance(path, Path) and len({part.named_by for part in shards}) == len(shards) > 1:
+            piece = _joined_shards([part.pieces[0] for part in shards])
+            joined.append(replace(shards[0], named_by=path, pieces=[piece]))
             notes.append(Note("numbered shards of an evaluation count as one"))
         else:
-            found += same
-    return found
+            joined += shards
+    return joined
 
 
-def with_benchmarks(parts: Sequence[Part]) -> list[Part]:
-    """Results on the same problems are of one benchmark. Its name is how all of their names begin or end."""
+def _with_benchmarks(parts: Sequence[Part]) -> list[Part]:
+    """Finds benchmarks by their problems: files with the same problems belong to one.
+
+    Its name is the start or end that their names share: ``hard`` for ``grpo_hard`` and ``raft_hard``.
+    """
     pieces = [(part, piece) for part in parts for piece in part.pieces]
     if not all(piece.problems and not piece.benchmark for _, piece in pieces):
         return list(parts)
@@ -405,37 +426,34 @@ def with_benchmarks(parts: Sequence[Part]) -> list[Part]:
     for part, piece in pieces:
         name = piece.run.name or (part.named_by.with_suffix("") if part.named_by else "")
         groups[piece.problems].append(re.split(r"(?<=[-_/])", f"{name}_"))
-    for end in (1, -1):
-        everywhere = _shared(end, [name for names in groups.values() for name in names])
-        own = {problems: _shared(end, names)[len(everywhere) :][::end] for problems, names in groups.items()}
-        titles = {problems: "".join(words).strip("-_/") for problems, words in own.items()}
+    for end in (1, -1):  # the names are read from their start, then from their end
+        in_all = shared_length(name[::end] for names in groups.values() for name in names)
+        titles = {}
+        for problems, names in groups.items():
+            words = names[0][::end][in_all : shared_length(name[::end] for name in names)]
+            titles[problems] = "".join(words[::end]).strip("-_/")
         are_titles = all(titles.values()) and len({*titles.values()}) == len(groups) > 1
         if are_titles and min(map(len, groups.values())) > 1:
             return [
-                replace(each, pieces=[replace(it, benchmark=titles[it.problems]) for it in each.pieces])
-                for each in parts
+                replace(part, pieces=[replace(piece, benchmark=titles[piece.problems]) for piece in part.pieces])
+                for part in parts
             ]
     return list(parts)
 
 
-def _shared(end: int, names: Sequence[Sequence[str]]) -> list[str]:
-    """The words with which all names begin, or with -1 those with which they end, from the last one."""
-    places = zip(*(name[::end] for name in names), strict=False)
-    return [words[0] for words in takewhile(lambda words: len({*words}) == 1, places)]
-
-
-def _whole(path: Path) -> Path:
+def _unsharded_path(path: Path) -> Path:
     name = SHARD.sub("", path.stem)
     return path if name == path.stem else path.parent / f"{name or 'results'}{path.suffix}"
 
 
-def _joined(pieces: Sequence[Piece]) -> Piece:
+def _joined_shards(pieces: Sequence[Piece]) -> Piece:
     metrics, scores = {}, {}
     for key in dict.fromkeys(key for piece in pieces for key in piece.run.metrics):
-        having = [piece for piece in pieces if key in piece.run.metrics]
-        values, weights = [it.run.metrics[key][1][0] for it in having], [len(it.problems) for it in having]
-        metrics[key] = having[0].run.metrics[key][0], np.array([np.average(values, weights=weights)])
-        shards = [each for it in having for each in it.scores.get(key, {}).values()]
-        scores[key] = dict.fromkeys(having[0].scores.get(key, {}), of_shards(shards)) if shards else {}
+        with_key = [piece for piece in pieces if key in piece.run.metrics]
+        values = [piece.run.metrics[key][1][0] for piece in with_key]
+        weights = [len(piece.problems) for piece in with_key]
+        metrics[key] = with_key[0].run.metrics[key][0], np.array([np.average(values, weights=weights)])
+        shards = [shard for piece in with_key for shard in piece.scores.get(key, {}).values()]
+        scores[key] = dict.fromkeys(with_key[0].scores.get(key, {}), of_shards(shards)) if shards else {}
     problems = frozenset(problem for piece in pieces for problem in piece.problems)
     return replace(pieces[0], run=replace(pieces[0].run, metrics=metrics), problems=problems, scores=scores)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -15,13 +15,13 @@ import numpy as np
 from minrl.analysis.imports.cells import axis_name
 from minrl.analysis.imports.detection import paths
 from minrl.analysis.imports.detection.account import headline_keys
-from minrl.analysis.imports.detection.json_paths import in_json
 from minrl.analysis.imports.detection.placing import GENERAL, SHARD
 from minrl.analysis.imports.formats.table_files import documents_in
 from minrl.analysis.imports.groups import lists_by_key
+from minrl.analysis.imports.options import ROW
 from minrl.analysis.imports.pieces import Family, Part, Placed, Repair
 from minrl.analysis.imports.study import Reading
-from minrl.analysis.imports.study_file.description import BY_NAME, NAME, PERCENT, ROW, parse_description
+from minrl.analysis.imports.study_file.description import BY_NAME, NAME, PERCENT, parse_description
 from minrl.analysis.imports.study_file.rows import VALUE, Ledger, matching
 from minrl.analysis.imports.study_file.templates import fields_of, operands, pattern
 from minrl.analysis.imports.words import BENCHMARK, TRAINING, rank
@@ -43,12 +43,11 @@ def propose(reading: Reading, folder: Path) -> Keys:
     """The content of a study file in `folder` for the files with the main result. Empty if they are on a server."""
     family, metric, key = _headline(reading)
     main = main_keys(reading)
-    of_sets = [each for each in main if each.endswith(f"/{metric}") and each != key]
-    placed = [*{id(it): it for each in (key, *of_sets) for it in _pieces_with(family, metric, each)}.values()]
+    placed = _main_pieces(family, metric, key, main)
     if not placed:
         return {}
-    files = {each.file for each in placed}
-    parts = [it for it in family.parts if it.file in files and (metric in it.metrics or not it.metrics)]
+    files = {entry.file for entry in placed}
+    parts = [part for part in family.parts if part.file in files and (metric in part.metrics or not part.metrics)]
     side_by_side = [name for name in main if name in parts[0].metrics]
     content = _of_files(reading, parts, placed, side_by_side if len(side_by_side) > 1 else [metric], folder)
 
@@ -59,11 +58,11 @@ def propose(reading: Reading, folder: Path) -> Keys:
         name = metric.rpartition("/")[2] if "rows" in content else metric
         content["metrics"] = {"score" if len(main) > 1 and BENCHMARK.search(name) else name: content["metrics"]}
     if parts[0].kind not in GENERAL:
-        content = _joined(content, {"format": parts[0].kind, "metrics": {"*": "*"}})
+        content = _merged(content, {"format": parts[0].kind, "metrics": {"*": "*"}})
     elif others := _other_files(content, files, folder):
         content["ignore"] = others
     base = reading.study.plan["imported"].get("base")
-    return content | ({"untrained": base} if any(each.variant == base for each in placed) else {})
+    return content | ({"untrained": base} if any(entry.variant == base for entry in placed) else {})
 
 
 def main_keys(reading: Reading) -> list[str]:
@@ -75,17 +74,17 @@ def _of_files(
     reading: Reading, parts: Sequence[Part], placed: Sequence[Placed], metrics: Sequence[str], folder: Path
 ) -> Keys:
     """The keys that lead from the files to the values. ``metrics`` has the main metric, without a name."""
-    part = next(it for it in parts if it.file == placed[0].file)
-    names_benchmarks = all(each.benchmark == each.run.name != "" for each in placed)
-    variants, files = {each.variant for each in placed}, {each.file for each in placed}
+    part = next(other for other in parts if other.file == placed[0].file)
+    names_benchmarks = all(entry.benchmark == entry.run.name != "" for entry in placed)
+    variants, files = {entry.variant for entry in placed}, {entry.file for entry in placed}
     is_in_content = (part.names_runs or part.named_by is None or len(variants) > len(files)) and not names_benchmarks
     content = paths.sources(placed, folder, is_in_content, max(cell.run.last_step for cell in reading.study.cells))
     column, layout, spelled = _layout(part, placed, metrics)
-    content = _joined(content, layout, _of_sheets(parts, placed))
+    content = _merged(content, layout, _of_sheets(parts, placed))
     columns = {role: spelled.get(name, name) for role, name in part.columns.items()}
     columns |= {name: spelled[name] for name in spelled.keys() & part.pieces[0].dimensions.keys()}
     columns |= {"benchmark": columns["run"]} if names_benchmarks and "run" in columns else {}
-    content = _joined(content, _roles(part, placed, columns, content, is_in_content), *map(_repairs, parts))
+    content = _merged(content, _role_keys(part, placed, columns, content, is_in_content), *map(_repairs, parts))
     source = columns.get("value", column)
     return content | {
         "metrics": {"from": source, "where": {columns["key"]: metrics[0]}} if "key" in columns else source
@@ -93,7 +92,7 @@ def _of_files(
 
 
 def _repairs(part: Part) -> Keys:
-    return _joined(part.edits.keys, *(_REPAIRS[note] for note in part.notes if note in _REPAIRS))
+    return _merged(part.edits.keys, *(_REPAIRS[note] for note in part.notes if note in _REPAIRS))
 
 
 def _other_files(content: Keys, used: Collection[Path | None], folder: Path) -> list[str]:
@@ -106,12 +105,12 @@ def _other_files(content: Keys, used: Collection[Path | None], folder: Path) -> 
     return sorted(os.path.relpath(file, folder) for file in fitting if file not in used and not SHARD.search(file.name))
 
 
-def _joined(first: Keys, *others: Keys) -> Keys:
+def _merged(first: Keys, *others: Keys) -> Keys:
     """Later keys win. Those with an entry for each column, such as ``where``, get the entries of all."""
     content = dict(first)
     for other in others:
         for key, value in other.items():
-            content[key] = _joined(content.get(key, {}), value) if isinstance(value, dict) else value
+            content[key] = _merged(content.get(key, {}), value) if isinstance(value, dict) else value
     return content
 
 
@@ -131,30 +130,36 @@ def _headline(reading: Reading) -> tuple[Family, str, str]:
     return main, metric, metric
 
 
+def _main_pieces(family: Family, metric: str, key: str, main: Sequence[str]) -> list[Placed]:
+    """The pieces of `key`, then those of the same metric on other benchmarks, each once."""
+    names = [key, *(name for name in main if name.endswith(f"/{metric}") and name != key)]
+    return [*{id(entry): entry for name in names for entry in _pieces_with(family, metric, name)}.values()]
+
+
 def _pieces_with(family: Family, metric: str, key: str) -> list[Placed]:
     """The pieces with values of `key`, and runs that have failed without any value."""
-    placed = [it for it in family.placed if it.file and (metric in it.piece.run.metrics or not it.piece.run.metrics)]
-    placed = [it for it in placed if it.prefix == key[: -len(metric)].rstrip("/")] or placed
-    held_out = [it for it in placed if it.split.lower() not in TRAINING] or placed
-    return sorted(held_out, key=lambda it: not it.piece.run.metrics)
+    placed = [entry for entry in family.placed if entry.file and (metric in entry.run.metrics or not entry.run.metrics)]
+    placed = [entry for entry in placed if entry.prefix == key[: -len(metric)].rstrip("/")] or placed
+    held_out = [entry for entry in placed if entry.split.lower() not in TRAINING] or placed
+    return sorted(held_out, key=lambda entry: not entry.piece.run.metrics)
 
 
 def _with_unit(accuracy: str | Keys, placed: Sequence[Placed], metric: str) -> str | Keys:
-    if not any(np.any(it.run.metrics[metric][1] > 1) for it in placed if metric in it.run.metrics):
+    if not any(np.any(entry.run.metrics[metric][1] > 1) for entry in placed if metric in entry.run.metrics):
         return accuracy
     return ({"from": accuracy} if isinstance(accuracy, str) else accuracy) | {"unit": PERCENT}
 
 
 def as_yaml(content: Mapping[str, Any]) -> str:
     """One line for each key."""
-    return "".join(f"{key}: {_flow(value)}\n" for key, value in content.items())
+    return "".join(f"{key}: {_yaml_flow(value)}\n" for key, value in content.items())
 
 
-def _flow(value: Any) -> str:
+def _yaml_flow(value: Any) -> str:
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_flow(key)}: {_flow(each)}" for key, each in value.items()) + "}"
+        return "{" + ", ".join(f"{_yaml_flow(key)}: {_yaml_flow(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):
-        return f"[{', '.join(map(_flow, value))}]"
+        return f"[{', '.join(map(_yaml_flow, value))}]"
     is_plain = isinstance(value, str) and re.fullmatch(r"\w[\w./@-]*", value) and value.lower() != "null"
     return str(value) if is_plain else json.dumps(value, ensure_ascii=False)
 
@@ -176,16 +181,16 @@ def _layout(part: Part, placed: Sequence[Placed], metrics: Sequence[str]) -> tup
     role = "seed" if all(map(str.isdecimal, moved.values())) and "seed" in part.columns else "run"
     if len(metrics) > 1:
         moved, role = {name: name for name in metrics}, "benchmark"
-    wanted = [*moved] or (operands(formula) if formula != metric else [part.columns.get("value", metric)])
+    value_columns = [*moved] or (operands(formula) if formula != metric else [part.columns.get("value", metric)])
     layout: Keys = {}
     spelled: dict[str, str] = {}
     if "json" in part.kind:
         with suppress(ConfigError):  # the detection reads a few more forms
-            layout, spelled = in_json(documents_in(part.file), placed, wanted, part.columns)
+            layout, spelled = _in_json(documents_in(part.file), placed, value_columns, part.columns)
     if len(metrics) > 1 and "{benchmark}" in str(layout):  # keys of JSON name the benchmarks
-        moved, wanted = {}, wanted[:1]
+        moved, value_columns = {}, value_columns[:1]
     if not moved:
-        return " / ".join(spelled.get(name, name) for name in wanted), layout, spelled
+        return " / ".join(spelled.get(name, name) for name in value_columns), layout, spelled
     return VALUE, layout | _of_columns([spelled.get(name, name) for name in moved], role), spelled | {"name": "run"}
 
 
@@ -200,35 +205,35 @@ def _of_columns(names: Sequence[str], role: str) -> Keys:
 def _of_sheets(parts: Sequence[Part], placed: Sequence[Placed]) -> Keys:
     """The keys that choose among the tables of a file, and that take the variant or the benchmark from their names."""
     titles = {id(piece.run): part.title for part in parts for piece in part.pieces}
-    by_title = lists_by_key((titles.get(id(each.run), ""), each) for each in placed)
+    by_title = lists_by_key((titles.get(id(entry.run), ""), entry) for entry in placed)
     if parts[0].kind not in ("table", "markdown") or "" in by_title:
         return {}
     content: Keys = {"where": {"part": [*by_title]}}
     for role in ("variant", "benchmark"):
-        values = {title: {getattr(each, role) for each in same} for title, same in by_title.items()}
-        if all(len(each) == 1 for each in values.values()) and len(set().union(*values.values())) > 1:
+        values = {title: {getattr(entry, role) for entry in entries} for title, entries in by_title.items()}
+        if all(len(of_title) == 1 for of_title in values.values()) and len(set().union(*values.values())) > 1:
             names = {title: name for title, (name,) in values.items() if name != title}
-            content = _joined(content, {role: "part"}, {"rename": {role: names}} if names else {})
+            content = _merged(content, {role: "part"}, {"rename": {role: names}} if names else {})
     return content
 
 
 def _of_lines(file: Path, metric: str, has_curves: bool) -> Keys:
     """The form of the first line with this metric."""
     form = re.compile(rf"(?i)(?:(step['\"]?[\s:=]*)\d+.*?)?({re.escape(metric)}['\"]?\s*[:=]\s*)")
-    match = next(filter(None, (form.search(it[:_LONGEST].decode(errors="replace")) for it in lines_of(file))), None)
+    match = next(filter(None, (form.search(line[:_LONGEST].decode(errors="replace")) for line in lines_of(file))), None)
     step = f"{match[1]}{{step}}*" if match and match[1] else ""
     lines = f"{step}{match[2] if match else f'{metric}: '}{{{VALUE}}}"
     return {"lines": lines} | ({"step": ROW} if has_curves and not step else {})
 
 
-def _roles(
+def _role_keys(
     part: Part, placed: Sequence[Placed], columns: Mapping[str, str], content: Keys, is_in_content: bool
 ) -> Keys:
     """The columns of a table, unless `content` or a default already gives their role."""
-    known = {*content, *re.findall(r"\{(\w+)\}", json.dumps(content))}
-    roles = _naming(part, placed, columns) if is_in_content and not {"variant", "name1"} & known else {}
+    covered = {*content, *re.findall(r"\{(\w+)\}", json.dumps(content))}
+    roles = _variant_keys(part, placed, columns) if is_in_content and not {"variant", "name1"} & covered else {}
     for role in ("seed", "step", "benchmark", "problem"):
-        if role in columns and role not in known:
+        if role in columns and role not in covered:
             roles["repeat" if role == "seed" and part.pieces[0].is_numbered else role] = columns[role]
     if any(piece.problems for piece in part.pieces) and part.kind in GENERAL:
         roles |= {"response": ROW} if "problem" in columns else {"problem": ROW}
@@ -237,17 +242,85 @@ def _roles(
     return {role: text for role, text in roles.items() if role not in BY_NAME or text != role}
 
 
-def _naming(part: Part, placed: Sequence[Placed], columns: Mapping[str, str]) -> Keys:
+def _variant_keys(part: Part, placed: Sequence[Placed], columns: Mapping[str, str]) -> Keys:
     """The keys that give variants and axes from columns."""
-    are_told_apart = len({each.piece.variant for each in placed}) > 1 or "run" not in columns
-    role = "variant" if "variant" in columns and are_told_apart else "run"
-    named = {axis for each in placed for axis in each.axes}
-    axes = {name for each in placed for name in each.run.settings if {name, axis_name(name)} & named}
+    has_variants = len({entry.piece.variant for entry in placed}) > 1 or "run" not in columns
+    role = "variant" if "variant" in columns and has_variants else "run"
+    named = set[str]().union(*(entry.axes for entry in placed))
+    axes = {name for entry in placed for name in entry.run.settings if {name, axis_name(name)} & named}
     dimensions = dict.fromkeys(name for piece in part.pieces for name in piece.dimensions if name not in axes)
     naming = {part.columns[role]: columns[role]} if role in columns else {}
     naming = naming | {name: columns.get(name, name) for name in dimensions} or {"run": "run"}
     of_axes = {"axis": sorted(axes)} if axes else {}
-    written = [(" ".join(it.run.settings.get(name, it.run.name) for name in naming), it) for it in placed]
+    written = [(" ".join(entry.run.settings.get(name, entry.run.name) for name in naming), entry) for entry in placed]
     if len(naming) > 1:
         return {"variant": " ".join(f"{{{name}}}" for name in naming.values())} | paths.renamed(written) | of_axes
     return paths.of_column(min(naming.values()), written, columns.keys()) | of_axes
+
+
+# --- paths in JSON ----------------------------------------------------------------------------------------------------
+
+
+_MOST_SEARCHED = 50  # entries of each object
+_OTHER_KEYS = {"seed": ("seeds",), "step": ("steps", "checkpoints"), "benchmark": ("name",)}  # see `documents`
+
+
+def _in_json(
+    documents: Sequence[Any], placed: Sequence[Placed], value_columns: Sequence[str], columns: Mapping[str, str]
+) -> tuple[dict[str, Any], dict[str, str]]:
+    """The key ``rows`` that leads to the values, if one is needed, and the names of columns in these rows.
+
+    Detection and study files name nested columns differently: ``eval/acc`` may be ``acc`` with ``rows: eval``.
+    """
+    leaves = [path for document in documents[:_MOST_SEARCHED] for path in _leaves(document)]
+    way, is_bare = _keys_above(leaves, value_columns[0])
+    rows = _with_placeholders(way, placed, value_columns[0].split("/"))
+    spelled = {name: name.replace("/", ".") for role, name in columns.items() if role != "step"}
+    keys = {path[-1] for path in leaves}
+    for role, name in columns.items():
+        if name not in keys and (others := [key for key in _OTHER_KEYS.get(role, (f"{name}s",)) if key in keys]):
+            spelled[name] = others[0]
+    spelled |= {} if is_bare else {name: name if name in keys else name.rpartition("/")[2] for name in value_columns}
+    if "{run}" in rows:
+        spelled |= {"name": "run", "group": "run"}
+    return {"rows": rows if any("." in key for key in rows) else ".".join(rows)} if rows else {}, spelled
+
+
+def _keys_above(leaves: Sequence[list[str]], column: str) -> tuple[list[str], bool]:
+    """The keys that lead to the column's values, and whether these are bare numbers, as in ``{"100": 0.3}``."""
+    parts = column.split("/")
+    if named := [path for path in leaves if path[-1].rpartition("/")[2] == parts[-1]]:
+        return max(named, key=lambda path: sum(key in path for key in parts))[:-1], False
+    return leaves[0] if leaves and column == VALUE else [], True
+
+
+def _with_placeholders(way: Sequence[str], placed: Sequence[Placed], of_metric: Sequence[str]) -> list[str]:
+    """Replaces the keys that name a run, a benchmark, a seed or a step."""
+    variants = {entry.variant for entry in placed}
+    names = {name for entry in placed for name in (entry.run.name, *entry.piece.dimensions.values())}
+    values = {
+        "variant": variants if names <= variants | {""} else set(),
+        "run": names | variants,
+        "benchmark": {*(entry.piece.benchmark for entry in placed), *filter(BENCHMARK.fullmatch, of_metric)},
+    }
+    rows: list[str] = []
+    for key in way:
+        role = next((role for role in values if key in values[role] and f"{{{role}}}" not in rows), None)
+        number = re.fullmatch(r"(\D*)\d+", key) if role is None and key not in of_metric else None
+        counter = "seed" if "seed" in key.lower() or not any(entry.has_steps for entry in placed) else "step"
+        rows.append(f"{{{role}}}" if role else f"{number[1]}{{{counter}}}" if number else key)
+    return rows
+
+
+def _leaves(node: Any) -> Iterator[list[str]]:
+    """The keys that lead to each single value, or to each list of them."""
+    if isinstance(node, list):
+        yield from (path for item in node[:2] for path in _leaves(item))
+    elif isinstance(node, dict):
+        yield from ([key] for key, value in node.items() if not _has_objects(value))
+        for key in [key for key, value in node.items() if _has_objects(value)][:_MOST_SEARCHED]:
+            yield from ([key, *path] for path in _leaves(node[key]))
+
+
+def _has_objects(value: Any) -> bool:
+    return isinstance(value, dict) or (isinstance(value, list) and any(isinstance(item, dict) for item in value[:2]))

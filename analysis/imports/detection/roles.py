@@ -11,7 +11,7 @@ import pandas as pd
 
 from minrl.analysis.imports.detection.columns import Frame
 from minrl.analysis.imports.detection.dimensions import OF_ANSWER, Roles, count, find_dimensions, is_benchmark
-from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.options import ROW, ReadOptions
 from minrl.analysis.imports.words import (
     BASELINES,
     FINAL,
@@ -29,7 +29,6 @@ from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.tables import name_key
 
-ROW = "row"  # for --step and --seed: the position of a row among those of its run
 ATTEMPT = "attempt"  # for --variant and --seed: how often the step counter has started again
 COLUMNS = "columns"  # for --variant: each column is a run
 RUNS = (
@@ -82,21 +81,21 @@ def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
 
 
 def _present(frame: Frame, names: Sequence[str], roles: Roles) -> list[str]:
-    found = [frame.first((name,)) for name in names]
-    return [name for name in found if name and name not in roles.used and frame.has_values(name)]
+    columns = [frame.first((name,)) for name in names]
+    return [name for name in columns if name and name not in roles.used and frame.has_values(name)]
 
 
 def _has_problems(frame: Frame) -> bool:
-    """Whether rows are problems or responses: they have such a text or id, or many rows say only right or wrong."""
-    named = [name for known in (*_PROBLEMS, *_RESPONSES) if (name := frame.first((known,)))]
+    """Whether rows are problems or responses: they have such a text or id, or many results that are 0 or 1."""
+    named = [name for usual in (*_PROBLEMS, *_RESPONSES) if (name := frame.first((usual,)))]
     if any(_names_problems(frame, name) for name in named):
         return True
     if len(frame) < 10 or (frame.first(STEPS) and not frame.first(NUMBERED)):
         return False
     if frame.first(STEPS) is None and _has_ids(frame):
         return True
-    results = [found for name in frame.names if is_result(name) and (found := frame.numbers(name)) is not None]
-    return any(np.isin(each[~np.isnan(each)], (0, 1)).all() and np.nansum(each) > 0 for each in results)
+    results = [numbers for name in frame.names if is_result(name) and (numbers := frame.numbers(name)) is not None]
+    return any(np.isin(values[~np.isnan(values)], (0, 1)).all() and np.nansum(values) > 0 for values in results)
 
 
 def _names_problems(frame: Frame, name: str) -> bool:
@@ -110,7 +109,7 @@ def _names_problems(frame: Frame, name: str) -> bool:
 
 def _has_ids(frame: Frame) -> bool:
     """Whether a column numbers many rows of each run, and the others are not those of a training log."""
-    naming = [name for known in (*VARIANTS, *SEEDS, *RUNS[:-1]) if (name := frame.first((known,)))]
+    naming = [name for usual in (*VARIANTS, *SEEDS, *RUNS[:-1]) if (name := frame.first((usual,)))]
     is_numbered = frame.first(NUMBERED) is not None
     return is_numbered and not is_of_training(frame) and len(frame) >= 8 * count(frame.groups(naming))
 
@@ -164,14 +163,14 @@ def _has_few_values(frame: Frame, roles: Roles, name: str) -> bool:
 
 
 def _has_gaps(frame: Frame, name: str) -> bool:
-    return bool((frame.codes(name)[0] < 0).any())
+    return bool((frame.cells(name).codes < 0).any())
 
 
 def _names_runs(frame: Frame, name: str) -> bool:
-    """Numbers are no names in a column of ids, and checkpoints of one run are steps, as is a label for each step."""
-    if (step := frame.first(STEPS)) and (own := _steps(frame, name)) is not None:
+    """Whether a column can name runs. It cannot if it holds numeric ids, or labels for steps such as checkpoints."""
+    if (step := frame.first(STEPS)) and (as_steps := _steps(frame, name)) is not None:
         steps = frame.numbers(step)
-        if steps is not None and np.array_equal(own, steps) and len(frame.distinct(name)) < len(frame):
+        if steps is not None and np.array_equal(as_steps, steps) and len(frame.distinct(name)) < len(frame):
             return False
     if name_key(name) in ("checkpoint", "tag"):
         return _steps(frame, name) is None and not _is_one_log(frame)
@@ -193,7 +192,7 @@ def _is_one_log(frame: Frame) -> bool:
 
 
 def _is_flag(frame: Frame, name: str) -> bool:
-    return (found := frame.numbers(name)) is not None and {*found.tolist()} == {0, 1}
+    return (values := frame.numbers(name)) is not None and {*values.tolist()} == {0, 1}
 
 
 def _is_split(frame: Frame, name: str) -> bool:
@@ -202,10 +201,10 @@ def _is_split(frame: Frame, name: str) -> bool:
 
 
 def _find_steps(frame: Frame, roles: Roles, options: ReadOptions) -> None:
-    if options.step and (asked := frame.first((options.step,))):
-        roles.step, roles.steps = asked, _steps(frame, asked)
+    if options.step and (column := frame.first((options.step,))):
+        roles.step, roles.steps = column, _steps(frame, column)
         if roles.steps is None:
-            raise ConfigError(f"{frame.source}: steps must be whole numbers, and {asked} has others. Use --step {ROW}")
+            raise ConfigError(f"{frame.source}: steps must be whole numbers, and {column} has others. Use --step {ROW}")
     if options.step == ROW or roles.step:
         return
     names = [name for name in _present(frame, STEPS, roles) if not (roles.has_problems and name_key(name) == "steps")]
@@ -240,15 +239,16 @@ def _rises(frame: Frame, name: str, runs: Ints) -> bool:
 
 def _steps(frame: Frame, name: str) -> Floats | None:
     """The steps, also of ``checkpoint-100`` and ``base``. NaN for ``final``; None if the column has other values."""
-    found = frame.numbers(name)
-    if found is None:
-        codes, texts = frame.codes(name)
-        known = [_step_in(text) for text in texts]
-        if known.count(None) > len(known) / 5:
+    steps = frame.numbers(name)
+    if steps is None:
+        codes, texts = frame.cells(name)
+        by_code = [_step_in(text) for text in texts]
+        if by_code.count(None) > len(by_code) / 5:
             return None
-        found = np.array([*known, None], np.float64)[codes]
-    given = found[~np.isnan(found)]
-    return found if len(given) and (given == np.round(given)).all() and np.abs(given).max() < 2**53 else None
+        steps = np.array([*by_code, None], np.float64)[codes]
+    numbered = steps[~np.isnan(steps)]
+    are_whole = len(numbered) and (numbered == np.round(numbered)).all() and np.abs(numbered).max() < 2**53
+    return steps if are_whole else None
 
 
 def _step_in(text: str) -> float | None:

@@ -3,23 +3,30 @@
 from __future__ import annotations
 
 import glob
+import gzip
 import os
 import re
+import shutil
+import tempfile
+import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from shlex import quote
+from typing import TypeVar
 
-from minrl.analysis.imports import LoggedRun, baseline_file
-from minrl.analysis.imports.detection.files import READERS, TABLES, is_table, read_packed_log
+from minrl.analysis.imports import LoggedRun, Progress, baseline_file
+from minrl.analysis.imports.detection.documents import read_json
 from minrl.analysis.imports.detection.tables import NoNumbersError, part_of
 from minrl.analysis.imports.detection.texts import read_printed
 from minrl.analysis.imports.formats import FORMATS, console, sidecars, trackers
-from minrl.analysis.imports.formats.mlflow_runs import read_server
+from minrl.analysis.imports.formats.markdown import read_markdown
+from minrl.analysis.imports.formats.mlflow_runs import NoStoreError, read_server
 from minrl.analysis.imports.formats.settings import read_settings, with_model
-from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
+from minrl.analysis.imports.formats.sheet import START_BYTES, Format, Sheet, Skip, named_part, start_of
+from minrl.analysis.imports.formats.table_files import tables_in
 from minrl.analysis.imports.formats.wandb_server import project_of, read_project
 from minrl.analysis.imports.groups import lists_by_key
 from minrl.analysis.imports.options import ReadOptions
@@ -27,25 +34,27 @@ from minrl.analysis.imports.pieces import Part, Piece
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.limits import VALUES, LimitError
+from minrl.core.tables.sizes import check_text
 from minrl.core.terminal import escape_all
 
-Progress = Callable[[int, int], None]  # arguments: files read so far, files to read
+Item = TypeVar("Item")
 
+_TABLES = (".csv", ".tsv", ".parquet", ".json", ".jsonl", ".ndjson", ".xlsx", ".xls", ".arrow", ".feather")
 ENDINGS: Mapping[str, tuple[str, ...]] = {
     "jsonl": (".jsonl", ".ndjson"),
     "json": (".json",),
     "markdown": (".md", ".markdown"),
     "console": (".log", ".txt", ".out"),
 }
-_BY_ENDING = dict.fromkeys(TABLES, "table") | {end: kind for kind, endings in ENDINGS.items() for end in endings}
-_KINDS_OF_TOOLS = [known.kind for known in FORMATS if known.kind not in ("console", "sidecars")]
+_BY_ENDING = dict.fromkeys(_TABLES, "table") | {end: kind for kind, endings in ENDINGS.items() for end in endings}
+_KINDS_OF_TOOLS = [tool.kind for tool in FORMATS if tool.kind not in ("console", "sidecars")]
 KINDS = tuple(dict.fromkeys((*trackers.KINDS, *_KINDS_OF_TOOLS, "jsonl", "table", *ENDINGS)))
-NO_NUMBERS, OTHER_FILES, SETTINGS_READ = Skip.NO_NUMBERS, Skip.OTHER_FILES, Skip.SETTINGS_READ
 _SETTINGS = re.compile(
     r"(^|[-_.])(config|configs|cfg|args|hparams|params|settings|meta|metadata|manifest)\.(json|ya?ml)$", re.IGNORECASE
 )
-_OURS = ({"index.html", "late_means.csv"}, {"claims.html"}, {"differences.html"}, {"pyvenv.cfg"})
-_OUR_FOLDERS = {"compare", "claims", "reports"}  # where minrl writes by default; elsewhere, it names what it skips
+# Files that mark a folder with minrl's own results, or a Python environment.
+_SKIPPED_FOLDER_MARKS = ({"index.html", "late_means.csv"}, {"claims.html"}, {"differences.html"}, {"pyvenv.cfg"})
+_OUR_FOLDERS = {"compare", "claims", "reports"}  # minrl's default output folders, which are skipped without a note
 _OF_TOOLS = (".git", ".ipynb_checkpoints", "__pycache__", "__MACOSX", "node_modules")
 _PACKED = "compressed console"
 # Whole files that cannot have results. Their readers would need a hundred times as long to find that out.
@@ -54,15 +63,15 @@ _ONLY_TEXT = {
     "console": re.compile(rb"[A-Za-z][^:=,;|\t\n]*\n?|[A-Za-z][^\d,;|\t]*"),
     "json": re.compile(rb'\s*\{(?:\s*"\w+"\s*:\s*"[A-Za-z]+ [^"\\]*"\s*+,?)++\}\s*'),
 }
-_START = 1 << 16  # bytes that show the format of a file
 
 
 @dataclass
-class Found:
+class SourceContents:
     """What the sources contain.
 
-    root: the folder above all of them. skipped: the reason for each file that gave nothing. errors: of those that
-    cannot be read. other_kinds: the kind of those that another tool's files make unnecessary.
+    root: the folder above all of them. skipped: the reason for each file without values.
+    errors: for files that cannot be read. values: the number of values in all parts.
+    other_kinds: the kind of each file that was not read, because another tool's files have the same runs.
     """
 
     root: Path = Path()
@@ -77,33 +86,34 @@ class Found:
         self.values += sum(len(steps) for piece in part.pieces for steps, _ in piece.run.metrics.values())
         if self.values > VALUES:
             raise LimitError(f"{part.file}: the study has more than the limit of {VALUES:,} values: give fewer runs")
-        self.parts.append(replace(part, pieces=[replace(piece, run=_safe(piece.run, part)) for piece in part.pieces]))
+        pieces = [replace(piece, run=_escaped(piece.run, part)) for piece in part.pieces]
+        self.parts.append(replace(part, pieces=pieces))
 
 
-def read_sources(given: Sequence[str], options: ReadOptions, progress: Progress | None = None) -> Found:
+def read_sources(sources: Sequence[str], options: ReadOptions, progress: Progress | None = None) -> SourceContents:
     """Reads files, folders, patterns with ``*``, MLflow servers and W&B projects.
 
     Raises `ConfigError` if one of them gives no values.
     """
     if options.kind is not None and options.kind not in KINDS:
         raise ConfigError(f"--kind {options.kind} is unknown: choose one of {', '.join(KINDS)}")
-    found, folders = Found(), []
-    for place, source in enumerate(given):
-        before = len(found.parts)
+    contents, folders = SourceContents(), []
+    for place, source in enumerate(sources):
+        before = len(contents.parts)
         if (project := project_of(source)) is not None:
-            found.add(trackers.part_of("wandb", read_project(project, progress, options.step), None, options.step))
+            contents.add(trackers.part_of("wandb", read_project(project, progress, options.step), None, options.step))
         elif source.startswith(("http://", "https://")):
-            found.add(trackers.part_of("mlflow", read_server(source, options.experiment)))
+            contents.add(trackers.part_of("mlflow", read_server(source, options.experiment)))
         else:
-            folders.append(_read_path(source, options, found, progress))
-        if not any(part.pieces for part in found.parts[before:]):
+            folders.append(_read_path(source, options, contents, progress))
+        if not any(part.pieces for part in contents.parts[before:]):
             raise ConfigError(f"{source} has no runs")
-        found.parts[before:] = [replace(part, source=place) for part in found.parts[before:]]
-    found.root = Path(os.path.commonpath(folders)) if folders else Path()
-    return found
+        contents.parts[before:] = [replace(part, source=place) for part in contents.parts[before:]]
+    contents.root = Path(os.path.commonpath(folders)) if folders else Path()
+    return contents
 
 
-def _read_path(source: str, options: ReadOptions, found: Found, progress: Progress | None) -> Path:
+def _read_path(source: str, options: ReadOptions, contents: SourceContents, progress: Progress | None) -> Path:
     """Adds the parts of a file, a folder or a pattern, and returns the folder that contains them."""
     path, title = _path_and_part(source)
     if path.suffix.lower() == ".zip" and not path.is_dir():
@@ -116,17 +126,17 @@ def _read_path(source: str, options: ReadOptions, found: Found, progress: Progre
     matches = _matches(path)
     if not matches:
         raise ConfigError(f"{source} not found: give a file or a folder of logged runs, or the address of a server")
-    folder = path if path.is_dir() else Path(os.path.commonpath([each.parent for each in matches]))
-    files = [file for each in matches for file in (_files(each, found.skipped) if each.is_dir() else [each])]
-    before = len(found.parts)
-    _Reader(found, options, progress, is_named=path.is_file()).read(files, folder)
+    folder = path if path.is_dir() else Path(os.path.commonpath([match.parent for match in matches]))
+    files = [file for match in matches for file in (_files(match, contents.skipped) if match.is_dir() else [match])]
+    before = len(contents.parts)
+    _Reader(contents, options, progress, is_named=path.is_file()).read(files, folder)
     if title is not None:
-        titles = [part.title for part in found.parts[before:]]
+        titles = [part.title for part in contents.parts[before:]]
         if title not in titles:
             raise ConfigError(f"{source}: the file has no such part; it has {', '.join(map(repr, titles))}")
-        found.parts[before:] = [part for part in found.parts[before:] if part.title == title]
-    if not any(part.pieces for part in found.parts[before:]):
-        raise _nothing(source, files, found)
+        contents.parts[before:] = [part for part in contents.parts[before:] if part.title == title]
+    if not any(part.pieces for part in contents.parts[before:]):
+        raise _no_runs_error(source, files, contents)
     return folder
 
 
@@ -146,13 +156,13 @@ def _matches(path: Path) -> list[Path]:
     return [path] if path.exists() else sorted(map(Path, glob.glob(str(path), recursive=True)))
 
 
-def _nothing(source: str, files: Sequence[Path], found: Found) -> ConfigError:
-    errors = [found.errors[file] for file in files if file in found.errors]
+def _no_runs_error(source: str, files: Sequence[Path], contents: SourceContents) -> ConfigError:
+    errors = [contents.errors[file] for file in files if file in contents.errors]
     grave = [error for error in errors if len(files) == 1 or not isinstance(error, NoNumbersError)]
     if grave:
         return grave[0]
-    if len(files) == 1 and found.skipped.get(files[0], OTHER_FILES) != OTHER_FILES:
-        return ConfigError(f"{source} has no runs: {found.skipped[files[0]]}")
+    if len(files) == 1 and contents.skipped.get(files[0], Skip.OTHER_FILES) != Skip.OTHER_FILES:
+        return ConfigError(f"{source} has no runs: {contents.skipped[files[0]]}")
     return ConfigError(
         f"{source} has no logged runs: minrl reads W&B, TensorBoard, MLflow, trainer_state.json, JSON, JSON lines, "
         "tables, Markdown and console logs"
@@ -165,7 +175,7 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
     Links to folders are not followed: W&B's ``latest-run`` repeats another run.
     """
     for place, folders, names in os.walk(folder):
-        if Path(place) != folder and any(marks <= {*names} for marks in _OURS):
+        if Path(place) != folder and any(marks <= {*names} for marks in _SKIPPED_FOLDER_MARKS):
             if "pyvenv.cfg" not in names and _OUR_FOLDERS.isdisjoint(Path(place).relative_to(folder).parts[:-1]):
                 skipped[Path(place)] = "folders with minrl's own results"
             folders.clear()
@@ -174,59 +184,66 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
         hidden = [name for name in folders if name.startswith(".") and "__" not in name]
         skipped |= {Path(place, name): "hidden folders" for name in sorted(hidden) if name not in _OF_TOOLS}
         folders[:] = sorted({*folders} - {*hidden, *_OF_TOOLS})
-        links = [Path(place, name) for name in folders if Path(place, name).is_symlink()]
-        skipped |= dict.fromkeys(links, "links to folders")
-        dotted = [Path(place, name) for name in sorted(names) if name.startswith(".") and is_table(Path(name))]
-        skipped |= dict.fromkeys(dotted, "hidden files")
+        skipped |= _links_and_hidden_tables(place, folders, names)
         parent, listed = Path(place), (name for name in sorted(names) if not name.startswith((".", "~$")))
         yield from (parent / name for name in listed if os.path.isfile(f"{place}/{name}"))
+
+
+def _links_and_hidden_tables(place: str, folders: Sequence[str], names: Sequence[str]) -> dict[Path, str]:
+    links = [Path(place, name) for name in folders if Path(place, name).is_symlink()]
+    hidden = (Path(place, name) for name in sorted(names) if name.startswith("."))
+    tables = [file for file in hidden if file.suffix.lower() in _TABLES]
+    return dict.fromkeys(links, "links to folders") | dict.fromkeys(tables, "hidden files")
 
 
 class _Reader:
     """Reads the files of one source. is_named: the user has named the file, so it is read whatever its name is."""
 
-    def __init__(self, found: Found, options: ReadOptions, progress: Progress | None, is_named: bool) -> None:
-        self.found, self.options, self.progress, self.is_named = found, options, progress, is_named
+    def __init__(
+        self, contents: SourceContents, options: ReadOptions, progress: Progress | None, is_named: bool
+    ) -> None:
+        self.contents, self.options, self.progress, self.is_named = contents, options, progress, is_named
         self.done = self.total = 0
 
     def read(self, files: Sequence[Path], folder: Path) -> None:
         by_reader: dict[str | Format, list[Path]] = lists_by_key((self._reader_of(file), file) for file in files)
         for reason in Skip:
-            self.found.skipped |= dict.fromkeys(by_reader.pop(reason, ()), reason)
-        settings, before = by_reader.pop("settings", []), len(self.found.parts)
+            self.contents.skipped |= dict.fromkeys(by_reader.pop(reason, ()), reason)
+        settings, before = by_reader.pop("settings", []), len(self.contents.parts)
         kinds = {reader: reader if isinstance(reader, str) else reader.kind for reader in by_reader}
         kinds[_PACKED] = "console"
-        if (asked := self.options.kind) is not None and not self.is_named:
-            if asked not in (there := sorted({kinds[reader] for reader in by_reader})):
-                raise ConfigError(f"{folder} has no files of the kind {asked!r}, only {', '.join(there) or 'none'}")
-            by_reader = {reader: them for reader, them in by_reader.items() if kinds[reader] == asked}
+        if (user_kind := self.options.kind) is not None and not self.is_named:
+            if user_kind not in (present := sorted({kinds[reader] for reader in by_reader})):
+                listed = ", ".join(present) or "none"
+                raise ConfigError(f"{folder} has no files of the kind {user_kind!r}, only {listed}")
+            by_reader = {reader: paths for reader, paths in by_reader.items() if kinds[reader] == user_kind}
         self.total = sum(map(len, by_reader.values()))
         has_runs = self._trackers(by_reader, folder)
-        for reader, them in by_reader.items():
+        for reader, paths in by_reader.items():
             if has_runs and kinds[reader] == "console":
-                self.found.other_kinds |= dict.fromkeys(them, "console")
+                self.contents.other_kinds |= dict.fromkeys(paths, "console")
             elif reader == _PACKED:
-                for file in self._counted(them):
-                    self._add("console", file, partial(read_packed_log, file))
+                for file in self._counted(paths):
+                    self._add("console", file, partial(_read_packed_log, file))
             elif isinstance(reader, Format):
-                self._of_format(reader, them)
+                self._of_format(reader, paths)
             else:
-                for file in self._counted(them):
+                for file in self._counted(paths):
                     self._add(reader, file, partial(READERS[reader], file, self.options))
         self._add_settings(settings, before)
 
     def _reader_of(self, file: Path) -> str | Format:
         """A kind, a known format, or the reason to skip the file."""
-        asked = self.options.kind if self.is_named else None
+        user_kind = self.options.kind if self.is_named else None
         tracker = trackers.kind_of(file)
-        if asked in trackers.KINDS or (tracker and asked is None):
-            return asked or str(tracker)
+        if user_kind in trackers.KINDS or (tracker and user_kind is None):
+            return user_kind or str(tracker)
         if file.suffix == ".gz" and re.search(r"\.(log|out)\b", file.name):
             return _PACKED
         kind = self._kind_by_name(file)
         if (kind or file.suffix in (".eval", *console.SUFFIXES)) and (reader := self._reader_by_content(file, kind)):
             return reader
-        return str(asked) if asked in READERS else kind or OTHER_FILES
+        return str(user_kind) if user_kind in READERS else kind or Skip.OTHER_FILES
 
     def _kind_by_name(self, file: Path) -> str:
         suffix = file.suffix
@@ -237,95 +254,94 @@ class _Reader:
         return _BY_ENDING.get(ending, "table" if self.is_named else "")
 
     def _reader_by_content(self, file: Path, kind: str) -> Format | Skip | None:
-        with open(file, "rb", buffering=0) as opened:
-            start = opened.read(_START)
-        if not self.is_named and len(start) < _START and kind in _ONLY_TEXT and _ONLY_TEXT[kind].fullmatch(start):
-            return Skip.NO_TABLE if kind == "markdown" else NO_NUMBERS
+        start = start_of(file)
+        if not self.is_named and len(start) < START_BYTES and kind in _ONLY_TEXT and _ONLY_TEXT[kind].fullmatch(start):
+            return Skip.NO_TABLE if kind == "markdown" else Skip.NO_NUMBERS
         if not self.is_named and baseline_file.is_baseline(file):
             return Skip.BASELINE
-        allowed = (known for known in FORMATS if self.options.kind in (None, known.kind) or known is sidecars.FORMAT)
-        known = next((known for known in allowed if known.recognises(file, start)), None)
-        if known is sidecars.FORMAT:
+        allowed = (tool for tool in FORMATS if self.options.kind in (None, tool.kind) or tool is sidecars.FORMAT)
+        tool = next((tool for tool in allowed if tool.recognises(file, start)), None)
+        if tool is sidecars.FORMAT:
             return None if self.is_named or file.name == "config.json" else Skip.SIDECAR
-        return known
+        return tool
 
     def _trackers(self, by_reader: dict[str | Format, list[Path]], folder: Path) -> bool:
         """Reads only the first tracker with several runs, because trainers log to several. False if there is none."""
         best: list[Part] = []
-        others = len(by_reader) > 1
-        there = {kind: by_reader.pop(kind) for kind in trackers.KINDS if kind in by_reader}
-        for kind, files in there.items():
+        has_other_files = len(by_reader) > 1
+        by_tracker = {kind: by_reader.pop(kind) for kind in trackers.KINDS if kind in by_reader}
+        for kind, files in by_tracker.items():
             if sum(len(part.pieces) for part in best) > 1:
                 break
             try:
                 parts = trackers.read(kind, files, folder, self.options, self._counted)
-            except trackers.NoStoreError as error:
-                if not others:
+            except NoStoreError as error:
+                if not has_other_files:
                     raise
-                self.found.errors |= dict.fromkeys(files, error)
+                self.contents.errors |= dict.fromkeys(files, error)
                 continue
-            best = max(best, parts, key=lambda each: sum(len(part.pieces) for part in each))
+            best = max(best, parts, key=lambda candidate: sum(len(part.pieces) for part in candidate))
         for part in best:
-            self.found.add(part)
-        for kind in (kind for kind in there if not best or kind != best[0].kind):
-            self.found.other_kinds |= {file: kind for file in there[kind] if file not in self.found.errors}
+            self.contents.add(part)
+        for kind in (kind for kind in by_tracker if not best or kind != best[0].kind):
+            self.contents.other_kinds |= {file: kind for file in by_tracker[kind] if file not in self.contents.errors}
         return sum(len(part.pieces) for part in best) > 1
 
-    def _of_format(self, known: Format, files: Sequence[Path]) -> None:
-        for together in [[file] for file in files] if known is console.FORMAT else [files]:
-            sheets, unused = known.read(together)
-            self.found.skipped |= unused
+    def _of_format(self, tool: Format, files: Sequence[Path]) -> None:
+        for together in [[file] for file in files] if tool is console.FORMAT else [files]:
+            sheets, unused = tool.read(together)
+            self.contents.skipped |= unused
             for sheet in self._counted(sheets):
-                self._add(known.kind, sheet.file, partial(list, [sheet]))
-            if known is console.FORMAT:
-                self._add(known.kind, together[0], partial(read_printed, together[0], only_results=bool(sheets)))
+                self._add(tool.kind, sheet.file, partial(list, [sheet]))
+            if tool is console.FORMAT:
+                self._add(tool.kind, together[0], partial(read_printed, together[0], only_results=bool(sheets)))
 
     def _add(self, kind: str, file: Path, read: Callable[[], Sequence[Sheet]]) -> None:
         """Adds the parts of a file, or why it has none. An empty log is a run that has failed."""
-        found = self.found
+        contents = self.contents
         try:
             if kind == "jsonl" and not self.is_named and not file.stat().st_size:
-                found.add(Part(kind, [Piece(LoggedRun("", str(file), {}, {}))], file, file))
+                contents.add(Part(kind, [Piece(LoggedRun("", str(file), {}, {}))], file, file))
                 return
             problems = [problem for sheet in read() if (problem := self._add_sheet(kind, sheet))]
         except LimitError:
             raise
         except ConfigError as error:
             problems = [error]
-        is_used = bool(found.parts) and found.parts[-1].file == file
+        is_used = bool(contents.parts) and contents.parts[-1].file == file
         grave = [error for error in problems if not isinstance(error, NoNumbersError)]
         if grave or (problems and not is_used):
-            found.errors[file] = (grave or problems)[0]
-        elif is_used and found.skipped.get(file) == Skip.NO_METRICS:
-            del found.skipped[file]
+            contents.errors[file] = (grave or problems)[0]
+        elif is_used and contents.skipped.get(file) == Skip.NO_METRICS:
+            del contents.skipped[file]
         elif not is_used:
-            found.skipped.setdefault(file, Skip.NO_TABLE if kind == "markdown" else NO_NUMBERS)
+            contents.skipped.setdefault(file, Skip.NO_TABLE if kind == "markdown" else Skip.NO_NUMBERS)
 
     def _add_sheet(self, kind: str, sheet: Sheet) -> ConfigError | None:
         try:
             part = part_of(sheet, kind, self.options)
         except ConfigError as error:
             return error
-        self.found.add(part)
+        self.contents.add(part)
         return None
 
     def _add_settings(self, files: Sequence[Path], before: int) -> None:
         """Gives runs the settings that lie in their own folder."""
-        parts = self.found.parts
+        parts = self.contents.parts
         by_folder: dict[Path, list[int]] = defaultdict(list)
         for place in range(before, len(parts)):
             if (file := parts[place].file) is not None and not parts[place].names_runs:
                 by_folder[file.parent].append(place)
         for file in files:
             settings = read_settings(file) if file.parent in by_folder else {}
-            self.found.skipped[file] = SETTINGS_READ if settings else "settings of no run"
+            self.contents.skipped[file] = Skip.SETTINGS_READ if settings else "settings of no run"
             for place in by_folder.get(file.parent, ()):
                 part = parts[place]
                 runs = (replace(piece.run, settings=with_model(settings) | piece.run.settings) for piece in part.pieces)
-                pieces = [replace(piece, run=_safe(run, part)) for piece, run in zip(part.pieces, runs, strict=True)]
+                pieces = [replace(piece, run=_escaped(run, part)) for piece, run in zip(part.pieces, runs, strict=True)]
                 parts[place] = replace(part, pieces=pieces)
 
-    def _counted(self, items: Iterable[trackers.Item]) -> Iterator[trackers.Item]:
+    def _counted(self, items: Iterable[Item]) -> Iterator[Item]:
         for item in items:
             yield item
             self.done += 1
@@ -333,7 +349,7 @@ class _Reader:
                 self.progress(min(self.done, self.total), self.total)
 
 
-def _safe(run: LoggedRun, part: Part) -> LoggedRun:
+def _escaped(run: LoggedRun, part: Part) -> LoggedRun:
     """The run without control characters in its names, and with the time of its file if it has none."""
     return replace(
         run,
@@ -342,3 +358,53 @@ def _safe(run: LoggedRun, part: Part) -> LoggedRun:
         metrics={escape_all(key): series for key, series in run.metrics.items()},
         started_ms=run.started_ms or (0 if part.file is None else round(1000 * part.file.stat().st_mtime)),
     )
+
+
+# --- files that any script may have written ---------------------------------------------------------------------------
+
+
+def _read_table(file: Path, options: ReadOptions) -> list[Sheet]:
+    tables = tables_in(file, [name for name in (options.variant, options.seed, options.step) if name is not None])
+    if len(tables) < 2:
+        return [Sheet(rows, file) for rows in tables.values()]
+    return [Sheet(rows, file, named_part(file, name), part=name) for name, rows in tables.items()]
+
+
+def _read_text(file: Path, options: ReadOptions) -> list[Sheet]:
+    """Printed numbers. A ``.txt`` file may also be a table or JSON."""
+    sheets = read_printed(file)
+    if sheets or file.suffix.lower() != ".txt":
+        return sheets
+    try:
+        return read_markdown(file) or _read_table(file, options)
+    except LimitError:
+        raise
+    except ConfigError as error:
+        raise NoNumbersError(str(error)) from error
+
+
+def _read_packed_log(file: Path) -> list[Sheet]:
+    """Reads console output in a ``.gz`` file. Raises `ConfigError` if it is corrupted or too large."""
+    with tempfile.TemporaryDirectory() as folder:
+        plain = Path(folder, "unpacked.log")
+        try:
+            with gzip.open(file) as packed, open(plain, "wb") as copy:
+                check_text(packed, is_packed=True, is_lines=True)
+                packed.seek(0)
+                shutil.copyfileobj(packed, copy)
+        except LimitError as error:
+            raise LimitError(f"{file}: {error}") from None
+        except (OSError, EOFError, zlib.error) as error:
+            raise ConfigError(f"{file} cannot be unpacked: {error}") from error
+        of_trainer = console.FORMAT.read([plain])[0]
+        sheets = [*of_trainer, *read_printed(plain, only_results=bool(of_trainer))]
+    return [replace(sheet, file=file) for sheet in sheets]
+
+
+READERS: Mapping[str, Callable[[Path, ReadOptions], Sequence[Sheet]]] = {
+    "table": _read_table,
+    "jsonl": lambda file, _: read_json(file),
+    "json": lambda file, _: read_json(file),
+    "markdown": lambda file, _: read_markdown(file),
+    "console": _read_text,
+}

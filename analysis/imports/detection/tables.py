@@ -5,23 +5,22 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import pairwise
 from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.imports import VITAL, LoggedRun, Series, has_several_per_step, ordered
 from minrl.analysis.imports.detection.columns import Frame
 from minrl.analysis.imports.detection.dimensions import Roles, conflicts, count
 from minrl.analysis.imports.detection.layouts import long_form
-from minrl.analysis.imports.detection.roles import ATTEMPT, COLUMNS, NOT_LOGGED, NUMBERED, ROW, is_of_training, roles_of
+from minrl.analysis.imports.detection.roles import ATTEMPT, COLUMNS, NOT_LOGGED, NUMBERED, is_of_training, roles_of
 from minrl.analysis.imports.formats.settings import LONGEST
 from minrl.analysis.imports.formats.sheet import Sheet, Skip, shown
-from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import NO_STEP, Doubt, Edits, Part, Piece, Repair
-from minrl.analysis.imports.scores import ByStep, Ids, Scores
+from minrl.analysis.imports.groups import Mask, positions_in_group, rows_by
+from minrl.analysis.imports.options import ROW, ReadOptions
+from minrl.analysis.imports.pieces import NO_STEP, Edits, Part, Piece, ReadingDoubt, Repair
+from minrl.analysis.imports.scores import ByStep, Ids, Scores, is_problem_text
 from minrl.analysis.imports.words import HELD_OUT, has_word, is_accuracy, is_result, is_status, names_measure
 from minrl.analysis.runs.problems import position_ids, text_id
 from minrl.analysis.runs.stores.points import Floats, Ints
@@ -72,22 +71,22 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
     notes = [*dict.fromkeys([*(sheet.notes if roles.step else ()), *roles.notes, *[Repair.COUNTED] * sheet.is_counted])]
     part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
     columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
-    return replace(part, columns=columns, doubts=[*map(Doubt, roles.doubts)], edits=edits)
+    return replace(part, columns=columns, doubts=[*map(ReadingDoubt, roles.doubts)], edits=edits)
 
 
 def _record_spellings(frame: Frame, roles: Roles) -> None:
     """Records the numbers for steps such as ``final``, and for results such as ``yes`` or ``40/100``."""
 
     def by_text(name: str, values: Floats) -> dict[str, str]:
-        codes, texts = frame.codes(name)
+        codes, texts = frame.cells(name)
         pairs = {
             texts[code]: f"{values[row]:.12g}" for code, row in zip(*np.unique(codes, True), strict=True) if code >= 0
         }
         return {text: number for text, number in pairs.items() if text != number}
 
     if roles.step and roles.steps is not None and frame.numbers(roles.step) is None:
-        known = np.unique(roles.steps[~np.isnan(roles.steps)])
-        after_last = 2 * known[-1] - known[-2] if len(known) > 1 else known.sum() + 1
+        steps = np.unique(roles.steps[~np.isnan(roles.steps)])
+        after_last = 2 * steps[-1] - steps[-2] if len(steps) > 1 else steps.sum() + 1
         roles.edits.add("rename", "step", by_text(roles.step, np.nan_to_num(roles.steps, nan=after_last)))
     for name in frame.in_words:
         roles.edits.add("rename", name, by_text(name, frame.floats(name)))
@@ -113,7 +112,7 @@ def _with_attempts(frame: Frame, roles: Roles) -> Frame:
     steps, runs = pd.Series(roles.steps), frame.groups(roles.identity)
     starts = steps.groupby(runs).ffill().groupby(runs).diff().lt(0) & steps.le(steps.groupby(runs).transform("max") / 4)
     numbers = starts.groupby(runs).cumsum().to_numpy() + 1
-    return Frame(frame.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}), frame.source, frame.left_out)
+    return frame.with_table(frame.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}))
 
 
 def _without_headers(table: pd.DataFrame, edits: Edits) -> pd.DataFrame:
@@ -132,27 +131,27 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
     is_used, naming = np.ones(len(frame), np.bool_), roles.variant or roles.run
     for name in filter(None, (naming, roles.seed, roles.benchmark)):
         if totals := _totals(frame, roles, name):
-            is_used &= ~np.isin(frame.codes(name)[0], totals)
+            is_used &= ~np.isin(frame.cells(name).codes, totals)
             roles.notes.append(f"left out rows that sum up others: {name} {frame.distinct(name)[totals[0]]!r}")
             roles.edits.add("exclude", name, [frame.distinct(name)[code] for code in totals])
-    if naming and (unnamed := is_used & (frame.codes(naming)[0] < 0)).any():
+    if naming and (unnamed := is_used & (frame.cells(naming).codes < 0)).any():
         filled = unnamed & np.any([~np.isnan(frame.floats(name)) for name in roles.metrics], axis=0)
         if filled.any() and roles.variant is not None and roles.run is None:
             raise ConfigError(f"{frame.row(int(filled.argmax()))} has no {naming}: fill it in")
         is_used &= ~unnamed | filled
-    if roles.problem and 0 < (others := frame.codes(roles.problem)[0] < 0).mean() < 0.5:
+    if roles.problem and 0 < (others := frame.cells(roles.problem).codes < 0).mean() < 0.5:
         is_used &= ~others
         roles.notes.append(f"left out rows without {roles.problem}")
         roles.edits.add("exclude", roles.problem, None)
     if is_used.all():
         return frame
     roles.steps = None if roles.steps is None else roles.steps[is_used]
-    return Frame(frame.table[is_used], frame.source, frame.left_out)
+    return frame.with_table(frame.table[is_used])
 
 
 def _totals(frame: Frame, roles: Roles, name: str) -> list[int]:
     """The codes of those values of a column that sum up its other values."""
-    codes, texts = frame.codes(name)
+    codes, texts = frame.cells(name)
     totals = [at for at, text in enumerate(texts) if name_key(text).partition("_±")[0] in _TOTALS]
     totals = [at for at in totals if name == roles.benchmark or name_key(texts[at]) != "overall"]
     if name in (roles.variant, roles.run):
@@ -160,18 +159,18 @@ def _totals(frame: Frame, roles: Roles, name: str) -> list[int]:
     return totals if len(totals) < len(texts) else []
 
 
-def _sums_up(frame: Frame, roles: Roles, own: npt.NDArray[np.bool_], others: npt.NDArray[np.bool_]) -> bool:
+def _sums_up(frame: Frame, roles: Roles, rows: Mask, others: Mask) -> bool:
     """Whether rows with a name such as "mean" are no variant: they have no seed, or are a statistic of the rest."""
-    if roles.seed is not None and (frame.codes(roles.seed)[0][own] < 0).all():
+    if roles.seed is not None and (frame.cells(roles.seed).codes[rows] < 0).all():
         return True
     for name in roles.metrics:
         values = frame.floats(name)
-        rest, total = (each[~np.isnan(each)] for each in (values[others], values[own]))
+        rest, total = (column[~np.isnan(column)] for column in (values[others], values[rows]))
         if len(rest) > 1 and len(total):
             scale = len(rest) / len(total)
-            known = (rest.mean(), np.median(rest), rest.mean() * scale, rest.std(), rest.std(ddof=1))
+            statistics = (rest.mean(), np.median(rest), rest.mean() * scale, rest.std(), rest.std(ddof=1))
             is_one_row = len(total) == 1 and roles.seed is None
-            if any(np.isclose(total.mean(), it, rtol=0.02 if is_one_row else 1e-4) for it in known):
+            if any(np.isclose(total.mean(), statistic, rtol=0.02 if is_one_row else 1e-4) for statistic in statistics):
                 return True
     return False
 
@@ -179,24 +178,24 @@ def _sums_up(frame: Frame, roles: Roles, own: npt.NDArray[np.bool_], others: npt
 def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plain: bool) -> Frame:
     """Numbers the rows of each run if nothing else tells them apart: as steps, or as repeats.
 
-    is_plain: a script wrote the table. In a document, a name may come again for another experiment.
+    is_plain: a script wrote the table. In Markdown, a repeated name may be another experiment, so it is no repeat.
     """
     as_seeds = options.seed == ROW and roles.seed is None
     if not as_seeds and (roles.steps is not None or roles.has_problems or not conflicts(frame, roles)):
         return frame
     runs = frame.groups((*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1)
-    position = np.asarray(pd.Series(runs).groupby(runs).cumcount(), np.int64)
+    position = positions_in_group(runs)
     may_repeat = is_plain and not options.newest and options.step != ROW
     if not as_seeds and may_repeat and _are_repeats(frame, roles, position):
         as_seeds = True
         roles.notes.append(_REPEATED)
     if as_seeds:
         roles.seed, roles.is_numbered = ROW, True
-        return Frame(frame.table.assign(**{ROW: position}), frame.source, frame.left_out)
+        return frame.with_table(frame.table.assign(**{ROW: position}))
     if options.newest:
         roles.notes.append("of several rows for one run, the last one counts")
         roles.edits.keys["repeats"] = "last"
-        return Frame(frame.table[~pd.Series(runs).duplicated(keep="last").to_numpy()], frame.source, frame.left_out)
+        return frame.with_table(frame.table[~pd.Series(runs).duplicated(keep="last").to_numpy()])
     if options.step != ROW and (naming := roles.run or roles.variant):
         if not roles.seed and (position > 0).mean() < 0.2:
             return _with_numbered_names(frame, roles, naming, position)
@@ -212,7 +211,7 @@ def _with_numbered_names(frame: Frame, roles: Roles, naming: str, position: Ints
     twice = frame.table[naming].iloc[int(position.argmax())]
     roles.doubts.append(f"{frame.source} has several rows for the {naming} {twice}. Which one counts?")
     names = [f"{name} ({at + 1})" if at else name for name, at in zip(frame.table[naming], position, strict=True)]
-    return Frame(frame.table.assign(**{naming: names}), frame.source, frame.left_out)
+    return frame.with_table(frame.table.assign(**{naming: names}))
 
 
 def _ambiguous_rows(frame: Frame, roles: Roles, position: Ints) -> ConfigError:
@@ -240,7 +239,7 @@ def _count_through_epochs(frame: Frame, roles: Roles) -> None:
     if len(frame.distinct(epoch)) > len(frame) / 2 or not conflicts(frame, roles) or conflicts(frame, roles, [epoch]):
         return
     steps, epochs = roles.steps.copy(), frame.floats(epoch)
-    for rows in _rows_by(frame.groups(roles.identity)):
+    for rows in rows_by(frame.groups(roles.identity)):
         if (np.diff(epochs[rows]) < 0).any():  # several passes over the batch of one step
             return
         for at in np.flatnonzero((np.diff(epochs[rows]) > 0) & (np.diff(roles.steps[rows]) < 0)) + 1:
@@ -250,19 +249,13 @@ def _count_through_epochs(frame: Frame, roles: Roles) -> None:
     roles.edits.keys["step"] = ROW
 
 
-def _rows_by(groups: Ints) -> list[Ints]:
-    order = np.argsort(groups, kind="stable")
-    bounds = np.flatnonzero(np.diff(groups[order], prepend=-2, append=-2))
-    return [order[start:end] for start, end in pairwise(bounds)]
-
-
 class _Splitter:
     """Makes a piece of the rows of each run, split and benchmark. Rows without a step give a separate one."""
 
     def __init__(self, sheet: Sheet, frame: Frame, roles: Roles) -> None:
         self.sheet, self.frame, self.roles = sheet, frame, roles
         self.values = {name: frame.floats(name) for name in roles.metrics}
-        self.problems = ProblemRows(frame, roles) if roles.has_problems else None
+        self.problems = _ProblemRows(frame, roles) if roles.has_problems else None
         empty = [name for name, column in self.values.items() if np.isnan(column).all()]
         empty = [name for name in empty if isinstance(sheet.rows, pd.DataFrame) or names_measure(name)]
         self.unused: dict[str, str] = dict.fromkeys(empty, Skip.EMPTY)
@@ -276,21 +269,21 @@ class _Splitter:
     def pieces(self) -> Iterator[Piece]:
         frame, roles = self.frame, self.roles
         stepless = np.ones(len(frame), np.bool_) if roles.steps is None else np.isnan(roles.steps)
-        for rows in _rows_by(frame.groups(roles.identity)):
+        for rows in rows_by(frame.groups(roles.identity)):
             stepped, others = rows[~stepless[rows]], rows[stepless[rows]]
             first = self._piece(stepped, True) if len(stepped) else None
             if first is not None and len(others):
-                others = self._results(others, first)
+                others = self._final_rows(others, first)
             final = self._piece(others, False) if len(others) else None
             yield from filter(None, (first, final if first is None or (final and final.run.metrics) else None))
 
-    def _results(self, rows: Ints, curves: Piece) -> Ints:
+    def _final_rows(self, rows: Ints, curves: Piece) -> Ints:
         """Those rows without a step that are the final result of a run that has steps."""
         filled = [rows[~np.isnan(column[rows])] for column in self.values.values()]
-        own, step = self._filled(rows), self.roles.step
-        is_said = step is not None and bool((self.frame.codes(step)[0][rows] >= 0).all())  # such as "final"
-        is_new = curves.run.metrics.keys().isdisjoint(filter(is_result, own))
-        is_final = max(map(len, filled)) <= 1 and (is_said or (is_new and any(map(is_result, own))))
+        metrics, step = self._filled(rows), self.roles.step
+        has_step_name = step is not None and bool((self.frame.cells(step).codes[rows] >= 0).all())  # such as "final"
+        is_new = curves.run.metrics.keys().isdisjoint(filter(is_result, metrics))
+        is_final = max(map(len, filled)) <= 1 and (has_step_name or (is_new and any(map(is_result, metrics))))
         if self.roles.has_problems or is_final:
             return rows
         if self.roles.key is not None and not conflicts(self.frame, self.roles):
@@ -336,49 +329,53 @@ class _Splitter:
         """In a table with a row for each value, the positions of each metric among these rows."""
         if self.roles.key is None or self.roles.value is None:
             return {}
-        codes, names = self.frame.codes(self.roles.key)
-        named = [(codes[rows[at[0]]], at) for at in _rows_by(codes[rows])]
+        codes, names = self.frame.cells(self.roles.key)
+        named = [(codes[rows[at[0]]], at) for at in rows_by(codes[rows])]
         return {names[code] if code >= 0 else self.roles.value: at for code, at in named}
 
     def _series(self, rows: Ints, steps: Ints, places: Mapping[str, Ints]) -> dict[str, Series]:
         if places and self.roles.value is not None:
             return {name: (steps[at], self.values[self.roles.value][rows[at]]) for name, at in places.items()}
-        found = {}
+        series = {}
         part = slice(rows[0], rows[-1] + 1) if rows[-1] - rows[0] == len(rows) - 1 else rows  # a slice needs no copy
         for name, column in self.values.items():
             values = column[part]
             logged = self._logged(name, rows) if np.isnan(values).any() and not self.roles.has_problems else None
-            found[name] = (steps, values) if logged is None else (steps[logged], values[logged])
-        return found
+            series[name] = (steps, values) if logged is None else (steps[logged], values[logged])
+        return series
 
-    def _logged(self, name: str, rows: Ints) -> npt.NDArray[np.bool_] | None:
+    def _logged(self, name: str, rows: Ints) -> Mask | None:
         """Which rows of a log have this key. NaN in such a row may mean that training has broken down."""
-        given = self.sheet.rows
-        if isinstance(given, pd.DataFrame) or not self.sheet.is_log or not VITAL.fullmatch(name):
+        lines = self.sheet.rows
+        if isinstance(lines, pd.DataFrame) or not self.sheet.is_log or not VITAL.fullmatch(name):
             return None
-        return np.array([name in given[number - 1] for number in self.frame.table.index[rows]])
+        return np.array([name in lines[number - 1] for number in self.frame.table.index[rows]])
 
     def _note_repeats(self, series: Mapping[str, Series]) -> None:
         for steps, values in series.values():
-            given = steps[~np.isnan(values)]
-            if len(np.unique(given)) < len(given):
-                if has_several_per_step(given):
+            logged = steps[~np.isnan(values)]
+            if len(np.unique(logged)) < len(logged):
+                if has_several_per_step(logged):
                     self.roles.notes.append(Repair.AVERAGED)
-                if (np.diff(given) < 0).any() or not has_several_per_step(given):
-                    self.roles.notes.append(Repair.RESTARTED if _starts_again(given) else Repair.RESUMED)
+                if (np.diff(logged) < 0).any() or not has_several_per_step(logged):
+                    self.roles.notes.append(Repair.RESTARTED if _starts_again(logged) else Repair.RESUMED)
 
     def _constant(self, name: str, rows: Ints) -> str | None:
         """The value of a column if it is the same in all rows of a piece; otherwise None."""
-        codes, texts = self.frame.codes(name)
-        own = codes[rows]
-        own = own[own >= 0]
+        codes, texts = self.frame.cells(name)
+        filled = codes[rows]
+        filled = filled[filled >= 0]
         if is_status(name) and name not in self.roles.used and self.problems is None:
-            own = own[-1:]  # the last one counts
-        return texts[own[0]] if len(own) and (own == own[0]).all() and len(texts[own[0]]) <= LONGEST else None
+            filled = filled[-1:]  # the last one counts
+        is_constant = len(filled) and (filled == filled[0]).all()
+        return texts[filled[0]] if is_constant and len(texts[filled[0]]) <= LONGEST else None
 
 
 def _is_averaged(name: str, steps: Ints, values: Floats, is_log: bool) -> bool:
-    """Whether a held-out result has different values in a row for one step. A log has that once after a resume."""
+    """Whether a held-out result has different values in consecutive rows of one step, so that their mean counts.
+
+    In a log this must happen regularly, because a resume causes it once.
+    """
     steps, values = steps[~np.isnan(values)], values[~np.isnan(values)]
     is_held_out = is_result(name) and (has_word(name, HELD_OUT) or (is_accuracy(name) and not is_log))
     differ = bool(((np.diff(steps) == 0) & (np.diff(values) != 0)).any())
@@ -397,76 +394,75 @@ _TEXTS = ("question", "prompt", "input")
 _OTHER_TEXTS = re.compile(r"(\w+_)?(query|question|prompt|problem|instruction|puzzle)(_text|_statement)?")
 _OTHER_IDS = re.compile(r"(challenge|item|case|puzzle|query|data|test|q)_?(id|idx|index)")
 _FEWEST, _MOST_RESPONSES = 6, 256  # different values of such a column, and rows for each
-_LONGEST_ID = 100  # characters
 
 
-class ProblemRows:
+class _ProblemRows:
     """Names a problem by the column `roles.problem`, by another one with texts or ids, or by its position."""
 
     def __init__(self, frame: Frame, roles: Roles) -> None:
         self._frame, self._roles = frame, roles
-        others = (name for form in (_OTHER_TEXTS, _OTHER_IDS) for name in frame.names if _names(frame, name, form))
+        forms = (_OTHER_TEXTS, _OTHER_IDS)
+        others = (name for form in forms for name in frame.names if _can_name_problems(frame, name, form))
         column = roles.problem or next(others, None)
-        self._codes: Ints = frame.codes(column)[0] if column else np.full(len(frame), -1)
+        self._codes: Ints = frame.cells(column).codes if column else np.full(len(frame), -1)
         texts = frame.distinct(column) if column else []
-        is_text = name_key(column or "") in _TEXTS or any(" " in text or len(text) > _LONGEST_ID for text in texts)
+        is_text = name_key(column or "") in _TEXTS or any(map(is_problem_text, texts))
         self._ids = np.array([*map(text_id, texts)] if is_text else texts, object)
         self._other_ids = _other_ids(frame, self._codes) if is_text else None
 
     def means(
         self, series: Mapping[str, Series], rows: Mapping[str, Ints]
     ) -> tuple[dict[str, Series], dict[str, ByStep]]:
-        """For each metric and step, the mean over problems of the mean over their responses, and the latter means.
+        """For each metric and step, the mean over problems, and each problem's score: the mean over its responses.
 
         rows: for each metric, the rows that its values are from.
         """
-        roles, given, rows = self._roles, dict(series), dict(rows)
+        roles, metrics, rows = self._roles, dict(series), dict(rows)
         counts = {name_key(name): name for name in series}
         right = next((counts[key] for key in ("n_correct", "num_correct") if key in counts), None)
         total = next((counts[key] for key in ("n_samples", "num_samples", "n", "k") if key in counts), None)
         if right and total and "accuracy" not in counts:
             with np.errstate(invalid="ignore", divide="ignore"):
-                given["accuracy"] = series[right][0], series[right][1] / series[total][1]
+                metrics["accuracy"] = series[right][0], series[right][1] / series[total][1]
             rows["accuracy"] = rows[right]
             roles.edits.formulas["accuracy"] = f"{right} / {total}"
         is_long = roles.key is not None or roles.problem is None
         lacking = [name for name, (_, values) in series.items() if is_result(name) and 0 < np.isnan(values).mean() < 1]
         roles.notes.append(f"values are means over {'rows' if is_long else f'problems ({roles.problem})'}")
         roles.notes += [f"rows without a value of {name} do not count in its mean" for name in lacking[:3]]
-        found = {
+        means = {
             name: _mean(steps, None if is_long else self._codes[rows[name]], values)
-            for name, (steps, values) in given.items()
+            for name, (steps, values) in metrics.items()
         }
-        return found, {name: self._scores(rows[name], *each) for name, each in given.items()}
+        return means, {name: self._scores(rows[name], *logged) for name, logged in metrics.items()}
 
     def ids(self, rows: Ints, steps: Ints) -> frozenset[str]:
         """The problems of the last step, to check that runs have the same ones."""
         last = rows[steps == steps.max()]
         if self._roles.problem is None:
             return frozenset(map(str, range(len(last))))
-        codes, texts = self._frame.codes(self._roles.problem)
+        codes, texts = self._frame.cells(self._roles.problem)
         return frozenset(texts[code][-LONGEST:] for code in np.unique(codes[last]) if code >= 0)
 
     def _scores(self, rows: Ints, steps: Ints, values: Floats) -> ByStep:
-        found: dict[int | None, Scores] = {}
-        order = np.argsort(steps, kind="stable")
-        for start, end in pairwise([0, *np.flatnonzero(np.diff(steps[order])) + 1, len(order)]):
-            at = order[start:end]
-            codes, own, known = self._codes[rows[at]], values[at], ~np.isnan(values[at])
-            if not known.any():
+        by_step: dict[int | None, Scores] = {}
+        for at in rows_by(steps):
+            step, codes, has_value = int(steps[at[0]]), self._codes[rows[at]], ~np.isnan(values[at])
+            if not has_value.any():
                 continue
+            results = values[at][has_value]
             if (codes < 0).any():
-                found[int(steps[at[0]])] = Scores(np.array(position_ids(len(at)), object)[known], own[known])
+                by_step[step] = Scores(np.array(position_ids(len(at)), object)[has_value], results)
             else:
-                places, problems = pd.factorize(codes[known])
+                places, problems = pd.factorize(codes[has_value])
                 responses = np.bincount(places)
-                means = np.bincount(places, own[known]) / responses
-                others = None if self._other_ids is None else self._other_ids[problems]
-                found[int(steps[at[0]])] = Scores(self._ids[problems], means, responses, others)
-        return found
+                other_ids = None if self._other_ids is None else self._other_ids[problems]
+                means = np.bincount(places, results) / responses
+                by_step[step] = Scores(self._ids[problems], means, responses, other_ids)
+        return by_step
 
 
-def _names(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
+def _can_name_problems(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
     """Whether the column has such a name, and enough different values to name problems."""
     if not form.fullmatch(name_key(name.rpartition("/")[2])) or (form is _OTHER_TEXTS and frame.holds_numbers(name)):
         return False
@@ -475,21 +471,21 @@ def _names(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
 
 def _other_ids(frame: Frame, problems: Ints) -> Ids | None:
     """The id of each problem, if a column has exactly one for each."""
-    for name in filter(None, (frame.first((known,)) for known in NUMBERED)):
-        codes, texts = frame.codes(name)
+    for name in filter(None, (frame.first((usual,)) for usual in NUMBERED)):
+        codes, texts = frame.cells(name)
         is_complete = min(codes.min(), problems.min()) >= 0
         if is_complete and len(texts) == count(problems) == count(frame.groups([name], problems)):
-            found = np.empty(len(texts), object)
-            found[problems] = np.array(texts, object)[codes]
-            return found
+            ids = np.empty(len(texts), object)
+            ids[problems] = np.array(texts, object)[codes]
+            return ids
     return None
 
 
 def _mean(steps: Ints, problems: Ints | None, values: Floats) -> Series:
-    found = pd.Series(values)
+    means = pd.Series(values)
     if problems is not None:  # a row without an id is a separate problem
         ids = np.where(problems < 0, -1 - np.arange(len(problems)), problems)
-        found = found.groupby([steps, ids]).mean().groupby(level=0).mean()
+        means = means.groupby([steps, ids]).mean().groupby(level=0).mean()
     else:
-        found = found.groupby(steps).mean()
-    return found.index.to_numpy(np.int64), np.asarray(found, np.float64)
+        means = means.groupby(steps).mean()
+    return means.index.to_numpy(np.int64), np.asarray(means, np.float64)

@@ -71,5 +71,5 @@ def _lines(file: Path) -> Iterator[str]:
 
 def _pairs(line: str) -> dict[str, float]:
     """``acc: 25%`` and ``correct=1/4`` are both 0.25."""
-    found = _PAIR.findall(line)
-    return {name: float(text) / (100 if unit == "%" else int(unit[1:] or 1)) for name, text, unit in found}
+    matches = _PAIR.findall(line)
+    return {name: float(text) / (100 if unit == "%" else int(unit[1:] or 1)) for name, text, unit in matches}

@@ -1,4 +1,9 @@
-"""Reads the files of known evaluation tools and trainers, one module for each."""
+"""Opens files and servers. It knows how tools store their results, but not which variant or seed a run has.
+
+- `FORMATS` lists the evaluation tools and trainers, one module for each. They return rows as a `Sheet`.
+- `trackers` reads MLflow, W&B, TensorBoard and ``trainer_state.json``. These return each run as a `LoggedRun`.
+- `table_files` and `markdown` open the tables and JSON that any script may have written.
+"""
 
 from __future__ import annotations
 

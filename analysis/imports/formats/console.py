@@ -63,7 +63,7 @@ def _lines(file: Path) -> Iterator[str]:
     for line in lines_of(file):
         decoder = decoder or codecs.getincrementaldecoder(_encoding(line))("replace")
         *complete, rest = (rest + decoder.decode(line)).split("\n")
-        yield from (f"{each}\n" for each in complete)
+        yield from (f"{text}\n" for text in complete)
     yield rest
 
 
@@ -72,14 +72,14 @@ def _sheet(file: Path) -> Sheet:
     settings: dict[str, str] = {}
     printed = PrintedDicts()
     for line in map(partial(_COLOUR.sub, ""), _lines(file)):
-        if "step:" in line and (found := _VERL.search(line)):
-            logged.append((int(found[1]), _verl(found[2])))
+        if "step:" in line and (match := _VERL.search(line)):
+            logged.append((int(match[1]), _verl(match[2])))
         elif ("Global step" in line or "eval_metrics" in line or "Eval at" in line) and (
-            found := _OPENRLHF.search(line)
+            match := _OPENRLHF.search(line)
         ):
-            logged.append((int(found[1] or found[2]), numbers(pairs_in(found[3]))))
-        elif "loss_agg_mode" in line and (found := _AGGREGATION.search(line)):
-            settings.setdefault("loss_agg_mode", found[1])
+            logged.append((int(match[1] or match[2]), numbers(pairs_in(match[3]))))
+        elif "loss_agg_mode" in line and (match := _AGGREGATION.search(line)):
+            settings.setdefault("loss_agg_mode", match[1])
         elif not logged:
             printed.add(line)
     logged, is_counted = (logged, False) if logged else printed.logged()
@@ -90,9 +90,9 @@ def _verl(text: str) -> dict[str, float]:
     """The values in ``actor/entropy:0.6 - actor/lr:np.float64(1e-06)``."""
     values = {}
     for part in text.split(" - "):
-        if found := _VALUE.fullmatch(part.strip()):
+        if match := _VALUE.fullmatch(part.strip()):
             try:
-                values[found[1]] = float(found[2])
+                values[match[1]] = float(match[2])
             except ValueError:  # such as a version number
                 continue
     return values

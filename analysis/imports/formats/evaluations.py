@@ -7,13 +7,12 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import takewhile
 from pathlib import Path
 from statistics import fmean
 
 from minrl.analysis.imports.formats.reading import Row, Unused
 from minrl.analysis.imports.formats.sheet import Sheet, Skip
-from minrl.analysis.imports.groups import lists_by_key
+from minrl.analysis.imports.groups import lists_by_key, shared_length
 from minrl.core.values import few
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d[-:]\d\d[-:]\d\d(?:\.\d+)?"  # in names of files
@@ -65,24 +64,24 @@ def place_of(file: Path, folder: Path) -> Path:
 
 def time_of(file: Path) -> str:
     """The time in the file's name; empty if it has none."""
-    found = re.search(TIME, file.name)
-    return found[0] if found else ""
+    match = re.search(TIME, file.name)
+    return match[0] if match else ""
 
 
 def sheets_of(evaluations: Sequence[Evaluation], files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     """The sheets, and the reasons for those of `files` that are not used, or are used only in part."""
     evaluations = [result for result in evaluations if result.totals or result.responses]
     votes = Counter((result.benchmark, name) for result in evaluations for name in result.accuracies[:1])
-    having = Counter((result.benchmark, name) for result in evaluations for name in result.accuracies)
+    counts = Counter((result.benchmark, name) for result in evaluations for name in result.accuracies)
     sheets: list[Sheet] = []
     older: dict[Path, list[str]] = defaultdict(list)
     used: set[Path] = set()
     unused: Unused = {}
-    for (path, benchmark), (*earlier, newest) in sorted(_repeats(evaluations).items()):
+    for (path, benchmark), (*earlier, newest) in sorted(_by_run_and_benchmark(evaluations).items()):
         for file in (file for result in earlier for file in {result.file, *result.response_files}):
             older[file].append(benchmark)
-        # The same one for all models.
-        main = sorted(newest.accuracies, key=lambda name: (-having[benchmark, name], -votes[benchmark, name]))
+        # All models must use the same accuracy, so the one that most of them have comes first.
+        main = sorted(newest.accuracies, key=lambda name: (-counts[benchmark, name], -votes[benchmark, name]))
         added = _sheets(newest, path, main)
         sheets += added
         used |= {newest.file, *newest.response_files}
@@ -94,33 +93,36 @@ def sheets_of(evaluations: Sequence[Evaluation], files: Sequence[Path]) -> tuple
     return sheets, {file: Skip.NO_METRICS for file in files if file not in used} | unused
 
 
-def _repeats(evaluations: Sequence[Evaluation]) -> dict[tuple[Path, str], list[Evaluation]]:
+def _by_run_and_benchmark(evaluations: Sequence[Evaluation]) -> dict[tuple[Path, str], list[Evaluation]]:
     """The evaluations by run and benchmark, the newest last. A trial with `limit` comes before full evaluations."""
-    paths = _paths({(result.place, result.model) for result in evaluations})
+    paths = _run_paths({(result.place, result.model) for result in evaluations})
     in_order = sorted(evaluations, key=lambda result: ("limit" not in result.settings, result.time, result.file))
     return lists_by_key(((paths[result.place, result.model], result.benchmark), result) for result in in_order)
 
 
-def _sheets(found: Evaluation, path: Path, accuracies: Sequence[str]) -> list[Sheet]:
-    """Gives each metric once: by problem if the responses reproduce the reported number, else as that number."""
-    means = _means(found.responses)
-    values = dict(found.totals) or means
+def _sheets(result: Evaluation, path: Path, accuracies: Sequence[str]) -> list[Sheet]:
+    """The sheets of one evaluation.
+
+    A metric gets a row for each response if their mean equals the reported total. Otherwise only the total is used.
+    """
+    means = _means(result.responses)
+    values = dict(result.totals) or means
     by_problem = [key for key in values if key in means and math.isclose(means[key], values[key], abs_tol=1e-6)]
     main = next((key for key in ("accuracy", *accuracies) if 0 <= values.get(key, -1) <= 1), None)
     named = {"accuracy": main} if main is not None and "accuracy" not in values else {}
-    settings = {f"{key}.{found.benchmark}": text for key, text in (named | dict(found.settings)).items()}
+    settings = {f"{key}.{result.benchmark}": text for key, text in (named | dict(result.settings)).items()}
     columns = named | {key: key for key in values}
     sheets = []
     if total := {name: values[key] for name, key in columns.items() if key not in by_problem}:
-        row = {"benchmark": found.benchmark, **total}
-        sheets.append(Sheet([row], found.file, path, settings, part=found.benchmark))
-    if kept := {name: key for name, key in columns.items() if key in by_problem}:
+        row = {"benchmark": result.benchmark, **total}
+        sheets.append(Sheet([row], result.file, path, settings, part=result.benchmark))
+    if problem_columns := {name: key for name, key in columns.items() if key in by_problem}:
         rows = [
-            {"benchmark": found.benchmark, "problem": row["problem"]}
-            | {name: row[key] for name, key in kept.items() if key in row}
-            for row in found.responses
+            {"benchmark": result.benchmark, "problem": row["problem"]}
+            | {name: row[key] for name, key in problem_columns.items() if key in row}
+            for row in result.responses
         ]
-        sheets.append(Sheet(rows, found.file, path, settings, part=found.benchmark + _PROBLEMS))
+        sheets.append(Sheet(rows, result.file, path, settings, part=result.benchmark + _PROBLEMS))
     return sheets
 
 
@@ -134,21 +136,21 @@ def _means(responses: Sequence[Row]) -> dict[str, float]:
     return {key: fmean(map(fmean, problems.values())) for key, problems in values.items()}
 
 
-def _paths(found: Collection[tuple[Path, str]]) -> dict[tuple[Path, str], Path]:
+def _run_paths(runs: Collection[tuple[Path, str]]) -> dict[tuple[Path, str], Path]:
     """The path that names each run. It has the model's name unless the places alone tell all models apart."""
-    split = {model: _split(model) for _, model in found}
-    places = {place for place, _ in found}
-    is_needed = len(places) == 1 or len({(place, split[model][0]) for place, model in found}) > len(places)
-    names = _short({parts for parts, _ in split.values()})
+    split = {model: _model_and_step(model) for _, model in runs}
+    places = {place for place, _ in runs}
+    is_needed = len(places) == 1 or len({(place, split[model][0]) for place, model in runs}) > len(places)
+    names = _short_names({parts for parts, _ in split.values()})
     paths = {}
-    for place, model in found:
+    for place, model in runs:
         parts, step = split[model]
         has_step = bool(step) and step in place.parts
         paths[place, model] = place.joinpath(*(names[parts] if is_needed else ()), "" if has_step else step)
     return paths
 
 
-def _split(model: str) -> tuple[tuple[str, ...], str]:
+def _model_and_step(model: str) -> tuple[tuple[str, ...], str]:
     """``ckpt/grpo/global_step_9/actor`` gives ``("ckpt", "grpo"), "global_step_9"``."""
     parts = [part for part in re.split(r"[/\\]", model) if part.strip(".")]
     while len(parts) > 1 and _EXPORTS.fullmatch(parts[-1]):
@@ -158,12 +160,12 @@ def _split(model: str) -> tuple[tuple[str, ...], str]:
     return tuple(parts), ""
 
 
-def _short(models: Collection[tuple[str, ...]]) -> dict[tuple[str, ...], tuple[str, ...]]:
+def _short_names(models: Collection[tuple[str, ...]]) -> dict[tuple[str, ...], tuple[str, ...]]:
     """Removes the first folders that a model shares with its neighbours, unless two names would then be equal."""
     names = {}
     for parts in models:
         neighbours = [other for other in models if other[:1] == parts[:1]]
-        shared = len(list(takewhile(lambda level: len(set(level)) == 1, zip(*neighbours, strict=False))))
+        shared = shared_length(neighbours)
         last = max((place for place, part in enumerate(parts) if not _SEED.fullmatch(part)), default=0)
         names[parts] = parts[min(shared, last) :]
     counts = Counter(names.values())

@@ -34,14 +34,14 @@ def _recognises(file: Path, start: bytes) -> bool:
 
 
 def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
-    found, unfinished = [], {}
+    evaluations, unfinished = [], {}
     for file in files:
         log = _unpacked(file) if file.suffix == ".eval" else object_in(file)
         if log.get("status") == "success":
-            found.append(_evaluation(file, log))
+            evaluations.append(_evaluation(file, log))
         else:
             unfinished[file] = "the evaluation did not finish"
-    sheets, unused = sheets_of(found, files)
+    sheets, unused = sheets_of(evaluations, files)
     return sheets, unused | unfinished
 
 
@@ -49,11 +49,11 @@ def _unpacked(file: Path) -> Row:
     """The header with the summaries of the samples, which have their scores. An unfinished log has no header."""
     try:
         with zipfile.ZipFile(file) as archive:
-            members = {each.filename: each for each in archive.infolist()}
-            wanted = [members[name] for name in ("header.json", "summaries.json") if name in members]
-            if sum(each.file_size for each in wanted) > limits.UNPACKED_BYTES:
+            members = {member.filename: member for member in archive.infolist()}
+            needed = [members[name] for name in ("header.json", "summaries.json") if name in members]
+            if sum(member.file_size for member in needed) > limits.UNPACKED_BYTES:
                 raise limits.LimitError(f"{file} unpacks to more than the limit of {limits.UNPACKED_BYTES >> 30} GiB")
-            parts = {each.filename: json_of(_member(file, archive, each), file) for each in wanted}
+            parts = {member.filename: json_of(_member(file, archive, member), file) for member in needed}
     except (zipfile.BadZipFile, zlib.error, struct.error, pa.ArrowException, OSError, EOFError, RuntimeError):
         raise ConfigError(f"{file} is not a valid log of Inspect: copy it again, or remove it") from None
     return mapping(parts.get("header.json")) | {"samples": parts.get("summaries.json")}
@@ -81,7 +81,7 @@ def _evaluation(file: Path, log: Row) -> Evaluation:
     for score in _listed(results.get("scores")):
         reducer = score.get("reducer")
         name = str(score.get("name")) + ("" if reducer in (None, "mean") else f".{reducer}")
-        metrics = {key: mapping(each).get("value") for key, each in mapping(score.get("metrics")).items()}
+        metrics = {key: mapping(metric).get("value") for key, metric in mapping(score.get("metrics")).items()}
         values = numbers(metrics, without=_SPREADS)
         mean = next((key for key in ("accuracy", "mean") if key in values), None)
         totals |= {name if key == mean else f"{name}.{key}": value for key, value in values.items()}
@@ -109,7 +109,7 @@ def _time(about: Row, file: Path) -> str:
 
 
 def _listed(value: object) -> list[Row]:
-    return [mapping(each) for each in value] if isinstance(value, list) else []
+    return [mapping(item) for item in value] if isinstance(value, list) else []
 
 
 def _scores(scores: Row) -> Row:

@@ -31,21 +31,22 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     for file in files:
         if named := _DETAILS.fullmatch(file.name):
             details[_origin(file)[0], time_of(file)][named["task"]] = file
-    found = [each for file in files if not _DETAILS.fullmatch(file.name) for each in _evaluations(file, details)]
-    taken = {file for each in found for file in each.response_files}
+    result_files = [file for file in files if not _DETAILS.fullmatch(file.name)]
+    evaluations = [result for file in result_files for result in _evaluations(file, details)]
+    taken = {file for result in evaluations for file in result.response_files}
     for (_, time), tasks in details.items():
         for key, file in tasks.items():
             if file not in taken:
                 rows = _responses(file, "")
                 names = accuracies_in(dict.fromkeys(name for row in rows for name in row))
-                found.append(Evaluation(file, *_origin(file), time, _task(key)[0], {}, names, rows, [file]))
-    return sheets_of(found, files)
+                evaluations.append(Evaluation(file, *_origin(file), time, _task(key)[0], {}, names, rows, [file]))
+    return sheets_of(evaluations, files)
 
 
 def _origin(file: Path) -> tuple[Path, str]:
     """The output folder and the model of ``OUTPUT/details/MODEL/TIME/details_*.parquet``."""
     folder = file.parent.parent if re.fullmatch(TIME, file.parent.name) else file.parent
-    top = next((each for each in (folder, *folder.parents) if each.name == "details"), None)
+    top = next((above for above in (folder, *folder.parents) if above.name == "details"), None)
     return (folder, "") if top is None else (top.parent, folder.relative_to(top).as_posix())
 
 
@@ -70,13 +71,13 @@ def _evaluations(file: Path, details: Mapping[tuple[Path, str], Mapping[str, Pat
     names = {key: _task(key)[0].removesuffix(_AVERAGE) for key in members}
     counts = Counter(names.values())
     place, time = place_of(file, folder), time_of(file)
-    there = details.get((folder, time), {})
+    detail_files = details.get((folder, time), {})
     for key, tasks in members.items():
         shots = _task(key)[1]
         name = names[key] if counts[names[key]] == 1 else key.replace(_AVERAGE, "").replace("|", "_")
         totals = {metric: value for metric, value in numbers(results[key]).items() if not metric.endswith("_stderr")}
-        used = {task: there[task] for task in tasks if task in there}
-        rows = [row for task, each in used.items() for row in _responses(each, f"{_task(task)[0]}/" * (task != key))]
+        used = {task: detail_files[task] for task in tasks if task in detail_files}
+        rows = [row for task, path in used.items() for row in _responses(path, f"{_task(task)[0]}/" * (task != key))]
         settings = {"shots": shots} | ({"subtasks": str(len(tasks))} if _AVERAGE in key else {})
         accuracies = accuracies_in(totals)
         yield Evaluation(file, place, model, time, name, totals, accuracies, rows, [*used.values()], settings)

@@ -3,30 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from minrl.analysis.imports.formats.printed_dicts import BOOKKEEPING
-from minrl.analysis.imports.formats.reading import Unused, logs_of, numbers
-from minrl.analysis.imports.formats.sheet import Format, Sheet
+from minrl.analysis.imports.formats.reading import Row, logs_of, numbers
+from minrl.analysis.imports.formats.sheet import Format
 
-LOG = "trainer_log.jsonl"
 # The log shortens these names of the trainer. Its `accuracy` is the share of preference pairs in the right order.
 _NAMES = {"accuracy": "rewards/accuracies", "lr": "learning_rate"}
 _SEED = re.compile(rb"^seed: *(\d+)\s*$", re.MULTILINE)
 
 
 def _recognises(file: Path, start: bytes) -> bool:
-    return file.name == LOG and b'"current_steps"' in start
+    return file.name == "trainer_log.jsonl" and b'"current_steps"' in start
 
 
-def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
-    return logs_of(
-        files,
-        "current_steps",
-        lambda row: {_NAMES.get(key, key): value for key, value in numbers(row, without=BOOKKEEPING).items()},
-        _settings,
-    )
+def _metrics(row: Row) -> dict[str, float]:
+    return {_NAMES.get(key, key): value for key, value in numbers(row, without=BOOKKEEPING).items()}
 
 
 def _settings(folder: Path) -> dict[str, str]:
@@ -36,4 +30,6 @@ def _settings(folder: Path) -> dict[str, str]:
     return {"seed": seed[1].decode()} if seed else {}
 
 
-FORMAT = Format("llama_factory", _recognises, _read)
+FORMAT = Format(
+    "llama_factory", _recognises, partial(logs_of, step="current_steps", metrics=_metrics, settings=_settings)
+)

@@ -34,20 +34,22 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     for file in files:
         if named := _SAMPLES.fullmatch(file.name):
             samples[file.parent, time_of(file)][named["task"]] = file
-    found: list[Evaluation] = []
+    evaluations: list[Evaluation] = []
     for file in files:
         if not _SAMPLES.fullmatch(file.name):
-            found += _evaluations(file, samples[file.parent, time_of(file)])
-    taken = {file for each in found for file in each.response_files}
-    neighbours = {each.file.parent: (each.place, each.model) for each in found if each.place in each.file.parents[1:]}
+            evaluations += _evaluations(file, samples[file.parent, time_of(file)])
+    taken = {file for result in evaluations for file in result.response_files}
+    in_subfolders = [result for result in evaluations if result.place in result.file.parents[1:]]
+    neighbours = {result.file.parent: (result.place, result.model) for result in in_subfolders}
     for (folder, time), tasks in samples.items():
-        own = (folder.parent, folder.name.replace("__", "/")) if "__" in folder.name else (folder, "")
+        by_folder = (folder.parent, folder.name.replace("__", "/")) if "__" in folder.name else (folder, "")
         for task, file in tasks.items():
             if file not in taken:
                 rows = _responses(file, "", [])
                 names = accuracies_in(dict.fromkeys(key for row in rows for key in row))
-                found.append(Evaluation(file, *neighbours.get(folder, own), time, task, {}, names, rows, [file]))
-    return sheets_of(found, files)
+                place, model = neighbours.get(folder, by_folder)
+                evaluations.append(Evaluation(file, place, model, time, task, {}, names, rows, [file]))
+    return sheets_of(evaluations, files)
 
 
 def _evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Evaluation]:
@@ -66,32 +68,35 @@ def _evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Evaluation
         used = {task: samples[task] for task in tasks if task in samples}
         rows = [
             row
-            for task, each in used.items()
-            for row in _responses(each, "" if task == name else f"{task}/", _filters(content, task))
+            for task, path in used.items()
+            for row in _responses(path, "" if task == name else f"{task}/", _filters(content, task))
         ]
-        given = {
+        setup = {
             "shots": mapping(content.get("n-shot")).get(name),
             "limit": mapping(content.get("config")).get("limit"),
             "subtasks": len(tasks) if below.get(name) else None,
             **_setup(content, name),
         }
-        settings = {key: str(value) for key, value in given.items() if value is not None}
+        settings = {key: str(value) for key, value in setup.items() if value is not None}
         accuracies = accuracies_in(totals)
         yield Evaluation(file, place, model, time, name, totals, accuracies, rows, [*used.values()], settings)
 
 
 def _setup(content: Row, task: str) -> dict[str, object]:
     """What else decides the meaning of a task's result. Long texts are given by their hash."""
-    own, run = mapping(mapping(content.get("configs")).get(task)), mapping(content.get("config"))
-    if not own:
+    config, run = mapping(mapping(content.get("configs")).get(task)), mapping(content.get("config"))
+    if not config:
         return {}
-    generation = (mapping(own.get("generation_kwargs")), run.get("gen_kwargs") or "")
-    texts = {"eval_prompt": own.get("doc_to_text"), "eval_generation": generation}
+    generation = (mapping(config.get("generation_kwargs")), run.get("gen_kwargs") or "")
+    texts = {"eval_prompt": config.get("doc_to_text"), "eval_generation": generation}
     return {
-        "eval_split": own.get("test_split") or own.get("validation_split"),
+        "eval_split": config.get("test_split") or config.get("validation_split"),
         "eval_version": mapping(content.get("versions")).get(task),
         "eval_chat_template": bool(content["chat_template"]) if "chat_template" in content else None,
-        **{name: hashlib.sha256(json.dumps(it, sort_keys=True).encode()).hexdigest()[:8] for name, it in texts.items()},
+        **{
+            name: hashlib.sha256(json.dumps(text, sort_keys=True).encode()).hexdigest()[:8]
+            for name, text in texts.items()
+        },
     }
 
 
@@ -107,30 +112,30 @@ def _name(metric: str, answer_filter: str) -> str:
 
 def _subtasks(content: Row, file: Path) -> dict[str, list[str]]:
     """All tasks and groups below each group, at any depth."""
-    groups = {name: each for name, each in mapping(content.get("group_subtasks")).items() if isinstance(each, list)}
+    groups = {name: tasks for name, tasks in mapping(content.get("group_subtasks")).items() if isinstance(tasks, list)}
     below = {}
     for name, children in groups.items():
-        found, waiting = {}, [str(child) for child in children]
+        visited, waiting = {}, [str(child) for child in children]
         for task in waiting:
             if task == name:
                 raise ConfigError(f"{file}: the group {name!r} contains itself. Correct group_subtasks")
-            if task not in found:
-                found[task] = True
+            if task not in visited:
+                visited[task] = True
                 waiting += map(str, groups.get(task, ()))
-        below[name] = list(found)
+        below[name] = list(visited)
     return below
 
 
 def _model(content: Row) -> str:
     """The model's name from its arguments. Without one, the harness writes a random name."""
-    given = mapping(content.get("config")).get("model_args")
-    arguments = dict(re.findall(r"(\w+)=([^,]*)", given)) if isinstance(given, str) else mapping(given)
+    model_args = mapping(content.get("config")).get("model_args")
+    arguments = dict(re.findall(r"(\w+)=([^,]*)", model_args)) if isinstance(model_args, str) else mapping(model_args)
     return next((str(arguments[key]) for key in _MODEL if key in arguments), "")
 
 
 def _filters(content: Row, task: str) -> list[str]:
     listed = mapping(mapping(content.get("configs")).get(task)).get("filter_list")
-    return [str(mapping(each).get("name")) for each in listed] if isinstance(listed, list) else []
+    return [str(mapping(item).get("name")) for item in listed] if isinstance(listed, list) else []
 
 
 def _responses(file: Path, prefix: str, filters: Sequence[str]) -> list[Row]:

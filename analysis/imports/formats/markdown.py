@@ -58,5 +58,5 @@ def _cells(line: str) -> list[str]:
 
 
 def _value(cell: str) -> str | None:
-    found = _COMMENTED.fullmatch(cell)
-    return found[1].strip() if found else cell or None
+    match = _COMMENTED.fullmatch(cell)
+    return match[1].strip() if match else cell or None

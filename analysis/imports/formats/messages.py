@@ -52,17 +52,17 @@ WANDB: Mapping[str, Fields] = {
 @cache
 def event() -> Any:
     """The message class of TensorBoard's events."""
-    return _classes("event", EVENTS)["Event"]
+    return _message_class("Event", "event", EVENTS)
 
 
 @cache
 def wandb_record() -> Any:
     """The message class of W&B's records."""
-    return _classes("wandb", WANDB)["Record"]
+    return _message_class("Record", "wandb", WANDB)
 
 
-def _classes(name: str, messages: Mapping[str, Fields]) -> dict[str, Any]:
-    """Creates the message classes in a separate pool, so that they cannot conflict with those of other packages.
+def _message_class(root: str, name: str, messages: Mapping[str, Fields]) -> Any:
+    """The class of the message `root`. It has a separate pool, so that it cannot conflict with other packages.
 
     With the syntax proto2, a message knows which of its fields are set.
     """
@@ -78,6 +78,4 @@ def _classes(name: str, messages: Mapping[str, Fields]) -> dict[str, Any]:
                 made.type_name = f".{package}.{kind}"
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
-    return {
-        title: message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{package}.{title}")) for title in messages
-    }
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{package}.{root}"))

@@ -24,7 +24,7 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import read_yaml
 
 DATABASES = (".db", ".sqlite", ".sqlite3")
-PARENT = "mlflow.parent"  # the tag that `_marked` adds
+PARENT = "mlflow.parent"  # the tag that `_with_parent_tag` adds
 _RUN_NAME = "mlflow.runName"
 _RUNS = "SELECT run_uuid, name, start_time FROM runs WHERE experiment_id = ? AND lifecycle_stage = 'active'"
 _POINTS = "SELECT key, step, CASE WHEN is_nan THEN NULL ELSE value END FROM metrics WHERE run_uuid = ? ORDER BY rowid"
@@ -39,24 +39,24 @@ def read_database(file: Path, experiment: str | None) -> list[LoggedRun]:
     try:
         with closing(sqlite3.connect(f"{file.resolve().as_uri()}?mode=ro", uri=True)) as database:
             ask = database.execute
-            known = dict(ask("SELECT name, experiment_id FROM experiments WHERE lifecycle_stage = 'active'").fetchall())
-            filled = {found for (found,) in ask("SELECT DISTINCT experiment_id FROM runs")}
-            chosen = known[_experiment([name for name in known if known[name] in filled], experiment, str(file))]
+            ids = dict(ask("SELECT name, experiment_id FROM experiments WHERE lifecycle_stage = 'active'").fetchall())
+            filled = {number for (number,) in ask("SELECT DISTINCT experiment_id FROM runs")}
+            chosen = ids[_experiment([name for name in ids if ids[name] in filled], experiment, str(file))]
             stored, runs = ask(_RUNS, (chosen,)).fetchall(), {}
             params, tags = (_by_run(ask(f"SELECT run_uuid, key, value FROM {table}")) for table in ("params", "tags"))
             for run_id, name, started in stored:
                 rows = ask(_POINTS, (run_id,))
                 runs[run_id] = _run(str(name or run_id), params[run_id], tags[run_id], started, rows, str(file))
-            return _marked(runs)
+            return _with_parent_tag(runs)
     except sqlite3.DatabaseError as error:
         raise NoStoreError(f"{file} cannot be read as a database of MLflow: {error}") from error
 
 
 def read_folder(folder: Path, experiment: str | None) -> list[LoggedRun]:
     """The runs of an experiment in an ``mlruns`` folder."""
-    found = {str(_meta(meta).get("name")): meta.parent for meta in sorted(folder.glob("*/meta.yaml"))}
-    filled = [name for name, place in found.items() if any(place.glob("*/metrics"))]
-    place = found[_experiment(filled, experiment, str(folder))]
+    folders = {str(_meta(meta).get("name")): meta.parent for meta in sorted(folder.glob("*/meta.yaml"))}
+    filled = [name for name, place in folders.items() if any(place.glob("*/metrics"))]
+    place = folders[_experiment(filled, experiment, str(folder))]
     runs = {}
     for run in sorted(path.parent for path in place.glob("*/meta.yaml")):
         meta = _meta(run / "meta.yaml")
@@ -65,7 +65,7 @@ def read_folder(folder: Path, experiment: str | None) -> list[LoggedRun]:
         params, tags = (_texts(run / kind) for kind in ("params", "tags"))
         rows = _lines(run / "metrics")
         runs[run.name] = _run(str(meta.get("run_name")), params, tags, meta.get("start_time"), rows, str(folder))
-    return _marked(runs)
+    return _with_parent_tag(runs)
 
 
 def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
@@ -79,10 +79,10 @@ def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
         for run, points in zip(stored, store.histories(stored, ("*",)), strict=True):
             name, started = run.tags.get(_RUN_NAME) or run.run_id, int(run.started_ms or 0)
             runs[run.run_id] = LoggedRun(name, public(uri), dict(run.params), _series(points), started, tags=run.tags)
-        return _marked(runs)
+        return _with_parent_tag(runs)
 
 
-def _marked(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
+def _with_parent_tag(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
     """The runs without MLflow's own tags. Those that only group other runs get the tag `PARENT`. runs: by their id."""
     parents = {run.tags.get(keys.TAG_PARENT) for run in runs.values()}
     marked = []
@@ -93,15 +93,16 @@ def _marked(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
     return marked
 
 
-def _experiment(known: Iterable[str], asked: str | None, where: str) -> str:
-    names = sorted(known)
-    if asked is not None and asked not in names:
-        raise ConfigError(f"{where} has no experiment {asked!r}{nearest(asked, names)}; it has {', '.join(names)}")
+def _experiment(experiments: Iterable[str], requested: str | None, where: str) -> str:
+    names = sorted(experiments)
+    if requested is not None and requested not in names:
+        hint = f"{nearest(requested, names)}; it has {', '.join(names)}"
+        raise ConfigError(f"{where} has no experiment {requested!r}{hint}")
     if not names:
         raise ConfigError(f"{where} has no experiment with runs")
-    if asked is None and len(names) > 1:
+    if requested is None and len(names) > 1:
         raise ConfigError(f"{where} has {len(names)} experiments: name one with --experiment ({', '.join(names)})")
-    return asked or names[0]
+    return requested or names[0]
 
 
 def _run(
@@ -120,18 +121,18 @@ def _run(
 
 
 def _series(points: Points) -> dict[str, Series]:
-    found = {}
+    metrics = {}
     for place, key in enumerate(points.keys):
         chosen = points.key == place
-        found[key] = points.step[chosen], points.value[chosen]
-    return ordered(found, is_log=True)[0]
+        metrics[key] = points.step[chosen], points.value[chosen]
+    return ordered(metrics, is_log=True)[0]
 
 
 def _by_run(rows: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:
-    found: dict[str, dict[str, str]] = defaultdict(dict)
+    by_run: dict[str, dict[str, str]] = defaultdict(dict)
     for run_id, key, value in rows:
-        found[run_id][key] = value
-    return found
+        by_run[run_id][key] = value
+    return by_run
 
 
 def _meta(file: Path) -> Mapping[str, Any]:

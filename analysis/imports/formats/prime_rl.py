@@ -6,11 +6,11 @@ The trainer and the orchestrator write to the same file, several lines a step. T
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
-from minrl.analysis.imports.formats.reading import Row, Unused, logs_of, numbers
-from minrl.analysis.imports.formats.sheet import Format, Sheet
+from minrl.analysis.imports.formats.reading import Row, logs_of, numbers
+from minrl.analysis.imports.formats.sheet import Format
 
 _START = re.compile(rb'\W*"step": ?[\d.]+, ?"time": ?[\d.]+, ')
 _MARKS = (b'"train/agg/', b'"mismatch_kl/', b'/policy_version"', b'"time/forward_backward"')
@@ -20,14 +20,11 @@ def _recognises(file: Path, start: bytes) -> bool:
     return file.name == "metrics.jsonl" and bool(_START.match(start)) and any(mark in start for mark in _MARKS)
 
 
-def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
-    return logs_of(files, "step", _metrics, lambda _: {})  # its configuration has no seed of training
-
-
 def _metrics(row: Row) -> dict[str, float]:
     """Both processes log timings with equal names, so the trainer's get a prefix."""
     values = numbers(row, without=("step", "time"))
     return {f"trainer/{key}": value for key, value in values.items()} if "time/forward_backward" in row else values
 
 
-FORMAT = Format("prime_rl", _recognises, _read)
+# No settings are read, because its configuration has no seed of training.
+FORMAT = Format("prime_rl", _recognises, partial(logs_of, step="step", metrics=_metrics))

@@ -89,16 +89,16 @@ class PrintedDicts:
         """The metrics with their steps, and whether the dicts had to be counted for lack of steps."""
         if not self._dicts:
             return [], False
-        steps = self._own_steps() or self._nearest_bars() or self._redrawn_bars()
-        rows = [numbers(each.row, without=BOOKKEEPING) for each in self._dicts]
+        steps = self._printed_steps() or self._nearest_bars() or self._redrawn_bars()
+        rows = [numbers(printed.row, without=BOOKKEEPING) for printed in self._dicts]
         return list(zip(steps or self._counted(), rows, strict=True)), not steps
 
-    def _own_steps(self) -> list[int]:
-        """An evaluation without a step belongs to the step before it."""
+    def _printed_steps(self) -> list[int]:
+        """The steps in the dicts; empty if a training step lacks one. An evaluation may use the step before it."""
         steps, latest = [], None
-        for each in self._dicts:
-            step = next((whole(each.row[key]) for key in STEPS if key in each.row), None)
-            if step is None and each.is_training:
+        for printed in self._dicts:
+            step = next((whole(printed.row[key]) for key in STEPS if key in printed.row), None)
+            if step is None and printed.is_training:
                 return []
             latest = latest if step is None else step
             steps.append(latest or 0)
@@ -106,33 +106,34 @@ class PrintedDicts:
 
     def _nearest_bars(self) -> list[int]:
         """The steps of the bars next to the dicts. Empty if the output was buffered, or two steps share a bar."""
-        places = [each.bars if each.has_erased else each.bars - 1 for each in self._dicts]
+        places = [printed.bars if printed.has_erased else printed.bars - 1 for printed in self._dicts]
         totals = Counter(self._bars[place].total for place in places if 0 <= place < len(self._bars))
         if not totals:
             return []
         total = totals.most_common(1)[0][0]
         steps = []
-        for each, place in zip(self._dicts, places, strict=True):
+        for printed, place in zip(self._dicts, places, strict=True):
             earlier = range(min(place, len(self._bars) - 1), -1, -1)
             steps.append(next((self._bars[at].step for at in earlier if self._bars[at].total == total), 0))
-            if each.is_training and not steps[-1]:
+            if printed.is_training and not steps[-1]:
                 return []
-        trained = [step for step, each in zip(steps, self._dicts, strict=True) if each.is_training]
-        is_buffered = any(bar.is_redrawn for bar in self._bars) and not all(each.has_erased for each in self._dicts)
+        trained = [step for step, printed in zip(steps, self._dicts, strict=True) if printed.is_training]
+        all_erased = all(printed.has_erased for printed in self._dicts)
+        is_buffered = any(bar.is_redrawn for bar in self._bars) and not all_erased
         return [] if is_buffered or any(a == b for a, b in pairwise(trained)) else steps
 
     def _redrawn_bars(self) -> list[int]:
         """The steps at which tqdm wrote text, if each text is one of the dicts. A killed run lacks the last dicts."""
         steps = [bar.step for bar in self._bars if bar.is_redrawn]
         lost = len(steps) - len(self._dicts)
-        is_complete = any("train_runtime" in each.row for each in self._dicts)
-        most = 0 if is_complete else _BUFFER // max(each.size for each in self._dicts)
+        is_complete = any("train_runtime" in printed.row for printed in self._dicts)
+        most = 0 if is_complete else _BUFFER // max(printed.size for printed in self._dicts)
         return steps[: len(self._dicts)] if 0 <= lost <= most else []
 
     def _counted(self) -> list[int]:
         steps = [0]
-        for each in self._dicts:
-            steps.append(steps[-1] + each.is_training)
+        for printed in self._dicts:
+            steps.append(steps[-1] + printed.is_training)
         return steps[1:]
 
 

@@ -11,7 +11,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError, lines_of, parsed_json
 
 Row = dict[str, Any]
-Unused = dict[Path, str]
+Unused = dict[Path, str]  # for each file that a format does not use, or uses only in part, the reason
 
 
 def json_of(content: bytes, where: object) -> Any:
@@ -36,18 +36,18 @@ def objects_in(file: Path) -> Iterator[Row]:
             continue
         where = f"{file}: line {number}"
         try:
-            found = json_of(line, where)
+            content = json_of(line, where)
         except ConfigError as error:
             if number == 1 or line.endswith(b"\n") or isinstance(error, LimitError):
                 raise
             return
-        yield _object(found, where)
+        yield _object(content, where)
 
 
-def _object(found: object, where: object) -> Row:
-    if not isinstance(found, dict):
+def _object(content: object, where: object) -> Row:
+    if not isinstance(content, dict):
         raise ConfigError(f"{where} is not a JSON object: copy the file again, or remove it")
-    return found
+    return content
 
 
 def mapping(value: object) -> Row:
@@ -92,7 +92,7 @@ def logs_of(
     files: Iterable[Path],
     step: str,
     metrics: Callable[[Row], Mapping[str, float]],
-    settings: Callable[[Path], Mapping[str, str]],
+    settings: Callable[[Path], Mapping[str, str]] = lambda _: {},
 ) -> tuple[list[Sheet], Unused]:
     """Reads JSON lines of a trainer that has one folder for each run. settings: gets that folder."""
     sheets, unused = [], Unused()
@@ -100,8 +100,8 @@ def logs_of(
         logged = [(whole(row.get(step)), metrics(row)) for row in objects_in(file)]
         if rows := by_step((at, values) for at, values in logged if at is not None):
             sheets.append(Sheet(rows, file, file.parent, settings(file.parent), is_log=True))
-        if others := sum(at is None for at, _ in logged):
-            unused[file] = f"lines without a step are left out: {others}"
+        if stepless := sum(at is None for at, _ in logged):
+            unused[file] = f"lines without a step are left out: {stepless}"
         elif not rows:
             unused[file] = Skip.NO_METRICS
     return sheets, unused

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -12,21 +12,22 @@ from minrl.core.values import only_spelling, read_yaml, written
 
 LONGEST = 300  # characters; longer values are texts, not settings
 _MODEL = ("model", "model_name", "model_name_or_path", "_name_or_path", "model.path", "model/path")
-_OURS = "model.path"
+_MODEL_KEY = "model.path"
 
 
-def flat(content: Any, prefix: str = "") -> dict[str, str]:
-    """Converts ``{"optim": {"lr": 1e-6}}`` to ``{"optim.lr": "1e-06"}``."""
-    if not isinstance(content, Mapping):
-        return {}
-    found: dict[str, str] = {}
+def flat_items(content: dict[Any, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """The values of nested objects with their dotted names: ``("a.b", 1)`` for ``{"a": {"b": 1}}``."""
     for key, value in content.items():
-        name = f"{prefix}{key}"
-        if isinstance(value, Mapping):
-            found |= flat(value, f"{name}.")
-        elif value is not None and len(text := _text(value)) <= LONGEST:
-            found[name] = text
-    return found
+        if isinstance(value, dict):
+            yield from flat_items(value, f"{prefix}{key}.")
+        else:
+            yield f"{prefix}{key}", value
+
+
+def flat(content: Any) -> dict[str, str]:
+    """Converts ``{"optim": {"lr": 1e-6}}`` to ``{"optim.lr": "1e-06"}``."""
+    items = flat_items(content) if isinstance(content, dict) else ()
+    return {name: text for name, value in items if value is not None and len(text := _text(value)) <= LONGEST}
 
 
 def read_settings(file: Path) -> dict[str, str]:
@@ -48,5 +49,5 @@ def with_model(settings: Mapping[str, str]) -> dict[str, str]:
     """Renames the setting with the model to minrl's name, which dashboards and tables use."""
     for key, value in settings.items():
         if key.lower() in _MODEL or key.lower().endswith(("/model/path", ".model.path")):
-            return {**{name: text for name, text in settings.items() if name != key}, _OURS: value}
+            return {**{name: text for name, text in settings.items() if name != key}, _MODEL_KEY: value}
     return dict(settings)

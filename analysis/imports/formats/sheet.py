@@ -11,6 +11,8 @@ from typing import Any
 
 import pandas as pd
 
+START_BYTES = 1 << 16  # enough to recognise the format of a file
+
 
 class Skip(StrEnum):
     """Why a file or a column gives no values. Each is also the text for the user. Reports use this order."""
@@ -57,7 +59,7 @@ class Format:
     """A format that a known tool writes.
 
     kind: its name for `--kind`.
-    recognises: gets a file and its first 64 kB, and must be quick.
+    recognises: gets a file and its `start_of`, and must be quick.
     read: gets all recognised files of a source. Returns their sheets, and the reason for each file that it does not
     use. Raises `ConfigError` for a corrupted file.
     """
@@ -65,6 +67,11 @@ class Format:
     kind: str
     recognises: Callable[[Path, bytes], bool]
     read: Callable[[Sequence[Path]], tuple[list[Sheet], dict[Path, str]]]
+
+
+def start_of(file: Path) -> bytes:
+    with open(file, "rb", buffering=0) as opened:
+        return opened.read(START_BYTES)
 
 
 def shown(file: Path) -> str:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from minrl.analysis.imports.formats.reading import Unused
 from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
+from minrl.analysis.imports.formats.trainer_state import run_folder
 
 _NAMES = re.compile(
     r"(?:(?:adapter|generation|preprocessor|processor|video_preprocessor|tokenizer)_)?config\.json"
@@ -28,7 +29,6 @@ _NEXT_TO = {  # common names, which are sidecars only next to this log
     "dataset_info.json": "state.json",
     "logs.log": "metrics.jsonl",
 }
-_CHECKPOINT = re.compile(r"checkpoint-\d+")
 _PRIME_RL = re.compile(r"(?:^|/)rollouts/step_\d+/.*traces\.jsonl$")
 _PRIME_RL_CONFIGS = ("rl.json", "orchestrator.json")
 _WANDB_RUN = re.compile(r"(?:offline-)?run-\d{8}_\d{6}-.+|latest-run")
@@ -39,8 +39,7 @@ def _recognises(file: Path, start: bytes) -> bool:
     if _NAMES.fullmatch(file.name) or _PRIME_RL.search(file.as_posix()):
         return True
     if file.name in _NEXT_TO:
-        folder = file.parent.parent if _CHECKPOINT.fullmatch(file.parent.name) else file.parent
-        return (folder / _NEXT_TO[file.name]).is_file()
+        return (run_folder(file) / _NEXT_TO[file.name]).is_file()
     if file.name in ("train_results.json", "all_results.json"):
         return b'"train_runtime"' in start and b'"eval_' not in start
     if file.parent.name == "wandb" and file.name.startswith("debug"):

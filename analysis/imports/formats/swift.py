@@ -20,7 +20,7 @@ LOG, ARGUMENTS = "logging.jsonl", "args.json"
 _STEPS = ("global_step/max_steps", "iteration")  # the second with Megatron
 _START = re.compile(rb'"(?:global_step/max_steps|iteration)": ?"\d+/')
 _VERSION = re.compile(r"(v(\d+))-\d{8}-\d{6}")
-_OF_A_START = re.compile(r".*(?:_dir|run_name|resume_from_checkpoint|_port|training_args)|save")
+_CHANGES_AT_EACH_START = re.compile(r".*(?:_dir|run_name|resume_from_checkpoint|_port|training_args)|save")
 
 
 def _recognises(file: Path, start: bytes) -> bool:
@@ -39,9 +39,9 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
             sheets.append(Sheet(rows, file, file.parent, _settings(file), is_log=True))
         else:
             starts[file.parent.parent].append((int(version[2]), file, rows))
-    for folder, found in starts.items():
-        runs = _runs([(file, rows) for _, file, rows in sorted(found, key=lambda each: each[:2])], unused)
-        differ = len({_mark(run.file, run.settings, ("seed", "data_seed")) for run in runs}) > 1
+    for folder, of_folder in starts.items():
+        runs = _runs([(file, rows) for _, file, rows in sorted(of_folder, key=lambda start: start[:2])], unused)
+        differ = len({_settings_key(run.file, run.settings, ("seed", "data_seed")) for run in runs}) > 1
         for run in runs:
             version = _VERSION.fullmatch(run.file.parent.name)
             sheets.append(replace(run, named_by=folder / version[1] if differ and version else folder))
@@ -52,17 +52,17 @@ def _runs(starts: Sequence[tuple[Path, list[Row]]], unused: Unused) -> list[Shee
     """Joins a resumed run. Of attempts with equal arguments, the longest counts, and of those the newest."""
     attempts: dict[object, list[tuple[list[Path], list[Row]]]] = defaultdict(list)
     for file, rows in starts:
-        same = attempts[_mark(file, _settings(file))]
-        if same and _arguments(file).get("resume_from_checkpoint"):
-            same[-1] = [*same[-1][0], file], same[-1][1] + rows
+        alike = attempts[_settings_key(file, _settings(file))]
+        if alike and _arguments(file).get("resume_from_checkpoint"):
+            alike[-1] = [*alike[-1][0], file], alike[-1][1] + rows
         else:
-            same.append(([file], rows))
+            alike.append(([file], rows))
     runs = []
-    for same in attempts.values():
-        files, rows = max(reversed(same), key=lambda each: each[1][-1]["step"])
+    for alike in attempts.values():
+        files, rows = max(reversed(alike), key=lambda attempt: attempt[1][-1]["step"])
         runs.append(Sheet(rows, files[0], None, _settings(files[0]), is_log=True))
         reason = f"another attempt with the same arguments counts: {files[0].parent.name}"
-        unused |= {file: reason for others, _ in same if others is not files for file in others}
+        unused |= {file: reason for others, _ in alike if others is not files for file in others}
     return runs
 
 
@@ -73,15 +73,15 @@ def _rows(file: Path) -> list[Row]:
 
 
 def _arguments(file: Path) -> Row:
-    beside = file.with_name(ARGUMENTS)
-    return object_in(beside) if beside.is_file() else {}
+    args_file = file.with_name(ARGUMENTS)
+    return object_in(args_file) if args_file.is_file() else {}
 
 
 def _settings(file: Path) -> dict[str, str]:
-    return {key: text for key, text in flat(_arguments(file)).items() if not _OF_A_START.fullmatch(key)}
+    return {key: text for key, text in flat(_arguments(file)).items() if not _CHANGES_AT_EACH_START.fullmatch(key)}
 
 
-def _mark(file: Path, settings: Mapping[str, str], without: Sequence[str] = ()) -> object:
+def _settings_key(file: Path, settings: Mapping[str, str], without: Sequence[str] = ()) -> object:
     """Equal for starts with equal settings. Starts without known settings all differ."""
     return frozenset(item for item in settings.items() if item[0] not in without) or file
 

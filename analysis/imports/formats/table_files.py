@@ -28,7 +28,7 @@ def tables_in(file: Path, expected: Sequence[str] = ()) -> dict[str, pd.DataFram
     if file.suffix.lower() in (".md", ".markdown"):
         if not (sheets := read_markdown(file)):
             raise ConfigError(f"{file} has no table")
-        return {each.part: pd.DataFrame(each.rows) for each in sheets}
+        return {sheet.part: pd.DataFrame(sheet.rows) for sheet in sheets}
     first = read_frame(file, expected)
     tables = read_sheets(file) if file.suffix.lower() in (".xlsx", ".xls") else {}
     return {name: frame_of(table) for name, table in tables.items()} if len(tables) > 1 else {"": first}
@@ -93,7 +93,7 @@ def _other_form(file: Path) -> list[Any]:
 
 def _lines(file: Path) -> list[Any]:
     """The objects of all lines. An incomplete last line, as from a killed run, is skipped."""
-    if file.stat().st_size <= LINE_BYTES and (together := _at_once(file.read_bytes().splitlines())):
+    if file.stat().st_size <= LINE_BYTES and (together := _parsed_together(file.read_bytes().splitlines())):
         return together
     rows: list[Any] = []
     broken = None
@@ -115,7 +115,7 @@ def _lines(file: Path) -> list[Any]:
     return rows
 
 
-def _at_once(lines: Sequence[bytes]) -> list[Any]:
+def _parsed_together(lines: Sequence[bytes]) -> list[Any]:
     """Parses all lines as one list, which is twice as fast. Returns nothing unless each is a plain object."""
     if any(line[:1] != b"{" or line.count(b"{") + line.count(b"[") > NESTING for line in lines):
         return []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import struct
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -12,7 +13,6 @@ import numpy as np
 import numpy.typing as npt
 
 from minrl.analysis.imports import Column, Log, LoggedRun
-from minrl.analysis.imports.formats.records import event_records
 from minrl.analysis.imports.formats.settings import flat
 from minrl.analysis.runs.stores.points import Ints
 from minrl.core.errors import ConfigError
@@ -35,7 +35,7 @@ def read_events(files: Sequence[Path], name: str, root: Path) -> LoggedRun:
     for file in sorted(files, key=lambda file: file.name):
         content = file.read_bytes()
         try:
-            starts, sizes = event_records(content)
+            starts, sizes = _records(content)
             columns = list(scalars(content, starts, sizes))
             others = np.ones(len(starts), np.bool_)
             for _, places, _, _ in columns:
@@ -48,18 +48,47 @@ def read_events(files: Sequence[Path], name: str, root: Path) -> LoggedRun:
             raise ConfigError(f"{file} cannot be read as an event file of TensorBoard: {error}") from error
         log.add_columns([*columns, *_numbers(events)])
         settings |= _arguments(events)
-        started = started or next((found.wall_time for found in events.values()), 0.0)
+        started = started or next((record.wall_time for record in events.values()), 0.0)
     metrics, repeated = log.metrics()
     return LoggedRun(name, str(root), settings, metrics, round(1000 * started), repeated)
+
+
+def _records(content: bytes) -> tuple[Ints, Ints]:
+    """The positions and sizes of the records in a file. Each has length, checksum, content and checksum.
+
+    A file that was cut off ends with its last complete record. Raises `ConfigError` for an invalid length.
+    """
+    at, starts = 0, []
+    length, end = struct.Struct("<Q").unpack_from, len(content)
+    while at + 12 <= end:
+        (size,) = length(content, at)
+        if at + 16 + size > end:
+            if _masked_crc32c(content[at : at + 8]) == struct.unpack_from("<I", content, at + 8)[0]:
+                break  # the run was killed while writing this record
+            raise ConfigError(f"it is damaged at byte {at}")
+        starts.append(at + 12)
+        at += 16 + size
+    return np.array(starts, np.int64), np.diff(starts, append=at + 12) - 16
+
+
+def _masked_crc32c(content: bytes) -> int:
+    """The checksum of TensorFlow's records. It is needed once per file, so a simple implementation is fast enough."""
+    crc = 0xFFFFFFFF
+    for byte in content:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    crc ^= 0xFFFFFFFF
+    return ((crc >> 15 | crc << 17) + 0xA282EAD8) & 0xFFFFFFFF
 
 
 def _numbers(events: Mapping[int, Any]) -> Iterator[Column]:
     """The values of these events by tag, in the format of `scalars`."""
     by_tag: dict[bytes, list[tuple[int, int, float]]] = defaultdict(list)
-    for place, found in events.items():
-        for value in found.summary.value:
+    for place, event in events.items():
+        for value in event.summary.value:
             if (number := _number(value)) is not None:
-                by_tag[value.tag].append((place, found.step, number))
+                by_tag[value.tag].append((place, event.step, number))
     for tag, rows in by_tag.items():
         places, steps, values = (np.array(column) for column in zip(*rows, strict=True))
         yield tag.decode(errors="replace"), places, steps, values
@@ -89,8 +118,8 @@ def _number(value: Any) -> float | None:
 
 def _arguments(events: Mapping[int, Any]) -> dict[str, str]:
     """The arguments that Hugging Face's trainers log; empty for others."""
-    for found in events.values():
-        for value in found.summary.value:
+    for event in events.values():
+        for value in event.summary.value:
             if value.tag == _ARGUMENTS:
                 try:
                     return flat(parsed_json(value.tensor.string_val[0]))
@@ -152,9 +181,9 @@ def _by_text(rows: Bytes) -> Iterator[tuple[bytes, Any]]:
 
 def _tag(text: bytes) -> bytes | None:
     """The tag in the bytes between step and value; None if the event contains anything else."""
-    found = _BEFORE_VALUE.fullmatch(text)
-    if found is None:
+    match = _BEFORE_VALUE.fullmatch(text)
+    if match is None:
         return None
-    outer, inner, length = (found[place][0] for place in (1, 2, 3))
-    tag = found[4]
+    outer, inner, length = (match[place][0] for place in (1, 2, 3))
+    tag = match[4]
     return tag if (outer, inner, length) == (len(tag) + 9, len(tag) + 7, len(tag)) else None

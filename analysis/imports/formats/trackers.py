@@ -8,20 +8,17 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.formats import tensorboard, trainer_state, wandb_files
-from minrl.analysis.imports.formats.mlflow_runs import DATABASES, PARENT, NoStoreError, read_database, read_folder
+from minrl.analysis.imports.formats.mlflow_runs import DATABASES, PARENT, read_database, read_folder
 from minrl.analysis.imports.groups import lists_by_key
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import Part, Piece
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
-__all__ = ["KINDS", "Item", "NoStoreError", "kind_of", "part_of", "read"]
-
-Item = TypeVar("Item")
 KINDS = ("mlflow", "wandb", "trainer_state", "tensorboard")  # in order of preference
 
 
@@ -49,7 +46,7 @@ def _store_of(file: Path) -> Path | None:
 
 
 def part_of(kind: str, runs: Sequence[LoggedRun], file: Path | None = None, counter: str | None = None) -> Part:
-    """Runs that have names of their own."""
+    """A part for runs that the tracker has named."""
     parents = [run.name for run in runs if PARENT in run.tags]
     notes = [f"left out runs that only group other runs ({few(parents, 3)})"] if parents else []
     return Part(kind, [Piece(run) for run in runs if PARENT not in run.tags], file, notes=notes, counter=counter)
@@ -74,15 +71,16 @@ def read(
         runs = [wandb_files.read_wandb(file, options.step) for file in counted(files)]
         return [part_of(kind, wandb_files.joined(runs), Path(os.path.commonpath(files)), options.step)]
     if kind == "trainer_state":
-        newest = trainer_state.newest_states(files)
-        return [_in(kind, trainer_state.read_state(file), file, folder) for folder, file in counted(newest.items())]
+        newest = counted(trainer_state.newest_states(files).items())
+        return [_named_by_folder(kind, trainer_state.read_state(file), file, folder) for folder, file in newest]
     by_run = lists_by_key((tensorboard.run_name(file.parent, root), file) for file in files)
     return [
-        _in(kind, tensorboard.read_events(them, name, root), them[0], root / name if (root / name).exists() else root)
-        for name, them in counted(by_run.items())
+        _named_by_folder(
+            kind, tensorboard.read_events(paths, name, root), paths[0], root / name if (root / name).exists() else root
+        )
+        for name, paths in counted(by_run.items())
     ]
 
 
-def _in(kind: str, run: LoggedRun, file: Path, folder: Path) -> Part:
-    """A run that is named by its folder."""
+def _named_by_folder(kind: str, run: LoggedRun, file: Path, folder: Path) -> Part:
     return Part(kind, [Piece(replace(run, name=""))], file, folder)

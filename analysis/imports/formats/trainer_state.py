@@ -17,14 +17,19 @@ _NO_METRICS = ("step", "epoch", "total_flos")
 _SETTINGS = ("train_batch_size", "max_steps", "num_train_epochs")
 
 
+def run_folder(file: Path) -> Path:
+    """The folder of the file, or the one above if the file is in a ``checkpoint-100``."""
+    return file.parent.parent if _CHECKPOINT.fullmatch(file.parent.name) else file.parent
+
+
 def newest_states(files: Iterable[Path]) -> dict[Path, Path]:
     """The newest state of each run folder, which contains all steps. Those of checkpoints end earlier."""
-    found: dict[Path, Path] = {}
+    newest: dict[Path, Path] = {}
     for file in files:
-        folder = file.parent.parent if _CHECKPOINT.fullmatch(file.parent.name) else file.parent
-        if folder not in found or _steps(file) > _steps(found[folder]):
-            found[folder] = file
-    return found
+        folder = run_folder(file)
+        if folder not in newest or _global_step(file) > _global_step(newest[folder]):
+            newest[folder] = file
+    return newest
 
 
 def read_state(file: Path) -> LoggedRun:
@@ -38,7 +43,7 @@ def read_state(file: Path) -> LoggedRun:
     return LoggedRun("", str(file), settings, metrics, round(1000 * file.stat().st_mtime), repeated)
 
 
-def _steps(file: Path) -> int:
+def _global_step(file: Path) -> int:
     return int(_state(file).get("global_step", 0))
 
 

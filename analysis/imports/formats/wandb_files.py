@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import struct
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,7 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.imports import Log, LoggedRun, Series, ordered
-from minrl.analysis.imports.formats.records import wandb_records
+from minrl.analysis.imports.formats.reading import Row
 from minrl.analysis.imports.formats.settings import flat
 from minrl.core.errors import ConfigError
 from minrl.core.limits import NESTING, parsed_json
@@ -20,11 +21,12 @@ from minrl.core.limits import NESTING, parsed_json
 PATTERN = "*.wandb"
 # Counters of training steps. W&B's own step counts calls of `log`, and a training step may have several.
 COUNTERS = ("train/global_step", "training/global_step", "eval/global_step", "global_step", "trainer/global_step")
-_PLAIN = "step"  # prime-rl's counter. Other scripts may mean something else, so most rows must have it.
-_OWN = "_step"
+_PLAIN_STEP = "step"  # prime-rl's counter. Other scripts may mean something else, so most rows must have it.
+_WANDB_STEP = "_step"
 _TIMINGS = "profiling/"  # TRL logs them for each micro-batch
-
-Row = dict[str, Any]
+_BLOCK, _HEADER = 32_768, 7  # bytes, in LevelDB's log format, which W&B uses
+_START = b":W&B"
+_WHOLE, _FIRST, _MIDDLE, _LAST = 1, 2, 3, 4  # which part of a record a chunk holds
 
 
 def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
@@ -41,7 +43,7 @@ def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
     name, run_id, group, started = file.stem, file.stem, "", 0
     kind = wandb_record()
     try:
-        for content in wandb_records(file.read_bytes()):
+        for content in _records(file.read_bytes()):
             record = kind.FromString(content)
             if record.HasField("run"):
                 run = record.run
@@ -51,7 +53,7 @@ def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
             elif record.HasField("config"):
                 config |= _items(record.config.update)
             elif record.HasField("history"):
-                rows.append({_OWN: record.history.step.num} | _items(record.history.item))
+                rows.append({_WANDB_STEP: record.history.step.num} | _items(record.history.item))
     except (ConfigError, DecodeError, ValueError) as error:
         raise ConfigError(f"{file} cannot be read as a run file of W&B: {error}") from error
     metrics, repeated = log_of(rows, step, str(file)).metrics()
@@ -60,23 +62,46 @@ def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
     return LoggedRun(name, str(file), flat(config), metrics, started, repeated, tags)
 
 
+def _records(content: bytes) -> Iterator[bytes]:
+    """The complete records of a W&B file. Raises `ConfigError` for other files."""
+    if not content.startswith(_START):
+        raise ConfigError("it is not a W&B run file")
+    at, parts = len(_START) + 3, bytearray()
+    while at + _HEADER <= len(content):
+        left = _BLOCK - at % _BLOCK
+        if left < _HEADER:
+            at += left
+            continue
+        _, size, kind = struct.unpack_from("<IHB", content, at)
+        start = at + _HEADER
+        if start + size > len(content):
+            return
+        at = start + size
+        if kind in (_WHOLE, _FIRST):
+            parts.clear()
+        if kind in (_WHOLE, _FIRST, _MIDDLE, _LAST):
+            parts += content[start:at]
+        if kind in (_WHOLE, _LAST):
+            yield bytes(parts)
+
+
 def joined(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
     """Joins the files of a resumed run, which has one file for each start. For repeated steps, the newest counts."""
-    found: dict[str, LoggedRun] = {}
+    by_id: dict[str, LoggedRun] = {}
     for run in sorted(runs, key=lambda run: run.started_ms):
-        before = found.get(run.tags["run_id"])
+        before = by_id.get(run.tags["run_id"])
         if before is not None:
-            both = {key: _after(before.metrics.get(key), run.metrics.get(key)) for key in before.metrics | run.metrics}
+            both = {key: _concatenated(key, before, run) for key in before.metrics | run.metrics}
             metrics, repeated = ordered(both, is_log=True)
             settings = before.settings | run.settings
             repeated = max(before.repeated, run.repeated, repeated)
             run = replace(run, settings=settings, metrics=metrics, repeated=repeated)
-        found[run.tags["run_id"]] = run
-    return list(found.values())
+        by_id[run.tags["run_id"]] = run
+    return list(by_id.values())
 
 
-def _after(first: Series | None, second: Series | None) -> Series:
-    parts = [series for series in (first, second) if series is not None]
+def _concatenated(key: str, *runs: LoggedRun) -> Series:
+    parts = [run.metrics[key] for run in runs if key in run.metrics]
     steps, values = (np.concatenate(column) for column in zip(*parts, strict=True))
     return steps, values
 
@@ -98,7 +123,7 @@ def log_of(rows: Sequence[Row], step: str | None, where: str) -> Log:
 
     skipped = {*COUNTERS, *counters}
     for row in rows:
-        counted = _counted(row, counters)
+        counted = _step_of(row, counters)
         if counted is not None and counted != latest:
             add_means()
             latest = counted
@@ -118,20 +143,20 @@ def log_of(rows: Sequence[Row], step: str | None, where: str) -> Log:
 def _counters(rows: Sequence[Row]) -> tuple[str, ...]:
     """The names under which the run counts its steps. OpenRLHF has one for training and one for evaluations."""
     names = tuple(name for name in COUNTERS if any(name in row for row in rows))
-    if not names and 2 * sum(_is_whole(row.get(_PLAIN)) for row in rows) > len(rows):
-        names = (_PLAIN,)
+    if not names and 2 * sum(_is_whole(row.get(_PLAIN_STEP)) for row in rows) > len(rows):
+        names = (_PLAIN_STEP,)
     if not names and all(key.startswith(("_", _TIMINGS)) for row in rows for key in row):
         return ()  # TRL ended before it logged a step
     # verl passes its step to W&B, whose counter is then also right in rows without verl's.
-    is_passed = all(_counted(row, names) in (None, row.get(_OWN)) for row in rows)
-    return (*names, _OWN) if is_passed else names
+    is_passed = all(_step_of(row, names) in (None, row.get(_WANDB_STEP)) for row in rows)
+    return (*names, _WANDB_STEP) if is_passed else names
 
 
 def _checked_counter(rows: Sequence[Row], step: str, where: str) -> str:
     """The counter that the user has named. Raises `ConfigError` unless it has whole numbers."""
     counted = [row for row in rows if row.get(step) is not None]
-    if rows and not (counted and all(_counted(row, (step,)) == row[step] for row in counted)):
-        logged = [name for name in (*COUNTERS, _PLAIN, _OWN) if any(name in row for row in rows)]
+    if rows and not (counted and all(_step_of(row, (step,)) == row[step] for row in counted)):
+        logged = [name for name in (*COUNTERS, _PLAIN_STEP, _WANDB_STEP) if any(name in row for row in rows)]
         raise ConfigError(f"{where} has no whole numbers for --step {step!r}: choose one of {', '.join(logged)}")
     return step
 
@@ -140,15 +165,15 @@ def _is_whole(value: object) -> bool:
     return isinstance(value, int | float) and abs(value) < 2**63 and value == int(value)
 
 
-def _counted(row: Row, counters: Sequence[str]) -> int | None:
+def _step_of(row: Row, counters: Sequence[str]) -> int | None:
     return next((int(row[name]) for name in counters if _is_whole(row.get(name))), None)
 
 
 def _items(items: Iterable[Any]) -> dict[str, Any]:
-    found = {}
+    values = {}
     for item in items:
         key = ".".join(part.decode() for part in item.nested_key) or item.key.decode()
         if key:
             text = item.value_json
-            found[key] = parsed_json(text) if len(text) > NESTING else json.loads(text)  # most are single numbers
-    return found
+            values[key] = parsed_json(text) if len(text) > NESTING else json.loads(text)  # most are single numbers
+    return values

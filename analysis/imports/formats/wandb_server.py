@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
-from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports import LoggedRun, Progress
 from minrl.analysis.imports.formats.settings import flat
 from minrl.analysis.imports.formats.wandb_files import log_of
 from minrl.core.errors import ConfigError
@@ -26,13 +25,13 @@ def project_of(source: str) -> str | None:
     """
     if not source.startswith((SCHEME, _SITE)):
         return None
-    found = _PROJECT.fullmatch(source)
-    if found is None:
+    match = _PROJECT.fullmatch(source)
+    if match is None:
         raise ConfigError(f"{source} is not a W&B project: give {SCHEME}ENTITY/PROJECT")
-    return found[1]
+    return match[1]
 
 
-def read_project(project: str, progress: Callable[[int, int], None] | None, step: str | None = None) -> list[LoggedRun]:
+def read_project(project: str, progress: Progress | None, step: str | None = None) -> list[LoggedRun]:
     """All runs of a project, with every step. step: the metric that counts steps.
 
     Raises `ConfigError` if the client is missing or gets no answer.
@@ -45,16 +44,16 @@ def read_project(project: str, progress: Callable[[int, int], None] | None, step
     failures = (wandb.Error, WandbApiFailedError)  # a page of history raises the second, which is no `wandb.Error`
     try:
         listed = wandb.Api().runs(project)
-        found = []
+        runs = []
         for run in listed:
-            found.append(_with_retries(run, f"{SCHEME}{project}", step, failures))
+            runs.append(_with_retries(run, f"{SCHEME}{project}", step, failures))
             if progress is not None:
-                progress(len(found), len(listed))
+                progress(len(runs), len(listed))
     except ConfigError:
         raise
     except (wandb.Error, WandbApiFailedError, ValueError) as error:
         raise ConfigError(f"no runs of {project} from W&B's server: {_reason(error)}") from error
-    return found
+    return runs
 
 
 def _with_retries(run: Any, source: str, step: str | None, failures: tuple[type[Exception], ...]) -> LoggedRun:

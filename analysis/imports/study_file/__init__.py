@@ -1,6 +1,6 @@
-"""Reads runs of other tools as a study file describes them.
+"""Reads runs of other tools as a study file describes them. It guesses nothing, and must not import `detection`.
 
-`description` checks the file. `rows` turns the files that it names into tables, and `reader` gives each value its key.
-These modules guess nothing, and import nothing that does. `study` checks the runs like those of any other reading.
-`proposal` and `paths` write a description of what `analysis.imports` has detected.
+`description` parses and checks the file, and `templates` its placeholders and formulas. `rows` opens the files that it
+names, and `table` joins their rows. `reader` gives each value its run, metric, step and problem. `study` passes the
+runs to the same checks that detected runs get.
 """

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.options import ROW, ReadOptions
 from minrl.analysis.imports.study_file.templates import columns_of, operands
 from minrl.core.encodings import decoded
 from minrl.core.errors import ConfigError, nearest
@@ -19,7 +19,6 @@ from minrl.core.values import Unquoted, read_yaml, scalar
 
 NAME = "study.yaml"
 SHARE, PERCENT = "share", "percent"
-ROW = "row"  # a column that numbers the rows which agree in everything else
 ROLES = ("variant", "seed", "repeat", "step", "benchmark", "split", "problem", "response")
 BY_NAME = ("variant", "seed", "step", "benchmark", "problem", "response")  # by default, the column of this name
 _HAS_FILES = re.compile(r"^\W{0,2}(files|sources)['\"]?\s*:", re.MULTILINE)
@@ -132,11 +131,12 @@ class Source:
 
     @property
     def named(self) -> list[str]:
-        """The columns that it uses, with those of `BY_NAME`."""
+        """The columns that the source refers to, including the defaults of `BY_NAME`."""
         roles = [*filter(None, ({name: name for name in BY_NAME} | dict(self.roles)).values())]
-        found = [name for text in (*roles, *self.axes, *self.conditions) for name in columns_of(text)]
-        found += [name for it in self.metrics if not it.is_pattern for name in (*operands(it.formula), *it.where)]
-        return [*dict.fromkeys([*found, *self.parse, *self.where, *self.exclude])]
+        columns = [name for text in (*roles, *self.axes, *self.conditions) for name in columns_of(text)]
+        metrics = [metric for metric in self.metrics if not metric.is_pattern]
+        columns += [name for metric in metrics for name in (*operands(metric.formula), *metric.where)]
+        return [*dict.fromkeys([*columns, *self.parse, *self.where, *self.exclude])]
 
 
 @dataclass(frozen=True)
@@ -165,27 +165,28 @@ def study_file_of(path: Path) -> Path | None:
 
 def load_description(files: Sequence[Path], options: ReadOptions) -> Description:
     """One study from these study files. Options replace their keys. Raises `ConfigError` with file and key."""
-    found = [parse_description(_plain(read_yaml(file, as_text=True)), file, options) for file in files]
+    parsed = [parse_description(_as_text(read_yaml(file, as_text=True)), file, options) for file in files]
     shared: dict[str, Any] = {}
     for key in ("baseline", "untrained", "until"):
-        if len(values := {getattr(each, key) for each in found} - {None}) > 1:
+        if len(values := {getattr(study, key) for study in parsed} - {None}) > 1:
             raise ConfigError(f"{' and '.join(map(str, files))} differ in {key}: use the same value")
         shared[key] = next(iter(values), None)
-    sources, contents = (tuple(it for each in found for it in getattr(each, key)) for key in ("sources", "contents"))
+    sources = tuple(source for study in parsed for source in study.sources)
+    contents = tuple(content for study in parsed for content in study.contents)
     return Description(" and ".join(map(str, files)), sources, contents, **shared)
 
 
 def parse_description(content: Any, file: Path, options: ReadOptions | None = None) -> Description:
-    """The same for plain data, whose paths begin in the folder of `file`."""
+    """One study from the plain data of a study file. Paths are relative to the folder of `file`."""
     try:
         _check_keys(content, KEYS, "a study file")
         content = _with_options(content, options or ReadOptions())
         shared = {key: value for key, value in content.items() if key in OF_SOURCE}
         listed = content.get("sources", [{}])
         _expect(isinstance(listed, list) and bool(listed), "sources", listed)
-        for each in listed:
-            _check_keys(each, OF_SOURCE, "each of sources")
-        sources = tuple(_source(shared | each, file.parent) for each in listed)
+        for entry in listed:
+            _check_keys(entry, OF_SOURCE, "each of sources")
+        sources = tuple(_source(shared | entry, file.parent) for entry in listed)
         baseline, untrained, until = (_text(content, key) for key in ("baseline", "untrained", "until"))
         _expect(until is None or until.isdecimal(), "until", until)
     except ConfigError as error:
@@ -205,35 +206,36 @@ def schema() -> Schema:
     }
 
 
-def _plain(value: Any) -> Any:
+def _as_text(value: Any) -> Any:
     """Every single value as text, so that ``1.10`` and ``no`` stay as they are written."""
     if isinstance(value, dict):
-        return {str(key): _plain(each) for key, each in value.items()}
+        return {str(key): _as_text(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [*map(_plain, value)]
+        return [*map(_as_text, value)]
     return None if value is None or (isinstance(value, Unquoted) and scalar(value) is None) else str(value)
 
 
 def _with_options(content: dict[str, Any], options: ReadOptions) -> dict[str, Any]:
     if options.pattern is not None:
         raise ConfigError("--pattern does not apply to a study file: write its placeholders into files or parse")
-    given: dict[str, Any] = {name: getattr(options, name) for name in ("variant", "seed", "step", "experiment")}
-    given |= {"format": options.kind, "axis": [*options.axes] or None, "repeats": "last" if options.newest else None}
-    given = {key: value for key, value in given.items() if value is not None}
+    overrides: dict[str, Any] = {name: getattr(options, name) for name in ("variant", "seed", "step", "experiment")}
+    repeats = "last" if options.newest else None
+    overrides |= {"format": options.kind, "axis": [*options.axes] or None, "repeats": repeats}
+    overrides = {key: value for key, value in overrides.items() if value is not None}
     if options.seed == ROW:
-        given |= {"seed": None, "repeat": ROW}
-    found = content | given | ({} if options.until is None else {"until": str(options.until)})
+        overrides |= {"seed": None, "repeat": ROW}
+    merged = content | overrides | ({} if options.until is None else {"until": str(options.until)})
     if isinstance(listed := content.get("sources"), list):
-        found["sources"] = [each | given if isinstance(each, dict) else each for each in listed]
-    return found
+        merged["sources"] = [entry | overrides if isinstance(entry, dict) else entry for entry in listed]
+    return merged
 
 
-def _check_keys(content: Any, known: Mapping[str, Any], what: str) -> None:
+def _check_keys(content: Any, allowed: Mapping[str, Any], what: str) -> None:
     if not isinstance(content, dict):
-        raise ConfigError(f"{what} must be a mapping with keys such as {', '.join([*known][:2])}")
+        raise ConfigError(f"{what} must be a mapping with keys such as {', '.join([*allowed][:2])}")
     for key in content:
-        if key not in known:
-            raise ConfigError(f"unknown key {key!r} in {what}{nearest(key, [*known])}; known: {', '.join(known)}")
+        if key not in allowed:
+            raise ConfigError(f"unknown key {key!r} in {what}{nearest(key, [*allowed])}; known: {', '.join(allowed)}")
 
 
 def _expect(holds: bool, key: str, value: Any) -> None:
@@ -249,21 +251,21 @@ def _text(content: Mapping[str, Any], key: str) -> str | None:
 
 def _texts(content: Mapping[str, Any], key: str) -> tuple[str, ...]:
     value = content.get(key)
-    found = value if isinstance(value, list) else [] if value is None else [value]
-    _expect(all(isinstance(each, str) and each for each in found), key, value)
-    return tuple(found)
+    texts = value if isinstance(value, list) else [] if value is None else [value]
+    _expect(all(isinstance(text, str) and text for text in texts), key, value)
+    return tuple(texts)
 
 
 def _mapping(value: Any, key: str) -> dict[str, str]:
-    _expect(isinstance(value, dict) and all(isinstance(each, str) for each in value.values()), key, value)
+    _expect(isinstance(value, dict) and all(isinstance(text, str) for text in value.values()), key, value)
     return dict(value)
 
 
 def _filter(value: Any, key: str) -> Filter:
     _expect(isinstance(value, dict), key, value)
-    found = {name: tuple(each) if isinstance(each, list) else (each,) for name, each in value.items()}
-    _expect(all(it is None or isinstance(it, str) for each in found.values() for it in each), key, value)
-    return found
+    by_column = {name: tuple(cells) if isinstance(cells, list) else (cells,) for name, cells in value.items()}
+    _expect(all(cell is None or isinstance(cell, str) for cells in by_column.values() for cell in cells), key, value)
+    return by_column
 
 
 def _source(content: Mapping[str, Any], folder: Path) -> Source:
@@ -282,7 +284,9 @@ def _source(content: Mapping[str, Any], folder: Path) -> Source:
         {role: _text(content, role) for role in ROLES if role in content},
         _texts(content, "ignore"),
         *(_text(content, "format"), _text(content, "experiment")),
-        rows=rows if isinstance(content.get("rows"), list) else tuple(part for it in rows for part in it.split(".")),
+        rows=rows
+        if isinstance(content.get("rows"), list)
+        else tuple(part for path in rows for part in path.split(".")),
         lines=_text(content, "lines"),
         columns=_text(content, "columns"),
         constants=_mapping(content.get("set", {}), "set"),
@@ -297,21 +301,21 @@ def _source(content: Mapping[str, Any], folder: Path) -> Source:
     )
 
 
-def _metrics(given: Any) -> tuple[Metric, ...]:
-    named = given if isinstance(given, dict) else dict.fromkeys(_texts({"metrics": given}, "metrics"))
+def _metrics(content: Any) -> tuple[Metric, ...]:
+    named = content if isinstance(content, dict) else dict.fromkeys(_texts({"metrics": content}, "metrics"))
     return tuple(_metric(name, value) for name, value in named.items())
 
 
-def _metric(name: str, given: Any) -> Metric:
-    parts = given if isinstance(given, dict) else {"from": given}
+def _metric(name: str, content: Any) -> Metric:
+    parts = content if isinstance(content, dict) else {"from": content}
     _check_keys(parts, _OF_METRIC, f"the metric {name}")
     formula, unit, better = parts.get("from") or f"{{{name}}}", parts.get("unit") or "", parts.get("better")
-    _expect(bool(name) and isinstance(formula, str) and isinstance(unit, str), "metrics", {name: given})
+    _expect(bool(name) and isinstance(formula, str) and isinstance(unit, str), "metrics", {name: content})
     if not formula.strip() or not operands(formula):
         raise ConfigError(f"the metric {name} must come from a column, not from {formula!r}")
     if better not in (None, "higher", "lower"):
         raise ConfigError(f"better of the metric {name} must be higher or lower, not {better!r}")
-    found = Metric(
+    metric = Metric(
         name, formula, _filter(parts.get("where", {}), "where"), unit, {"higher": 1, "lower": -1}.get(str(better), 0)
     )
-    return replace(found, unit=unit or SHARE) if name == "accuracy" else found
+    return replace(metric, unit=unit or SHARE) if name == "accuracy" else metric

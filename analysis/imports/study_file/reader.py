@@ -8,27 +8,19 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.imports import Series
-from minrl.analysis.imports.scores import Scores
-from minrl.analysis.imports.study_file.description import (
-    BY_NAME,
-    PERCENT,
-    ROLES,
-    ROW,
-    SHARE,
-    Description,
-    Metric,
-    Source,
-)
-from minrl.analysis.imports.study_file.rows import Ledger, Progress, tables_of
-from minrl.analysis.imports.study_file.table import Cells, Rows
+from minrl.analysis.imports import Progress, Series
+from minrl.analysis.imports.groups import TextColumn, positions_in_group, spans
+from minrl.analysis.imports.options import ROW
+from minrl.analysis.imports.scores import Scores, is_problem_text
+from minrl.analysis.imports.study_file.description import BY_NAME, PERCENT, ROLES, SHARE, Description, Metric, Source
+from minrl.analysis.imports.study_file.rows import Ledger, tables_of
+from minrl.analysis.imports.study_file.table import Rows
 from minrl.analysis.imports.study_file.templates import calculated, columns_of, operands, pattern
 from minrl.analysis.runs.problems import position_ids, text_id
 from minrl.analysis.runs.stores.points import Floats, Ints
@@ -37,7 +29,6 @@ from minrl.core.values import few
 
 NO_STEP = -1
 _KEY = ["run", "part", "step", "problem", "response"]
-_LONGEST_ID = 100  # characters; a longer name of a problem is its text
 
 
 class RunKey(NamedTuple):
@@ -48,7 +39,7 @@ class RunKey(NamedTuple):
 
 
 class MetricKey(NamedTuple):
-    """split: empty for the held-out one. part: the benchmark and the conditions."""
+    """split: empty for the held-out split. part: the benchmark and conditions, such as ``gsm8k shots=5``."""
 
     name: str
     split: str
@@ -68,47 +59,47 @@ class ReadRun:
 
 @dataclass
 class Loaded:
-    """metrics: in the order of the study file. kept: the names of those that only a pattern has chosen."""
+    """metrics: in the order of the study file. by_wildcard: the names of those that only a ``*`` has chosen."""
 
     runs: dict[RunKey, ReadRun] = field(default_factory=dict)
     metrics: dict[str, Metric] = field(default_factory=dict)
-    kept: set[str] = field(default_factory=set)
+    by_wildcard: set[str] = field(default_factory=set)
     ledger: Ledger = field(default_factory=Ledger)
 
 
-def load(description: Description, keeps: Callable[[str], bool], progress: Progress | None = None) -> Loaded:
-    """keeps: which other columns become settings of the runs.
+def load(description: Description, is_setting: Callable[[str], bool], progress: Progress | None = None) -> Loaded:
+    """Reads all sources. is_setting: which of the unused columns become settings of the runs.
 
     Raises `ConfigError` with the file, the row and the key of the study file.
     """
-    reader = _Reader(description.until, keeps)
+    reader = _Reader(description.until, is_setting)
     try:
         for source in description.sources:
-            reader.add(source, Rows(tables_of(source, reader.found.ledger, progress), source.named, keeps))
+            reader.add(source, Rows(tables_of(source, reader.loaded.ledger, progress)))
         return reader.finish()
     except ConfigError as error:
         raise type(error)(f"{description.file}: {error}") from error
 
 
-class _Numbers(dict[Any, int]):
+class _Numbering(dict[Any, int]):
     """Numbers values from 0, in the same way for all sources."""
 
     def of(self, codes: Ints, values: Sequence[Hashable]) -> Ints:
-        """The code -1 stays."""
-        return np.array([*(self.setdefault(each, len(self)) for each in values), -1], np.int64)[codes]
+        """The number of each row, from its code: a position in `values`. The code -1 of empty cells stays -1."""
+        return np.array([*(self.setdefault(value, len(self)) for value in values), -1], np.int64)[codes]
 
 
 class _Reader:
-    def __init__(self, until: int | None, keeps: Callable[[str], bool]) -> None:
-        self.found, self._until, self._keeps = Loaded(), until, keeps
-        self._runs, self._parts, self._problems, self._responses = (_Numbers() for _ in range(4))
+    def __init__(self, until: int | None, is_setting: Callable[[str], bool]) -> None:
+        self.loaded, self._until, self._is_setting = Loaded(), until, is_setting
+        self._runs, self._parts, self._problems, self._responses = (_Numbering() for _ in range(4))
         self._values: dict[str, list[pd.DataFrame]] = defaultdict(list)
         self._sources: list[tuple[Source, Rows]] = []
         self._by_position: set[str] = set()
         self._cut: set[int] = set()  # the runs that have steps after `until`
 
     def add(self, source: Source, rows: Rows) -> None:
-        ledger = self.found.ledger
+        ledger = self.loaded.ledger
         ledger.rows += len(rows)
         rows = _filtered(source, rows, ledger)
         roles = _roles(source, rows)
@@ -126,22 +117,22 @@ class _Reader:
         placed = pd.DataFrame(keys | {"step": steps, "source": len(self._sources), "row": np.arange(len(rows))})
         for metric in self._metrics(source, rows):
             values = _values(metric, rows)
-            own = placed.assign(value=values)[~np.isnan(values)]
+            with_value = placed.assign(value=values)[~np.isnan(values)]
             for role in (role for role in ("step", "benchmark", "split", *source.conditions) if role in roles):
-                if len(lacking := own["row"][roles[role].codes[own["row"]] < 0]):
+                if len(lacking := with_value["row"][roles[role].codes[with_value["row"]] < 0]):
                     raise rows.lacks(int(lacking.iloc[0]), role)
-            self._values[metric.name].append(own)
+            self._values[metric.name].append(with_value)
             self._by_position |= {metric.name} if source.roles.get("problem") == ROW and ROW not in rows else set()
         self._sources.append((source, rows))
 
-    def _run_numbers(self, source: Source, rows: Rows, roles: Mapping[str, Cells], steps: Ints) -> Ints:
-        """A run's settings are those of its last step."""
+    def _run_numbers(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn], steps: Ints) -> Ints:
+        """The number of each row's run. Also creates the runs, with the settings of their last step."""
         for role in ("variant", *source.axes):
             if (roles[role].codes < 0).any():
                 raise rows.lacks(int(roles[role].codes.argmin()), role)
         seeds = rows.whole_numbers(roles["seed"], "seed") if "seed" in roles else np.full(len(rows), -1)
         columns = [roles[role] for role in ("variant", "repeat", *source.axes) if role in roles]
-        groups, firsts = rows.groups([seeds, *(each.codes for each in columns)])
+        groups, firsts = rows.groups(columns, pd.factorize(seeds)[0])
         keys = [
             RunKey(
                 str(roles["variant"].at(at)),
@@ -151,17 +142,17 @@ class _Reader:
             )
             for at in firsts
         ]
-        others = [*filter(self._keeps, _unused_columns(source, rows, roles))]
+        setting_columns = [*filter(self._is_setting, _unused_columns(source, rows, roles))]
         is_last = steps == pd.Series(steps).groupby(groups).transform("max").to_numpy()
-        constants = rows.only(is_last).constant(others, groups[is_last], len(keys))
+        constants = rows.only(is_last).constant(setting_columns, groups[is_last], len(keys))
         for key, at, settings in zip(keys, firsts, constants, strict=True):
-            run = self.found.runs.setdefault(key, ReadRun(rows.file(at)))
+            run = self.loaded.runs.setdefault(key, ReadRun(rows.file(at)))
             run.settings = settings | run.settings
         return self._runs.of(groups, keys)
 
-    def _part_numbers(self, source: Source, rows: Rows, roles: Mapping[str, Cells]) -> Ints:
+    def _part_numbers(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn]) -> Ints:
         named = [role for role in ("split", "benchmark", *source.conditions) if role in roles]
-        groups, firsts = rows.groups([roles[role].codes for role in named])
+        groups, firsts = rows.groups([roles[role] for role in named])
         if "split" in roles and source.held_out not in roles["split"].texts:
             raise ConfigError(
                 f"held_out: no row has the split {source.held_out!r}, only {few(roles['split'].texts, 8)}"
@@ -175,47 +166,47 @@ class _Reader:
         return self._parts.of(groups, keys)
 
     def _metrics(self, source: Source, rows: Rows) -> list[Metric]:
-        found = [metric for metric in source.metrics if not metric.is_pattern]
-        for metric in found:
-            known = self.found.metrics.get(metric.name, metric)
-            if (known.unit.replace(PERCENT, SHARE), known.better) != (
-                metric.unit.replace(PERCENT, SHARE),
-                metric.better,
-            ):
+        metrics = [metric for metric in source.metrics if not metric.is_pattern]
+        for metric in metrics:
+            earlier = self.loaded.metrics.get(metric.name, metric)
+            if len({(stated.unit.replace(PERCENT, SHARE), stated.better) for stated in (earlier, metric)}) > 1:
                 raise ConfigError(
                     f"the metric {metric.name} has two units or directions: state the same in each source"
                 )
-        taken = {*source.named, *(metric.name for metric in found)}
+        taken = {*source.named, *(metric.name for metric in metrics)}
         for metric in (metric for metric in source.metrics if metric.is_pattern):
             names = [name for name in rows.logged if name not in taken and pattern(metric.name).match(name) is not None]
             names = [name for name in names if rows.holds_numbers(name)]
-            found += [replace(metric, name=name, formula=f"{{{name}}}") for name in names]
-            self.found.kept |= {*names} - self.found.metrics.keys()
+            metrics += [replace(metric, name=name, formula=f"{{{name}}}") for name in names]
+            self.loaded.by_wildcard |= {*names} - self.loaded.metrics.keys()
             taken |= {*names}
-        for metric in found:
-            self.found.metrics.setdefault(metric.name, metric)
-        return found
+        for metric in metrics:
+            self.loaded.metrics.setdefault(metric.name, metric)
+        return metrics
 
     def finish(self) -> Loaded:
         has_value, is_used = ([np.zeros(len(rows), np.bool_) for _, rows in self._sources] for _ in range(2))
         for name, tables in self._values.items():
-            given = pd.concat(tables, ignore_index=True)
-            if given.empty and name not in self.found.kept:
+            values = pd.concat(tables, ignore_index=True)
+            if values.empty and name not in self.loaded.by_wildcard:
                 raise ConfigError(f"the metric {name} has no value in any of the rows that are used")
-            kept = self._one_per_key(name, given)
-            for marks, table in ((has_value, given), (is_used, kept)):
-                for source, own in table.groupby("source")["row"]:
-                    marks[int(str(source))][own.to_numpy()] = True
-            self._store(name, kept)
-        ledger = self.found.ledger
-        ledger.used = sum(int(each.sum()) for each in is_used)
-        ledger.exclude("metrics (no value)", sum(int((~each).sum()) for each in has_value))
-        ledger.exclude("repeats", sum(int(each.sum()) for each in has_value) - ledger.used)
+            unique = self._one_per_key(name, values)
+            for marks, table in ((has_value, values), (is_used, unique)):
+                for source, positions in table.groupby("source")["row"]:
+                    marks[int(str(source))][positions.to_numpy()] = True
+            self._store(name, unique)
+        ledger = self.loaded.ledger
+        ledger.used = sum(int(mask.sum()) for mask in is_used)
+        ledger.exclude("metrics (no value)", sum(int((~mask).sum()) for mask in has_value))
+        ledger.exclude("repeats", sum(int(mask.sum()) for mask in has_value) - ledger.used)
         assert ledger.used + ledger.excluded.total() == ledger.rows
-        return self.found
+        return self.loaded
 
     def _one_per_key(self, name: str, values: pd.DataFrame) -> pd.DataFrame:
-        """Applies `repeats` within each source. Only rows for their mean may then share a key."""
+        """Applies `repeats` within each source. Raises `ConfigError` if two values still have the same key.
+
+        With ``repeats: mean`` all such rows stay, and `_store` takes their mean.
+        """
         if not values.duplicated(_KEY).any():
             return values
         rules = np.array([source.repeats or "" for source, _ in self._sources])[values["source"]]
@@ -226,15 +217,17 @@ class _Reader:
             raise self._conflict(name, twice[(twice[_KEY] == twice[_KEY].iloc[0]).all(axis=1)])
         return values[np.asarray(is_kept, np.bool_)]
 
-    def _conflict(self, name: str, same: pd.DataFrame) -> ConfigError:
-        (first, one), (second, other) = ((self._sources[it], at) for it, at in same[["source", "row"]].to_numpy()[:2])
-        run, step = [*self._runs][int(same["run"].iloc[0])], int(same["step"].iloc[0])
+    def _conflict(self, name: str, duplicates: pd.DataFrame) -> ConfigError:
+        (first, one), (second, other) = (
+            (self._sources[number], at) for number, at in duplicates[["source", "row"]].to_numpy()[:2]
+        )
+        run, step = [*self._runs][int(duplicates["run"].iloc[0])], int(duplicates["step"].iloc[0])
         key = run.variant + (f", seed {run.seed}" if run.seed is not None else "") + f" at step {step}" * (step >= 0)
         what = f"{first[1].where(one)} and {second[1].where(other)} both have {name} of {key}"
         if first is not second:
             return ConfigError(f"{what}: give the metric another name in one of the sources")
-        rows, values = first[1], {it for metric in first[0].metrics for it in operands(metric.formula)}
-        if differing := [it for it in rows.differing(one, other) if it not in values]:
+        rows, values = first[1], {column for metric in first[0].metrics for column in operands(metric.formula)}
+        if differing := [column for column in rows.differing(one, other) if column not in values]:
             cells = " and ".join(repr(rows.cells(differing[0]).at(at)) for at in (one, other))
             more = f", and in {few(differing[1:], 4)}" * (len(differing) > 1)
             return ConfigError(
@@ -256,28 +249,27 @@ class _Reader:
         run, part, step, problem = (by_problem.index.get_level_values(at).to_numpy() for at in range(4))
         means, sizes = by_problem["mean"].to_numpy(), by_problem["size"].to_numpy()
         runs, parts, ids = [*self._runs], [*self._parts], np.array([*map(_problem_id, self._problems)], object)
-        for start, end in _spans(run, part):
-            own, key = self.found.runs[runs[run[start]]], MetricKey(name, *parts[part[start]])
-            spans = (
-                [(start + a, start + b) for a, b in _spans(step[start:end])] if problem[start:end].max() >= 0 else []
-            )
+        for start, end in spans(run, part):
+            read_run, key = self.loaded.runs[runs[run[start]]], MetricKey(name, *parts[part[start]])
+            has_problems = problem[start:end].max() >= 0
+            by_step = [(start + a, start + b) for a, b in spans(step[start:end])] if has_problems else []
             series = step[start:end], means[start:end]
-            for a, b in spans:
+            for a, b in by_step:
                 if problem[a] < 0 < b - a - 1:
                     raise ConfigError(
                         f"{name} of {runs[run[a]].variant} has rows with and without a problem: exclude one kind"
                     )
                 names = np.array(position_ids(b - a), object) if name in self._by_position else ids[problem[a:b]]
                 if problem[a] >= 0:
-                    own.scores[key][None if step[a] < 0 else int(step[a])] = Scores(names, means[a:b], sizes[a:b])
-            if spans:
-                series = np.array([step[a] for a, _ in spans]), np.array([means[a:b].mean() for a, b in spans])
+                    read_run.scores[key][None if step[a] < 0 else int(step[a])] = Scores(names, means[a:b], sizes[a:b])
+            if by_step:
+                series = np.array([step[a] for a, _ in by_step]), np.array([means[a:b].mean() for a, b in by_step])
             if series[0][0] >= 0:
-                own.curves[key] = series
+                read_run.curves[key] = series
             elif run[start] in self._cut:
                 raise ConfigError(f"until: {name} has no step, and is from the end of a longer run: remove one of them")
             elif len(series[0]) == 1:
-                own.finals[key] = float(series[1][0])
+                read_run.finals[key] = float(series[1][0])
             else:
                 raise ConfigError(
                     f"{name} of {runs[run[start]].variant} has values with and without a step: give those without one "
@@ -285,17 +277,12 @@ class _Reader:
                 )
 
 
-def _spans(*sorted_by: Ints) -> list[tuple[int, int]]:
-    changes = np.flatnonzero(np.any([np.diff(each) != 0 for each in sorted_by], axis=0)) + 1
-    return [*pairwise([0, *changes.tolist(), len(sorted_by[0])])]
-
-
 def _problem_id(text: str) -> str:
-    return text_id(text) if " " in text or len(text) > _LONGEST_ID else text
+    return text_id(text) if is_problem_text(text) else text
 
 
-def _unused_columns(source: Source, rows: Rows, roles: Mapping[str, Cells]) -> list[str]:
-    used = {name for it in source.metrics for name in operands(it.formula)} | {*source.conditions, *roles}
+def _unused_columns(source: Source, rows: Rows, roles: Mapping[str, TextColumn]) -> list[str]:
+    used = {name for metric in source.metrics for name in operands(metric.formula)} | {*source.conditions, *roles}
     used |= {name for role, text in source.roles.items() if text and role in roles for name in columns_of(text)}
     return [name for name in rows.names if name not in used]
 
@@ -310,8 +297,8 @@ def _filtered(source: Source, rows: Rows, ledger: Ledger) -> Rows:
         rows, unparsed[name] = rows.parsed(name, template)
     is_kept = np.ones(len(rows), np.bool_)
     for key, filters in (("where", source.where), ("exclude", source.exclude)):
-        for name, wanted in filters.items():
-            fits = rows.having(name, wanted, key) == (key == "where")
+        for name, listed in filters.items():
+            fits = rows.having(name, listed, key) == (key == "where")
             ledger.exclude(f"{key}: {name}", int((is_kept & ~fits).sum()))
             is_kept &= fits
     if not is_kept.any():
@@ -336,10 +323,11 @@ def _columns_by_role(source: Source, rows: Rows) -> dict[str, str]:
         raise ConfigError(
             f"variant is missing: name one of the columns {few(rows.names, 12)}, or add {{variant}} to files"
         )
-    return {role: text for role, text in roles.items() if text} | {it: it for it in (*source.axes, *source.conditions)}
+    by_name = {name: name for name in (*source.axes, *source.conditions)}
+    return {role: text for role, text in roles.items() if text} | by_name
 
 
-def _roles(source: Source, rows: Rows) -> dict[str, Cells]:
+def _roles(source: Source, rows: Rows) -> dict[str, TextColumn]:
     """The cells of each role, axis and condition. A role that is `ROW` numbers the rows that agree in all others."""
     named = _columns_by_role(source, rows)
     counted = [role for role, text in named.items() if text == ROW and ROW not in rows]
@@ -347,30 +335,31 @@ def _roles(source: Source, rows: Rows) -> dict[str, Cells]:
         raise ConfigError(
             f"only one of repeat, step, problem and response can be {ROW}: name a column for {counted[0]}"
         )
-    found = {
+    by_role = {
         role: rows.filled(text, role).renamed(source.rename.get(role, {}))
         for role, text in named.items()
         if role not in counted
     }
     for role in counted:
         filters = [rows.cells(name, "where") for metric in source.metrics for name in metric.where]
-        groups, _ = rows.groups([each.codes for each in (*found.values(), *filters)])
-        numbers = np.asarray(pd.Series(groups).groupby(groups).cumcount(), np.int64)
-        found[role] = Cells(numbers, [str(at + 1) for at in range(int(numbers.max()) + 1)])
-    return found
+        groups, _ = rows.groups([*by_role.values(), *filters])
+        numbers = positions_in_group(groups)
+        by_role[role] = TextColumn(numbers, [str(at + 1) for at in range(int(numbers.max()) + 1)])
+    return by_role
 
 
 def _values(metric: Metric, rows: Rows) -> Floats:
     """NaN for rows without a value. Percentages become shares."""
-    is_own = np.ones(len(rows), np.bool_)
-    for name, wanted in metric.where.items():
-        is_own &= rows.having(name, wanted, f"where of {metric.name}")
-    found = calculated(metric.formula, lambda name: rows.numbers(name, metric.name, is_own, metric.unit == PERCENT))
-    found = found / 100 if metric.unit == PERCENT else found
-    if metric.unit in (SHARE, PERCENT) and (is_outside := (found < 0) | (found > 1 + 1e-9)).any():
-        at, top = int(is_outside.argmax()), 100 if metric.unit == PERCENT else 1
+    is_selected = np.ones(len(rows), np.bool_)
+    for name, listed in metric.where.items():
+        is_selected &= rows.having(name, listed, f"where of {metric.name}")
+    is_percent = metric.unit == PERCENT
+    values = calculated(metric.formula, lambda name: rows.numbers(name, metric.name, is_selected, is_percent))
+    values = values / 100 if is_percent else values
+    if metric.unit in (SHARE, PERCENT) and (is_outside := (values < 0) | (values > 1 + 1e-9)).any():
+        at, top = int(is_outside.argmax()), 100 if is_percent else 1
         raise ConfigError(
-            f"{rows.where(at)} has {metric.name} {top * found[at]:g}, which is not between 0 and {top}: state its "
+            f"{rows.where(at)} has {metric.name} {top * values[at]:g}, which is not between 0 and {top}: state its "
             f"unit, as in `{metric.name}: {{from: COLUMN, unit: percent}}`"
         )
-    return found
+    return values

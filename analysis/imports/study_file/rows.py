@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
 from pathlib import Path
@@ -12,10 +12,13 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports import LoggedRun, Progress
 from minrl.analysis.imports.formats import FORMATS, trackers
-from minrl.analysis.imports.formats.sheet import shown
+from minrl.analysis.imports.formats.reading import Row
+from minrl.analysis.imports.formats.settings import flat_items
+from minrl.analysis.imports.formats.sheet import shown, start_of
 from minrl.analysis.imports.formats.table_files import JSON_ENDINGS, documents_in, tables_in
+from minrl.analysis.imports.groups import lists_by_key
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.study_file.description import Source
 from minrl.analysis.imports.study_file.templates import LINE, PATH, is_literal, pattern
@@ -25,18 +28,16 @@ from minrl.core.limits import check_values, lines_of
 from minrl.core.tables import name_key
 from minrl.core.values import few
 
-Row = dict[str, Any]
-Progress = Callable[[int, int], None]
 VALUE = "value"  # the column of a single number in JSON, and of the cells that `columns` moves to rows
-TOOLS = {each.kind: each for each in FORMATS if each.kind != "sidecars"}
+TOOLS = {tool.kind: tool for tool in FORMATS if tool.kind != "sidecars"}
 _FORMATS = ("table", "markdown", "json", "jsonl", "text", *trackers.KINDS, *TOOLS)
-_LONGEST_LINE, _START = 10_000, 1 << 16  # characters of a line with a result; bytes that show the format of a file
-UNMATCHED = "files"
+_LONGEST_LINE = 10_000  # characters of a line with a result
+UNMATCHED = "files"  # in `Ledger.skipped`: the key `files` does not match this file
 
 
 @dataclass
 class Ledger:
-    """What has become of every file and row. Excluded ones are counted under the key of the study file that did it."""
+    """Counts the files and rows that were read, and by key of the study file those that were excluded."""
 
     read: set[Path] = field(default_factory=set)
     skipped: dict[Path, str] = field(default_factory=dict)
@@ -65,54 +66,51 @@ def tables_of(source: Source, ledger: Ledger, progress: Progress | None = None) 
         raise ConfigError(f"unknown format {source.format!r}{nearest(str(source.format), _FORMATS)}")
     files = matching(source, ledger)
     kind = source.format or (None if source.rows else trackers.kind_of(next(iter(files))))
-    found: list[Table] = []
+    tables: list[Table] = []
     if kind in (*trackers.KINDS, *TOOLS):
-        groups: dict[tuple[tuple[str, str], ...], list[Path]] = defaultdict(list)
-        for file, fields in files.items():
-            groups[tuple(fields.items())].append(file)
-        for place, same in groups.items():
-            found += [
-                Table(it.file, it.rows, {**it.settings, **dict(place)})
-                for it in _of_tool(str(kind), same, source, ledger)
+        for place, paths in lists_by_key((tuple(fields.items()), file) for file, fields in files.items()).items():
+            tables += [
+                Table(table.file, table.rows, {**table.settings, **dict(place)})
+                for table in _of_tool(str(kind), paths, source, ledger)
             ]
-        if not found:
+        if not tables:
             raise ConfigError(f"files: {few(source.files, 3)} has no file of the format {kind}")
     else:
         for done, (file, fields) in enumerate(files.items(), 1):
-            found += [Table(file, rows, fields) for rows in _of_file(file, source, ledger)]
+            tables += [Table(file, rows, fields) for rows in _of_file(file, source, ledger)]
             ledger.read.add(file)
             if progress is not None:
                 progress(done, len(files))
-    if source.lines is not None and not any(len(table.rows.columns) for table in found):
+    if source.lines is not None and not any(len(table.rows.columns) for table in tables):
         raise ConfigError(f"lines: no line of {few(source.files, 3)} contains {source.lines!r}")
-    return [_shaped(table, source) for table in found]
+    return [_shaped(table, source) for table in tables]
 
 
 def matching(source: Source, ledger: Ledger) -> dict[Path, dict[str, str]]:
     """The files, sorted, with the values of their placeholders. With the format of a tool, `files` may name folders."""
     inside = r"(?:/.+)?" if source.format in (*trackers.KINDS, *TOOLS) else ""
-    ignored = [pattern(os.path.normpath(each), PATH, after=r"(?:/.+)?") for each in source.ignore]
-    found: dict[Path, dict[str, str]] = {}
+    ignored = [pattern(os.path.normpath(entry), PATH, after=r"(?:/.+)?") for entry in source.ignore]
+    files: dict[Path, dict[str, str]] = {}
     for template in map(os.path.normpath, source.files):
         start, form = Path(*takewhile(is_literal, Path(template).parts)), pattern(template, PATH, after=inside)
-        others, before = [], len(found)
-        for name in _names(source.folder, start):
+        unmatched, before = [], len(files)
+        for name in _files_below(source.folder, start):
             file, fields = Path(os.path.abspath(source.folder / name)), form.match(name)
             if fields is None:
-                others.append(name)
+                unmatched.append(name)
                 ledger.skipped.setdefault(file, UNMATCHED)
-            elif any(each.match(name) is not None for each in ignored):
+            elif any(rule.match(name) is not None for rule in ignored):
                 ledger.skipped[file] = "ignore"
             else:
-                found.setdefault(file, fields)
-        if len(found) == before:
-            alike = [name for name in others if Path(name).suffix == Path(template).suffix] or others
-            there = f"; there are {few(alike, 3)}" if alike else ""
-            raise ConfigError(f"files: {template} matches no {'further ' * bool(before)}file{there}")
-    return dict(sorted(found.items()))
+                files.setdefault(file, fields)
+        if len(files) == before:
+            alike = [name for name in unmatched if Path(name).suffix == Path(template).suffix] or unmatched
+            hint = f"; there are {few(alike, 3)}" if alike else ""
+            raise ConfigError(f"files: {template} matches no {'further ' * bool(before)}file{hint}")
+    return dict(sorted(files.items()))
 
 
-def _names(folder: Path, start: Path) -> Iterator[str]:
+def _files_below(folder: Path, start: Path) -> Iterator[str]:
     """The files at or below `start`, without hidden ones, as paths from `folder`. No folder is entered twice."""
     top = os.path.join(folder, start)
     if os.path.isfile(top):
@@ -123,7 +121,7 @@ def _names(folder: Path, start: Path) -> Iterator[str]:
         if not path.is_symlink():
             return True
         target = path.resolve()
-        if any(target.is_relative_to(each) or each.is_relative_to(target) for each in entered):
+        if any(target.is_relative_to(seen) or seen.is_relative_to(target) for seen in entered):
             return False
         entered.append(target)
         return True
@@ -155,10 +153,8 @@ def _frame(rows: Sequence[tuple[int, Row]]) -> pd.DataFrame:
 def _of_lines(file: Path, template: str | None, ledger: Ledger) -> pd.DataFrame:
     if template is None:
         raise ConfigError('the format text needs lines: add a line such as `lines: "step {step} acc={acc}"`')
-    form, lines = (
-        pattern(template, LINE, before=r".*?(?<![^\W\d_](?=\w))", after=".*"),
-        decoded(b"".join(lines_of(file))).splitlines(),
-    )
+    form = pattern(template, LINE, before=r".*?(?<![^\W\d_](?=\w))", after=".*")
+    lines = decoded(b"".join(lines_of(file))).splitlines()
     matches = (
         (number, form.match(line) if len(line) < _LONGEST_LINE else None) for number, line in enumerate(lines, 1)
     )
@@ -170,46 +166,38 @@ def _of_lines(file: Path, template: str | None, ledger: Ledger) -> pd.DataFrame:
 def _of_json(file: Path, source: Source, ledger: Ledger) -> pd.DataFrame:
     documents, named = documents_in(file), {*map(name_key, source.named)}
     path = [part.removesuffix("[]") for part in source.rows if part != "[]"]
-    by_document = [[*_walk(each, path, {}, {})] for each in documents]
+    by_document = [[*_walk(document, path, {}, {})] for document in documents]
     if not any(by_document) and path:
         first = documents[0] if documents else None
-        there = f"; it begins with the keys {few([*first], 8)}" if isinstance(first, dict) else ""
-        raise ConfigError(f"{shown(file)} has nothing at rows: {'.'.join(source.rows)}{there}")
-    ledger.exclude("rows", sum(not each for each in by_document), is_new=True)
-    rows = [it for each in by_document for row in each for it in _items(row, named, file)]
+        hint = f"; it begins with the keys {few([*first], 8)}" if isinstance(first, dict) else ""
+        raise ConfigError(f"{shown(file)} has nothing at rows: {'.'.join(source.rows)}{hint}")
+    ledger.exclude("rows", sum(not walked for walked in by_document), is_new=True)
+    rows = [item for walked in by_document for row in walked for item in _with_lists_as_rows(row, named, file)]
     return _frame([*enumerate(rows or [{}], 1)])
 
 
 def _walk(node: Any, path: Sequence[str], above: Row, fields: Row) -> Iterator[Row]:
-    """A row has the single values of all objects around it. Every list on the way is a list of rows."""
+    """The rows at this path in JSON. Each item of a list on the way gives its own rows.
+
+    above: single values of the objects around `node`, which its rows inherit. fields: the placeholders matched so far.
+    """
     if isinstance(node, list):
-        for each in node:
-            yield from _walk(each, path, above, fields)
+        for item in node:
+            yield from _walk(item, path, above, fields)
     elif not path:
-        yield above | (_flat(node) if isinstance(node, dict) else {VALUE: node}) | fields
+        yield above | (dict(flat_items(node)) if isinstance(node, dict) else {VALUE: node}) | fields
     elif isinstance(node, dict):
         form = pattern(path[0])
-        keys = {key: found for key in node if (found := form.match(key)) is not None}
-        keys = {key: found for key, found in keys.items() if isinstance(node[key], dict | list)} or keys
-        around = _flat({key: value for key, value in node.items() if key not in keys})
+        keys = {key: match for key in node if (match := form.match(key)) is not None}
+        keys = {key: match for key, match in keys.items() if isinstance(node[key], dict | list)} or keys
+        around = dict(flat_items({key: value for key, value in node.items() if key not in keys}))
         above = above | {name: value for name, value in around.items() if not isinstance(value, list)}
-        for key, found in keys.items():
-            yield from _walk(node[key], path[1:], above, fields | found)
+        for key, match in keys.items():
+            yield from _walk(node[key], path[1:], above, fields | match)
 
 
-def _flat(content: Row, prefix: str = "") -> Row:
-    """``{"a": {"b": 1}}`` has the column ``a.b``."""
-    found: Row = {}
-    for key, value in content.items():
-        if isinstance(value, dict):
-            found |= _flat(value, f"{prefix}{key}.")
-        else:
-            found[prefix + key] = value
-    return found
-
-
-def _items(row: Row, named: Collection[str], file: Path) -> Iterator[Row]:
-    """If named columns hold lists, a row for each of their items. Other lists are of no use."""
+def _with_lists_as_rows(row: Row, named: Collection[str], file: Path) -> Iterator[Row]:
+    """One row for each item, if columns that the study file names hold lists. Other lists are dropped."""
     lists = {name: value for name, value in row.items() if isinstance(value, list)}
     single = {name: value for name, value in row.items() if name not in lists} if lists else row
     lists = {name: value for name, value in lists.items() if name_key(name) in named}
@@ -220,21 +208,22 @@ def _items(row: Row, named: Collection[str], file: Path) -> Iterator[Row]:
         yield single
     for cells in zip(*lists.values(), strict=True):
         yield single | {
-            name: str(it) if isinstance(it, dict | list) else it for name, it in zip(lists, cells, strict=True)
+            name: str(cell) if isinstance(cell, dict | list) else cell for name, cell in zip(lists, cells, strict=True)
         }
 
 
 def _of_tool(kind: str, files: Sequence[Path], source: Source, ledger: Ledger) -> Iterator[Table]:
     """The files of a known tool. Its format defines the columns step, benchmark, problem and response."""
-    own = [
-        it
-        for it in files
-        if (TOOLS[kind].recognises(it, _start(it)) if kind in TOOLS else trackers.kind_of(it) == kind)
+    recognised = [
+        path
+        for path in files
+        if (TOOLS[kind].recognises(path, start_of(path)) if kind in TOOLS else trackers.kind_of(path) == kind)
     ]
-    ledger.skipped |= {file: "format" for file in files if file not in {*own}} if len(own) < len(files) else {}
-    ledger.read |= {*own}
-    if own:
-        yield from _of_format(kind, own, ledger) if kind in TOOLS else _of_tracker(kind, own, source)
+    by_format = {*recognised}
+    ledger.skipped |= {file: "format" for file in files if file not in by_format}
+    ledger.read |= {*recognised}
+    if recognised:
+        yield from _of_format(kind, recognised, ledger) if kind in TOOLS else _of_tracker(kind, recognised, source)
 
 
 def _of_format(kind: str, files: Sequence[Path], ledger: Ledger) -> Iterator[Table]:
@@ -254,11 +243,6 @@ def _of_tracker(kind: str, files: Sequence[Path], source: Source) -> Iterator[Ta
             yield Table(part.file or root, _of_run(run), {**run.tags, **run.settings, **name})
 
 
-def _start(file: Path) -> bytes:
-    with open(file, "rb") as opened:
-        return opened.read(_START)
-
-
 def _of_run(run: LoggedRun) -> pd.DataFrame:
     columns = {key: pd.Series(values, steps) for key, (steps, values) in run.metrics.items()}
     rows = pd.DataFrame(columns).sort_index() if columns else pd.DataFrame(index=[0])
@@ -271,16 +255,15 @@ def _shaped(table: Table, source: Source) -> Table:
     alike = Counter(map(name_key, rows.columns))
     rows = rows.rename(
         columns={
-            it: spelled[key]
-            for it in rows.columns
-            if (key := name_key(it)) in spelled and alike[key] == 1 and it not in source.named
+            column: spelled[key]
+            for column in rows.columns
+            if (key := name_key(column)) in spelled and alike[key] == 1 and column not in source.named
         }
     )
     if source.columns is not None:
         form = pattern(source.columns)
-        moved = {
-            name: found for name in rows.columns if name not in source.named and (found := form.match(name)) is not None
-        }
+        matches = {name: form.match(name) for name in rows.columns if name not in source.named}
+        moved = {name: fields for name, fields in matches.items() if fields is not None}
         if not moved:
             raise ConfigError(
                 f"{shown(table.file)} has no columns like {source.columns}; it has {few([*rows.columns], 12)}"

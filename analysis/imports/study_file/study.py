@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
-from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports import LoggedRun, Progress
 from minrl.analysis.imports.cells import axis_name, axis_values, label_of
 from minrl.analysis.imports.endings import is_about_end
 from minrl.analysis.imports.finishing import Joined, cells_of, evidence_of
 from minrl.analysis.imports.formats.sheet import shown
+from minrl.analysis.imports.groups import lists_by_key, sets_by_key
 from minrl.analysis.imports.metric_names import name_notes, our_names
 from minrl.analysis.imports.numbers import is_number
 from minrl.analysis.imports.pieces import Note
-from minrl.analysis.imports.shown import summary
+from minrl.analysis.imports.shown import reading_lines
 from minrl.analysis.imports.study import Imported, Reading, as_study
 from minrl.analysis.imports.study_file.description import PERCENT, SHARE, Description, Metric
 from minrl.analysis.imports.study_file.reader import Loaded, MetricKey, ReadRun, RunKey, load
-from minrl.analysis.imports.study_file.rows import UNMATCHED, Ledger, Progress
+from minrl.analysis.imports.study_file.rows import UNMATCHED, Ledger
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.endpoints import SHARE as OF_SHARES
 from minrl.analysis.measures.evaluation_words import (
@@ -41,32 +40,34 @@ def read_described(description: Description, name: str, progress: Progress | Non
     """Raises `ConfigError` if the files do not fit the description."""
     loaded = load(description, _is_evidence, progress)
     _check(description, loaded)
-    logged = _keys(loaded)
-    runs, notes, lasting = _runs(loaded, logged), list[Note](), list[str]()
+    logged = _metric_names(loaded)
+    runs, notes, study_warnings = _joined_runs(loaded, logged), list[Note](), list[str]()
     untrained = description.untrained and label_of(description.untrained)
-    is_exact = sum(each.variant == untrained for each in runs) == 1
-    cells = cells_of(runs, untrained if is_exact else None, notes, lasting)
+    is_exact = sum(entry.variant == untrained for entry in runs) == 1
+    cells = cells_of(runs, untrained if is_exact else None, notes, study_warnings)
     plan, settings, warnings = evidence_of(cells, is_cut=description.until is not None, is_described=True)
-    kept = [replace(it.run, metrics={k: v for k, v in it.run.metrics.items() if k in loaded.kept}) for it in cells]
-    names = _our_names(loaded, logged, kept)
+    wildcard_runs = [
+        replace(cell.run, metrics={k: v for k, v in cell.run.metrics.items() if k in loaded.by_wildcard})
+        for cell in cells
+    ]
+    names = _our_names(loaded, logged, wildcard_runs)
     plan |= {
-        **_stated(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
+        **_stated_metrics(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
         **{"study_files": [*description.contents], "has_seeds": any(cell.has_seed for cell in cells)},
         **{"base": untrained, "baseline": description.baseline and label_of(description.baseline)},
-        "warnings": [*lasting, *plan["warnings"], *name_notes(kept)],
+        "warnings": [*study_warnings, *plan["warnings"], *name_notes(wildcard_runs)],
     }
     study = as_study(name, cells, settings, names, {key: value for key, value in plan.items() if value is not None})
-    first, *lines = _account(study, description, loaded)
-    return Reading(
-        study, [escape_all(first), *(f"  {escape_all(it)}" for it in (*lines, *(it.text for it in notes)))], warnings
-    )
+    details = [*_details(study, description, loaded), *(note.text for note in notes)]
+    return Reading(study, reading_lines(study, details), warnings)
 
 
-def _our_names(loaded: Loaded, logged: Mapping[MetricKey, str], kept: Sequence[LoggedRun]) -> dict[str, str]:
-    """minrl's names for the accuracy, and for metrics that only a pattern has chosen. kept: the runs with these."""
-    held_out = {text: _accuracy(key) for key, text in logged.items() if _is_accuracy(key, loaded.metrics[key.name])}
-    taken, known = {*logged.values(), *held_out.values()}, our_names(kept) if loaded.kept else {}
-    return {theirs: ours for theirs, ours in known.items() if ours not in taken} | held_out
+def _our_names(loaded: Loaded, logged: Mapping[MetricKey, str], wildcard_runs: Sequence[LoggedRun]) -> dict[str, str]:
+    """minrl's names for the accuracy, and for the metrics that a ``*`` has chosen, which `wildcard_runs` have."""
+    accuracies = [key for key in logged if _is_accuracy(key, loaded.metrics[key.name])]
+    held_out = {logged[key]: _accuracy_name(key) for key in accuracies}
+    taken, translated = {*logged.values(), *held_out.values()}, our_names(wildcard_runs) if loaded.by_wildcard else {}
+    return {theirs: ours for theirs, ours in translated.items() if ours not in taken} | held_out
 
 
 def _is_evidence(name: str) -> bool:
@@ -76,7 +77,10 @@ def _is_evidence(name: str) -> bool:
 
 
 def _settings(read: ReadRun) -> dict[str, str]:
-    """Without results such as ``eval_loss``: a number is a setting only under a name that can mean nothing else."""
+    """The run's settings, without results such as ``eval_loss``.
+
+    A number counts only if its name is certainly that of a setting, such as ``max_steps``.
+    """
 
     def is_setting(name: str, value: str) -> bool:
         if not is_number(value):
@@ -91,12 +95,10 @@ def _check(description: Description, loaded: Loaded) -> None:
     variants = [*dict.fromkeys(key.variant for key in loaded.runs)]
     for key in ("baseline", "untrained"):
         if (name := getattr(description, key)) not in (None, *variants):
-            there = f"{nearest(name, variants)}; there are {few(variants, _LISTED)}"
-            raise ConfigError(f"{description.file}: {key}: no run has the variant {name!r}{there}")
-    forms = defaultdict(set)
-    for run in loaded.runs:
-        forms[run.variant].add((run.seed is not None, run.repeat is not None))
-    if mixed := next((name for name, own in forms.items() if len(own) > 1 or (True, True) in own), None):
+            hint = f"{nearest(name, variants)}; there are {few(variants, _LISTED)}"
+            raise ConfigError(f"{description.file}: {key}: no run has the variant {name!r}{hint}")
+    forms = sets_by_key((run.variant, (run.seed is not None, run.repeat is not None)) for run in loaded.runs)
+    if mixed := next((name for name, kinds in forms.items() if len(kinds) > 1 or (True, True) in kinds), None):
         raise ConfigError(
             f"{description.file}: the runs of {mixed} must all have a seed, or all a repeat, or neither: name the same "
             "one in each source, and fill in or exclude empty cells"
@@ -110,15 +112,13 @@ def _check(description: Description, loaded: Loaded) -> None:
             )
 
 
-def _keys(loaded: Loaded) -> dict[MetricKey, str]:
+def _metric_names(loaded: Loaded) -> dict[MetricKey, str]:
     """The name of each metric. It has its benchmark or condition in front only if there are several."""
-    found = sorted({key for run in loaded.runs.values() for key in (*run.curves, *run.finals)})
-    parts = defaultdict(set)
-    for key in found:
-        parts[key.name, key.split].add(key.part)
+    metric_keys = sorted({key for run in loaded.runs.values() for key in (*run.curves, *run.finals)})
+    parts = sets_by_key(((key.name, key.split), key.part) for key in metric_keys)
     return {
         key: escape_all("/".join(filter(None, (key.split, key.part * (len(parts[key.name, key.split]) > 1), key.name))))
-        for key in found
+        for key in metric_keys
     }
 
 
@@ -126,20 +126,18 @@ def _is_accuracy(key: MetricKey, metric: Metric) -> bool:
     return key.name == "accuracy" and not key.split and metric.unit in (SHARE, PERCENT) and metric.better >= 0
 
 
-def _accuracy(key: MetricKey) -> str:
+def _accuracy_name(key: MetricKey) -> str:
     return keys.val(
         keys.own_set(escape_all(key.part).replace("/", "_")) if key.part else keys.VAL_ALL, keys.average_at(1)
     )
 
 
-def _runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined]:
+def _joined_runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined]:
     """Repeats are numbered in the order of their names."""
-    repeats = defaultdict(set)
-    for key in loaded.runs:
-        repeats[key.variant].add(key.repeat or "")
+    repeats = sets_by_key((key.variant, key.repeat or "") for key in loaded.runs)
     numbers = {
-        name: {it: at for at, it in enumerate(sorted(own, key=lambda it: (len(it), it)))}
-        for name, own in repeats.items()
+        name: {repeat: at for at, repeat in enumerate(sorted(of_variant, key=lambda repeat: (len(repeat), repeat)))}
+        for name, of_variant in repeats.items()
     }
     texts = axis_values(value for key in loaded.runs for _, value in key.axes)
 
@@ -154,18 +152,18 @@ def _runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined]:
             {axis_name(name): texts[value] for name, value in key.axes},
             run,
             {logged[k]: v for k, v in read.finals.items()},
-            {logged[k]: frozenset([*own.values()][-1].ids) for k, own in read.scores.items()},
-            {logged[k]: own for k, own in read.scores.items()},
+            {logged[k]: frozenset([*by_step.values()][-1].ids) for k, by_step in read.scores.items()},
+            {logged[k]: by_step for k, by_step in read.scores.items()},
             is_numbered=key.repeat is not None,
         )
 
-    found = [joined(key, read) for key, read in loaded.runs.items()]
-    if len({(it.variant, it.seed, *it.axes.values()) for it in found}) < len(found):
+    runs = [joined(key, read) for key, read in loaded.runs.items()]
+    if len({(entry.variant, entry.seed, *entry.axes.values()) for entry in runs}) < len(runs):
         raise ConfigError("two runs differ only in the spelling of a variant or an axis: give them one with `rename`")
-    return found
+    return runs
 
 
-def _stated(description: Description, loaded: Loaded, named: Mapping[MetricKey, str]) -> dict[str, Any]:
+def _stated_metrics(description: Description, loaded: Loaded, named: Mapping[MetricKey, str]) -> dict[str, Any]:
     """The main metric or its benchmarks, and the unit and direction of each metric."""
     first = next(iter(loaded.metrics))
     main = {key.part: name for key, name in named.items() if key.name == first and not key.split}
@@ -178,34 +176,30 @@ def _stated(description: Description, loaded: Loaded, named: Mapping[MetricKey, 
     def stated(metric: Metric) -> dict[str, Any]:
         return {"unit": OF_SHARES if metric.unit in (SHARE, PERCENT) else metric.unit, "better": metric.better}
 
-    found = {name: stated(loaded.metrics[key.name]) for key, name in named.items()}
-    found |= {MEAN: stated(loaded.metrics[first])} if len(main) > 1 else {}
+    by_name = {name: stated(loaded.metrics[key.name]) for key, name in named.items()}
+    by_name |= {MEAN: stated(loaded.metrics[first])} if len(main) > 1 else {}
     chosen = (
         {"benchmarks": {escape_all(k): v for k, v in main.items()}} if len(main) > 1 else {"main": min(main.values())}
     )
-    return chosen | {"stated": {name: each for name, each in found.items() if any(each.values())}}
+    return chosen | {"stated": {name: about for name, about in by_name.items() if any(about.values())}}
 
 
-def _account(study: Imported, description: Description, loaded: Loaded) -> Iterator[str]:
+def _details(study: Imported, description: Description, loaded: Loaded) -> Iterator[str]:
     plan, first, ledger = study.plan["imported"], next(iter(loaded.metrics.values())), loaded.ledger
     origin = first.formula.removeprefix("{").removesuffix("}") if first.formula.count("{") == 1 else first.formula
     over = f", the mean over {few([*plan['benchmarks']], 8)}" if "benchmarks" in plan else ""
-    yield summary(study)
-    yield f"variants: {few([*dict.fromkeys(cell.variant for cell in study.cells)], _LISTED)}"
     yield f"headline: {first.name}{f' (from {origin})' * (origin != first.name)}{over}"
     excluded = "".join(f"; {count:,} excluded by {key}" for key, count in ledger.excluded.items())
     files = plural(len(ledger.read), "file")
     yield f"as {description.file} describes: {files} with {ledger.rows:,} rows, {ledger.used:,} used{excluded}"
-    yield from _skipped(ledger, [source.folder for source in description.sources])
+    yield from _skipped_files(ledger)
 
 
-def _skipped(ledger: Ledger, folders: Sequence[Path]) -> Iterator[str]:
-    """Files with the ending of those that were read come first, because a pattern may have missed them."""
-    by_key, endings = defaultdict(list), {file.suffix for file in ledger.read}
-    for file, key in ledger.skipped.items():
-        if file not in ledger.read and file.stem != "study":
-            by_key[key].append(file)
-    for key, files in by_key.items():
+def _skipped_files(ledger: Ledger) -> Iterator[str]:
+    """Lists files with the same ending as the used ones first, because `files` may have missed them by mistake."""
+    endings = {file.suffix for file in ledger.read}
+    unread = ((key, file) for file, key in ledger.skipped.items() if file not in ledger.read and file.stem != "study")
+    for key, files in lists_by_key(unread).items():
         names = [*map(shown, sorted(files, key=lambda file: file.suffix not in endings)[:3])]
         why = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
         yield f"{plural(len(files), 'other file')} {why}: {', '.join(names)}{', ...' * (len(files) > len(names))}"

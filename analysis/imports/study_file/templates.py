@@ -33,7 +33,7 @@ def columns_of(text: str) -> list[str]:
 
 
 def filled(template: str, values: dict[str, str]) -> str:
-    return re.sub(r"\{([^{}]+)\}", lambda found: values[found[1]], template)
+    return re.sub(r"\{([^{}]+)\}", lambda match: values[match[1]], template)
 
 
 def is_literal(template: str) -> bool:
@@ -49,8 +49,8 @@ class Pattern:
 
     def match(self, text: str) -> dict[str, str] | None:
         """The value of each placeholder; None if the text has another form."""
-        found = self.expression.fullmatch(text)
-        return None if found is None else dict(zip(self.fields, found.groups(), strict=True))
+        match = self.expression.fullmatch(text)
+        return None if match is None else dict(zip(self.fields, match.groups(), strict=True))
 
 
 @cache
@@ -85,7 +85,9 @@ def operands(formula: str) -> list[str]:
 def calculated(formula: str, column: Callable[[str], Floats]) -> Floats:
     """The value in each row. Products and quotients come before sums."""
     parts = _OPERATOR.split(formula.strip())
-    values = [float(it) if len(parts) > 1 and _NUMBER.fullmatch(it) else column(_column(it)) for it in parts[::2]]
+    values = [
+        float(part) if len(parts) > 1 and _NUMBER.fullmatch(part) else column(_column(part)) for part in parts[::2]
+    ]
     terms = [np.asarray(values[0], np.float64)]
     with np.errstate(all="ignore"):
         for operator, value in zip(parts[1::2], values[1:], strict=True):
