@@ -1,27 +1,34 @@
-"""The figures, one file each."""
+"""Draws runs as figures. `FIGURES` and `SUMMARIES` list all of them, each with what it needs from the runs.
+
+A figure is a function that returns a `Drawing`: Plotly's dictionaries, and a table of the values that it shows. The
+shared parts are `grid` (axes), `canvas` (layout), `style` (colours), `caption` and `findings` (texts), `panels`
+(curves), `dots` and `ranges`. `files` saves drawings. Tables, and the folder of `minrl figures`, are in `publication`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 
-from minrl.analysis.figures.ablation import ablation
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.composition import composition
 from minrl.analysis.figures.differences import differences, no_difference
 from minrl.analysis.figures.difficulty import difficulty, no_difficulty
 from minrl.analysis.figures.divergence import divergence
 from minrl.analysis.figures.effects import effects, no_effect
-from minrl.analysis.figures.learning import learning_curves, no_curves
+from minrl.analysis.figures.metrics import ablation, learning_curves, no_curves
 from minrl.analysis.figures.needs import Figure, Needs, Summary, prepared
 from minrl.analysis.figures.overlay import PAPER_PAIR, overlay, too_many
 from minrl.analysis.figures.panels import kl_panel
-from minrl.analysis.figures.paper_figure_1 import paper_figure_1
-from minrl.analysis.figures.paper_figure_2 import VARIANTS as FIGURE_2
-from minrl.analysis.figures.paper_figure_2 import paper_figure_2
-from minrl.analysis.figures.paper_figure_3 import paper_figure_3
-from minrl.analysis.figures.paper_figure_4 import VARIANTS as FIGURE_4
-from minrl.analysis.figures.paper_figure_4 import paper_figure_4
+from minrl.analysis.figures.paper_figures import (
+    FIGURE_2_VARIANTS,
+    FIGURE_4_VARIANTS,
+    paper_figure_1,
+    paper_figure_2,
+    paper_figure_3,
+    paper_figure_4,
+)
 from minrl.analysis.figures.passk import pass_at_k, unsolved
 from minrl.analysis.figures.plane import frontier, trajectories
 from minrl.analysis.figures.result import no_result, result
@@ -46,7 +53,7 @@ METRIC_KEYS = (
 )
 
 _HELD_OUT = "val/all/average_at_*"
-_ALL_THREE = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K3)
+_TRAINING = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K3)
 
 # Figures that are drawn against an x. Each is called with runs and x, and returns None if `missing(runs)` gives a
 # reason.
@@ -59,9 +66,9 @@ FIGURES: Mapping[str, Figure] = {
     "seed_curves": Figure(spaghetti, Needs((keys.REWARD_ACCURACY,))),
     "seed_spread": Figure(seed_spread, too_few),
     "paper_figure_1": Figure(paper_figure_1, Needs((_HELD_OUT,), ("raft", "raftpp", "grpo"), axes=False)),
-    "paper_figure_2": Figure(paper_figure_2, Needs(_ALL_THREE[:2], FIGURE_2, least=3, axes=False)),
-    "paper_figure_3": Figure(paper_figure_3, Needs(_ALL_THREE, PAPER_PAIR, axes=False)),
-    "paper_figure_4": Figure(paper_figure_4, Needs(_ALL_THREE, FIGURE_4, axes=False)),
+    "paper_figure_2": Figure(paper_figure_2, Needs(_TRAINING[:2], FIGURE_2_VARIANTS, least=3, axes=False)),
+    "paper_figure_3": Figure(paper_figure_3, Needs(_TRAINING, PAPER_PAIR, axes=False)),
+    "paper_figure_4": Figure(paper_figure_4, Needs(_TRAINING, FIGURE_4_VARIANTS, axes=False)),
 }
 
 # Figures of final results, which are called with runs only.
@@ -81,23 +88,17 @@ SUMMARIES: Mapping[str, Summary] = {
 WITH_BASELINE = ("result", "differences", "scores", "difficulty")
 
 
-def figures_against(variant: str | None) -> Mapping[str, Figure]:
-    """`FIGURES`, with this variant as the baseline of the differences. None stands for the default baseline.
-
-    If the runs lack this variant, the figure raises `ConfigError`.
-    """
-    chosen = Figure(partial(differences, against=variant), partial(no_difference, against=variant))
-    return {**FIGURES, "differences": chosen}
-
-
 def all_figures(against: str | None = None) -> dict[str, Figure | Summary]:
-    """`FIGURES` and `SUMMARIES` in the order in which they are shown. `against` is as in `figures_against`."""
-    summaries = {
-        name: Summary(partial(each.draw, against=against), each.needs) if name in WITH_BASELINE else each
-        for name, each in SUMMARIES.items()
-    }
-    found: dict[str, Figure | Summary] = {**figures_against(against), **summaries}
-    return dict(sorted(found.items(), key=lambda each: each[0] != "result"))
+    """`FIGURES` and `SUMMARIES` in the order in which they are shown, with the variant `against` as their baseline.
+
+    None stands for the default baseline. If the runs lack this variant, drawing raises `ConfigError`.
+    """
+    figures: dict[str, Figure | Summary] = {**FIGURES, **SUMMARIES}
+    for name in figures.keys() & WITH_BASELINE:
+        figure = figures[name]
+        needs = partial(no_difference, against=against) if name == "differences" else figure.needs
+        figures[name] = replace(figure, draw=partial(figure.draw, against=against), needs=needs)
+    return dict(sorted(figures.items(), key=lambda each: each[0] != "result"))
 
 
 def suits(name: str, runs: Runs) -> bool:
@@ -116,25 +117,23 @@ def suits(name: str, runs: Runs) -> bool:
         return True
     if has_single_runs(runs) and name not in ("overlay", "ablation", "group_composition"):
         return False
-    if name in ("overlay", "ablation", "seed_curves") and not {*_ALL_THREE[:2], kl_panel(runs).key} <= {*runs.logged}:
+    if name in ("overlay", "ablation", "seed_curves") and not {*_TRAINING[:2], kl_panel(runs).key} <= {*runs.logged}:
         return False
     return (FIGURES[name] if name in FIGURES else SUMMARIES[name]).missing(runs) is None
 
 
-def draw_all(
-    runs: Runs, x: XAxis, without: Collection[str] = (), against: str | None = None
-) -> tuple[list[Drawing], dict[str, str]]:
+def draw_all(runs: Runs, x: XAxis, against: str | None = None) -> tuple[list[Drawing], dict[str, str]]:
     """Draws all figures that are possible for these runs. Returns them, and a reason for each of the others, by name.
 
-    `SUMMARIES` are drawn only if x is the step. Figures in `without` are left out of both results, and so are those
-    that are not meant for such runs (`suits`). `against` is as in `figures_against`.
+    `SUMMARIES` are drawn only if x is the step. Figures that are not meant for such runs (`suits`) are in neither
+    result. `against` is as in `all_figures`.
     """
     runs = prepared(runs)  # only once, so that the figures need not pool the runs again
-    known = {name: it for name, it in all_figures(against).items() if x is XAxis.step or isinstance(it, Figure)}
-    found = {
+    figures = {name: it for name, it in all_figures(against).items() if x is XAxis.step or isinstance(it, Figure)}
+    drawings = {
         name: figure(runs, x) if isinstance(figure, Figure) else figure(runs)
-        for name, figure in followed(known.items(), "drawing figures")
-        if name not in without and suits(name, runs)
+        for name, figure in followed(figures.items(), "drawing figures")
+        if suits(name, runs)
     }
-    missing = {name: known[name].missing(runs) or "" for name, drawing in found.items() if drawing is None}
-    return [drawing for drawing in found.values() if drawing is not None], missing
+    missing = {name: figures[name].missing(runs) or "" for name, drawing in drawings.items() if drawing is None}
+    return [drawing for drawing in drawings.values() if drawing is not None], missing

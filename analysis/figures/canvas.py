@@ -68,7 +68,7 @@ class Heading:
 class Drawing:
     """A figure made by `sheet`, with the name of its files and a table of exactly the values that it shows.
 
-    `not_shown` are further rows for its CSV file. `printed` draws it for a paper, if it has its own way to do so.
+    not_shown: further rows for its CSV file. printed: lays it out for a paper; None uses the layout of `printing`.
     """
 
     name: str
@@ -111,20 +111,21 @@ def sheet(
     """
     rows = math.ceil(len(titles) / columns)
     letters = int((WIDTH - left - right - _RIGHT) / columns / (_BOLD * (14 if columns < 4 else 12.5)))
-    shown = [each if "<br>" in each else "<br>".join(textwrap.wrap(each, letters)) for each in titles]
+    wrapped_titles = [each if "<br>" in each else "<br>".join(textwrap.wrap(each, letters)) for each in titles]
+    title_lines = 1 + max(each.count("<br>") for each in wrapped_titles)
     inner = rows * panel_height + row_gap * (rows - 1)
-    usual: Spec = {"column_widths": [1] * columns, "horizontal_spacing": 0.075 if columns < 4 else 0.03}
+    spacing: Spec = {"column_widths": [1] * columns, "horizontal_spacing": 0.075 if columns < 4 else 0.03}
     figure = Grid(layout=base_layout(13))
-    figure.add_panels(rows, vertical_spacing=row_gap / inner, **(usual | grid))
+    figure.add_panels(rows, vertical_spacing=row_gap / inner, **(spacing | grid))
     figure.update_layout(
-        annotations=_titles(figure, shown, 14 if columns < 4 else 12.5),
+        annotations=_titles(figure, wrapped_titles, 14 if columns < 4 else 12.5),
         margin={"l": left, "r": _RIGHT + right},
-        hovermode="x unified",
+        hovermode="closest",
         legend={"orientation": "h", "yref": "container", "yanchor": "top", "x": 0, "tracegroupgap": 0},
         # `set_texts` needs this to write the texts again, and `printed` to place the panels again.
         meta={
             **{"title": heading.title, "finding": heading.finding, "caption": caption, "entries": list(entries)},
-            **{"lines": 1 + max(each.count("<br>") for each in shown), "titles": [*titles], "columns": columns},
+            **{"lines": title_lines, "titles": [*titles], "columns": columns},
         },
     )
     style_axes(figure, "x", showgrid=False, title_standoff=8)
@@ -137,19 +138,14 @@ def sheet(
 
 def _titles(figure: Grid, titles: Sequence[str], size: float) -> list[Spec]:
     """A text above each panel that has a title."""
-    above = {
-        "xref": "paper",
-        "yref": "paper",
-        "xanchor": "center",
-        "yanchor": "bottom",
-        "yshift": 3,
-        "showarrow": False,
-    }
-    found = []
+    above: Spec = {"xref": "paper", "yref": "paper", "xanchor": "center", "yanchor": "bottom", "yshift": 3}
+    annotations = []
     for cell, title in zip(figure.cells.values(), titles, strict=False):  # the last row may have empty places
         x, y = (figure.layout[axis_key(axis)]["domain"] for axis in (cell.x, cell.y))
-        found += [above | {"text": f"<b>{title}</b>", "x": sum(x) / 2, "y": y[1], "font": {"size": size}}] * bool(title)
-    return found
+        if title:
+            text = {"text": f"<b>{title}</b>", "font": {"size": size}, "showarrow": False}
+            annotations.append(above | text | {"x": sum(x) / 2, "y": y[1]})
+    return annotations
 
 
 def base_layout(font: float) -> Spec:
@@ -182,14 +178,14 @@ def wrapped(text: str, width: float, font: float, bold: bool = False) -> list[st
     return [line.strip() for line in lines if line.strip()]
 
 
-def paged(bands: Sequence[T], fits: Callable[[Sequence[T]], bool]) -> list[list[T]]:
-    """Fills pages in this order. Each page has at least one band, also if it does not fit."""
+def paged(rows: Sequence[T], fits: Callable[[Sequence[T]], bool]) -> list[list[T]]:
+    """Fills pages with the rows in this order. A row that is too large for a page gets one for itself."""
     pages: list[list[T]] = []
-    for band in bands:
-        if pages and fits([*pages[-1], band]):
-            pages[-1].append(band)
+    for row in rows:
+        if pages and fits([*pages[-1], row]):
+            pages[-1].append(row)
         else:
-            pages.append([band])
+            pages.append([row])
     return pages
 
 
@@ -203,15 +199,15 @@ def set_texts(figure: Grid, width: int, inner: int) -> None:
     meta, margin = figure.layout["meta"], figure.layout["margin"]
     lines = {name: textwrap.wrap(meta[name], int((width - 2 * _EDGE) / (_LETTER * _TEXTS[name][0]))) for name in _TEXTS}
     heights = {name: _TEXTS[name][1] * len(lines[name]) for name in _TEXTS}
-    over = heights["title"] + heights["finding"]
-    over += 8 if over else 0
-    entry = 8 + round(_LEGEND_LETTER * max(map(len, meta["entries"]), default=0))
-    per_row = max(1, int((width - margin["l"] - margin["r"]) // (entry + 42)))
-    top = 22 + 18 * meta["lines"] + over + _LEGEND_ROW * math.ceil(len(meta["entries"]) / per_row)
+    heading_height = heights["title"] + heights["finding"]
+    heading_height += 8 if heading_height else 0
+    entry_width = 8 + round(_LEGEND_LETTER * max(map(len, meta["entries"]), default=0))
+    per_row = max(1, int((width - margin["l"] - margin["r"]) // (entry_width + 42)))
+    top = 22 + 18 * meta["lines"] + heading_height + _LEGEND_ROW * math.ceil(len(meta["entries"]) / per_row)
     bottom = 64 + heights["caption"]
     height = top + inner + bottom
     figure.update_layout(width=width, height=height, margin={"t": top, "b": bottom})
-    figure.update_layout(legend={"y": 1 - (8 + over) / height, "entrywidth": entry, "font_size": 12.5})
+    figure.update_layout(legend={"y": 1 - (8 + heading_height) / height, "entrywidth": entry_width, "font_size": 12.5})
     flush = {"xref": "paper", "yref": "paper", "x": 0, "xanchor": "left", "yanchor": "top", "showarrow": False}
     flush |= {"align": "left", "xshift": _EDGE - margin["l"]}
     places = {"title": (1, top - 8), "finding": (1, top - 8 - heights["title"]), "caption": (0, -54)}
@@ -239,22 +235,29 @@ def inner_height(figure: Grid) -> int:
     return round(float(figure.layout["height"] - margin["t"] - margin["b"]))
 
 
-def finish_x(figure: Grid, data: pd.DataFrame, panels: int, columns: int, title: str) -> None:
-    """Gives all panels the same range of x, starting at zero, and shows the axis title only below each column."""
+def finish_x(figure: Grid, data: pd.DataFrame, title: str, panels: int | None = None) -> None:
+    """Gives curves a common x axis from zero, with its title below each column. Hovering shows all curves at an x.
+
+    panels: only so many of the first panels show `data`; by default all.
+    """
+    meta = figure.layout["meta"]
+    figure.update_layout(hovermode="x unified")
     figure.update_xaxes(range=[0, 1.01 * data["x"].max()])
-    for place in range(max(0, panels - columns), panels):
-        figure.update_xaxes(title_text=title, showticklabels=True, row=place // columns + 1, col=place % columns + 1)
+    for row, column in [*figure.cells][: panels or len(meta["titles"])][-meta["columns"] :]:
+        figure.update_xaxes(title_text=title, showticklabels=True, row=row, col=column)
 
 
-def name_rows(figure: Grid, names: Mapping[str, str], columns: int) -> None:
-    """Writes names to the left of the rows, each with a line below. The grid's left margin must be `NAMES` wide."""
+def label_rows(figure: Grid, names: Mapping[str, str]) -> None:
+    """Writes a name to the left of each row of panels, with a line below. The left margin must be `NAMES` wide.
+
+    The rows are close together, so they get no labels on their x axes. `finish_x` adds those of the last row.
+    """
     place = {"x": 0, "xref": "paper", "xanchor": "left", "xshift": _EDGE - NAMES, "y": 0.5, "showarrow": False}
-    notes = []
-    for row, (name, below) in enumerate(names.items()):
+    for row, (name, below) in enumerate(names.items(), start=1):
         text = "<br>".join([f"<b>{'<br>'.join(broken(name))}</b>", *([below] if below else [])])
-        axis = f"y{row * columns + 1 if row else ''} domain"
-        notes.append({"text": text, "align": "left", "yref": axis, **place})
-    figure.layout["annotations"] += notes
+        axis = f"{figure.cells[row, 1].y} domain"
+        figure.layout["annotations"].append({"text": text, "align": "left", "yref": axis, **place})
+    style_axes(figure, "x", showticklabels=False)
 
 
 def broken(name: str) -> list[str]:
@@ -264,6 +267,11 @@ def broken(name: str) -> list[str]:
     for setting in (each for each in settings if len(each) <= _NAME_LETTERS):
         name = name.replace(setting, setting.replace(" ", "\N{NO-BREAK SPACE}"))
     return [*map(as_plotly_text, textwrap.wrap(name, _NAME_LETTERS, break_on_hyphens=False))]
+
+
+def point_trace(look: Look, point: str | None, **properties: Any) -> Spec:
+    """A trace of one point, without a legend entry. A click on the point's entry from `add_legend` hides it."""
+    return scatter(name=look.name, legendgroup=point, showlegend=False, **properties)
 
 
 def add_legend(

@@ -18,6 +18,7 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, un
     For example: ``Sweep quickstart (scale tiny): toy Qwen2, 0.2 M parameters; arithmetic, 96 held-out problems. Mean
     over seeds 0-1, band: ... Commit 1a2b3c4.``
 
+    band: whether to explain the band of curves.
     paired: the figure compares runs with the same seed and base model, and describes its means itself. Missing base
     models then cause no bias, so the caption does not warn about them.
     unfinished: whether to count the runs that are not complete.
@@ -25,17 +26,17 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, un
     table = runs.runs
     scales = " and ".join(sorted(set(table["scale"].dropna()))) or "not recorded"
     # minrl does not know the scale of a custom trainer.
-    known = [] if "program.command" in table or is_imported(runs) else [f"scale {scales}"]
-    known += [f"{name} = {as_written(value)}" for name, value in runs.held.items()]
-    of = describe(runs)
-    told = [
-        _sweep(runs) + (f" ({', '.join(known)})" if known else "") + (f": {of}" if of else ""),
-        _seeds(runs, band, paired),
-        *notes,
-        *(_unfinished(runs) if unfinished else ()),
-        _commit(runs),
-    ]
-    return ". ".join(filter(None, told)) + "."
+    settings = [] if "program.command" in table or is_imported(runs) else [f"scale {scales}"]
+    settings += [f"{name} = {as_written(value)}" for name, value in runs.held.items()]
+    sweep = _sweep(runs) + (f" ({', '.join(settings)})" if settings else "")
+    sweep += f": {model_and_task}" if (model_and_task := describe(runs)) else ""
+    sentences = [sweep, _seeds(runs, band, paired), *notes, *(_unfinished(runs) if unfinished else ()), _commit(runs)]
+    return ". ".join(filter(None, sentences)) + "."
+
+
+def is_single_import(runs: Runs) -> bool:
+    """Whether these are imported runs, one for each variant. Texts about them must not mention seeds or means."""
+    return is_imported(runs) and has_single_runs(runs)
 
 
 def _sweep(runs: Runs) -> str:
@@ -45,7 +46,7 @@ def _sweep(runs: Runs) -> str:
 
 
 def _seeds(runs: Runs, band: bool, paired: bool) -> str:
-    if is_imported(runs) and has_single_runs(runs):
+    if is_single_import(runs):
         return ""
     if len(bases(runs)) > 1:
         return _bases_and_seeds(runs, band, paired)
@@ -80,13 +81,13 @@ def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
 
 
 def _unfinished(runs: Runs) -> list[str]:
-    found = marks(runs)
-    if not found:
+    mark_by_point = marks(runs)
+    if not mark_by_point:
         return []
-    names = looks([*dict.fromkeys([*runs.points, *found])])
+    names = looks([*dict.fromkeys([*runs.points, *mark_by_point])])
     has_others = not has_single_runs(runs)
-    told = "; ".join(f"{names[point].name}: {mark}" for point, mark in found.items())
-    return [f"Runs that are not complete: {told}" + ". Where a curve ends, the mean is over the others" * has_others]
+    listing = "; ".join(f"{names[point].name}: {mark}" for point, mark in mark_by_point.items())
+    return [f"Runs that are not complete: {listing}" + ". Where a curve ends, the mean is over the others" * has_others]
 
 
 def _commit(runs: Runs) -> str:

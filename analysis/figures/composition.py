@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, point_trace, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import by_variant, mean_by_point, means_of, when_ended
-from minrl.analysis.figures.grid import Spec, scatter
+from minrl.analysis.figures.grid import Spec
 from minrl.analysis.figures.panels import drawn_looks
 from minrl.analysis.figures.style import BLUE, ORANGE, SKY, Look
 from minrl.analysis.measures.curves import curves
@@ -17,6 +17,7 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 
 MOST_COLUMNS = 4
+_EDGE: Spec = {"mode": "lines", "line": {"width": 0.8, "color": "white"}}  # between layers
 
 # From bottom to top. Mixed groups are the light layer in the middle. Only they show which answer was better.
 LAYERS = {
@@ -37,15 +38,15 @@ def composition(runs: Runs, x: XAxis) -> Drawing:
     figure = sheet(titles, columns, 190, entries, caption(runs, note, band=False), heading=heading, shared_yaxes=True)
     data = pd.concat([curves(runs, key, x) for key in LAYERS], ignore_index=True)
     rows = data.groupby(["point", "key"]).indices
-    for place, point in enumerate(drawn):
-        row, column = place // columns + 1, place % columns + 1
+    for place, (point, (row, column)) in enumerate(zip(drawn, figure.cells, strict=False)):
         for key, layer in LAYERS.items():
             part = data.iloc[rows.get((point, key), [])]
-            figure.add_trace(_area(part, layer, key, f"{place}"), row, column)
+            area = {"stackgroup": f"{place}", "fillcolor": layer.colour, "hovertemplate": "%{y:.3f}", **_EDGE}
+            figure.add_trace(point_trace(layer, key, x=part["x"], y=part["mean"], **area), row, column)
         if column == 1:
             figure.update_yaxes(title_text="share of groups", row=row, col=column)
     figure.update_yaxes(range=[0, 1], showgrid=False)
-    finish_x(figure, data, len(drawn), columns, x.label)
+    finish_x(figure, data, x.label)
     add_legend(figure, LAYERS, areas=True)
     return Drawing("group_composition", figure, data)
 
@@ -62,18 +63,3 @@ def _columns(runs: Runs) -> int:
     """One row per variant if the axes have only a few values, otherwise up to four panels per row."""
     places = len(runs.drawn) // runs.runs["variant"].nunique()
     return places if 2 <= places <= MOST_COLUMNS else min(len(runs.drawn), MOST_COLUMNS)
-
-
-def _area(part: pd.DataFrame, layer: Look, key: str, stack: str) -> Spec:
-    return scatter(
-        x=part["x"],
-        y=part["mean"],
-        stackgroup=stack,
-        mode="lines",
-        line={"width": 0.8, "color": "white"},
-        fillcolor=layer.colour,
-        name=layer.name,
-        legendgroup=key,
-        showlegend=False,
-        hovertemplate="%{y:.3f}",
-    )

@@ -19,18 +19,17 @@ from minrl.analysis.compare.curves import (
     single_differences,
     without_pairs,
 )
-from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
-from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, label_rows, point_trace, sheet, style_axes
+from minrl.analysis.figures.caption import caption, is_single_import
 from minrl.analysis.figures.findings import difference_from, names_of
-from minrl.analysis.figures.grid import Grid, scatter
+from minrl.analysis.figures.grid import Grid
 from minrl.analysis.figures.needs import labels_of
-from minrl.analysis.figures.panels import SMOOTHING, Panel, add_curves, compared, drawn_looks, measured_on
+from minrl.analysis.figures.panels import MEASURED_ON, SMOOTHING, Panel, add_curves, compared, drawn_looks
 from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import INK, Look, is_built_in, looks, variant_of
 from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks
 from minrl.analysis.measures.headlines import columns, headlines, is_shown_by
 from minrl.analysis.measures.histories import Histories
-from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import marks
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, imported_plan, is_imported
@@ -39,12 +38,13 @@ from minrl.analysis.statistics.means import LEAST
 from minrl.core.escapes import for_figure
 from minrl.core.values import plural
 
-USUAL = "grpo"  # most methods are changes of GRPO
-_CONTROL = {"baseline", "control", "vanilla"}
-_OF_A_METHOD = {"no", "with", "without", "wo", "value", "mean"}  # ``no_baseline`` describes the advantage
+DEFAULT_BASELINE = "grpo"  # most methods are changes of GRPO
+_CONTROL_WORDS = {"baseline", "control", "vanilla"}
+# After these words, "baseline" describes the advantage and marks no control: ``no_baseline``.
+_METHOD_WORDS = {"no", "with", "without", "wo", "value", "mean"}
 # Pixels: minimum and maximum height of a row, and the total height of a few rows.
 _LOWEST, _HIGHEST, _ALL_ROWS = 104, 250, 480
-_LETTERS = 88  # of the titles of all columns
+_LETTERS = 88  # in one line of the titles of all columns together
 _GAP = 18  # pixels between rows
 
 
@@ -52,52 +52,51 @@ def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool
     """One row per point, one column per metric: the difference from the variant `against`, by default `reference`."""
     against = reference(runs, against)
     pairs = pairs_of_runs(runs, against, unpaired)
-    counts, apart = Counter(map(str, pairs["point"])), without_pairs(pairs)
+    counts, unmatched = Counter(map(str, pairs["point"])), without_pairs(pairs)
     drawn = {point: look for point, look in drawn_looks(runs).items() if point in counts}
     panels = _panels(runs, pairs)
-    titles = [f"{_title_of(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
+    titles = [f"{_column_title(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
     titles += [""] * (len(panels) * (len(drawn) - 1))
-    text = caption(runs, *_notes(runs, counts, apart, against, x), *measured_on(runs), band=False, paired=True)
+    text = caption(runs, *_notes(runs, counts, unmatched, against, x), band=False, paired=True)
     height = min(_HIGHEST, max(_LOWEST, _ALL_ROWS // len(drawn)))
     grid: dict[str, Any] = {"left": NAMES, "row_gap": _GAP, "horizontal_spacing": 0.065}
     finding = difference_from(runs, against, unpaired=unpaired) if x is XAxis.step else ""
-    figure = sheet(titles, len(panels), height, [], text, Heading(_title(runs, against, bool(apart)), finding), **grid)
+    heading = Heading(_title(runs, against, bool(unmatched)), finding)
+    figure = sheet(titles, len(panels), height, [], text, heading, **grid)
     tables = []
     for column, panel in enumerate(panels, start=1):
-        table, shown = _table(runs, pairs, counts, panel, x)
+        table, y_range = _table(runs, pairs, counts, panel, x)
         parts = by_point(table)
         for row, (point, look) in enumerate(drawn.items(), start=1):
             if point in parts:
-                part = parts[point].assign(seed=np.nan) if _is_single(runs) else parts[point]
+                part = parts[point].assign(seed=np.nan) if is_single_import(runs) else parts[point]
                 _add_point(figure, part, point, look, panel.markers, row, column)
-                mark_beyond(figure, parts[point], {point: look}, shown, row, column)
-        figure.update_yaxes(range=shown, col=column)
+                mark_beyond(figure, parts[point], {point: look}, y_range, row, column)
+        figure.update_yaxes(range=y_range, col=column)
         tables.append(table)
     zero = {"zeroline": True, "zerolinecolor": INK, "zerolinewidth": 1.5}
     style_axes(figure, "y", nticks=5, tickfont_size=11.5, **zero)
-    marked = {point: ["", *mark.split(", ")] for point, mark in marks(runs).items()}
-    counted = {
-        point: "" if _is_single(runs) else plural(counts[point], "run" if point in apart else "pair") for point in drawn
-    }
-    pairs_of = {look.name: counted[point] + "<br>".join(marked.get(point, ())) for point, look in drawn.items()}
-    name_rows(figure, pairs_of, len(panels))
+    marked, row_names = marks(runs), {}
+    for point, look in drawn.items():
+        count = "" if is_single_import(runs) else plural(counts[point], "run" if point in unmatched else "pair")
+        row_names[look.name] = "<br>".join([count, *(marked[point].split(", ") if point in marked else ())])
+    label_rows(figure, row_names)
     data = pd.concat(tables, ignore_index=True).assign(against=against)
-    style_axes(figure, "x", showticklabels=False)
-    finish_x(figure, data, len(panels) * len(drawn), len(panels), x.label)
+    finish_x(figure, data, x.label)
     return Drawing("differences", figure, data)
 
 
-def reference(runs: Runs, asked: str | None = None) -> str:
-    """The baseline: `asked`, or else GRPO, the first variant of the sweep file, or the first in the legend.
+def reference(runs: Runs, requested: str | None = None) -> str:
+    """The baseline: `requested`, or else GRPO, the first variant of the sweep file, or the first in the legend.
 
     In an imported study, a variant that is called baseline, control or vanilla comes before GRPO, and the untrained
-    model comes after it. It must have the headline.
+    model comes after it. Variants without the headline metric are skipped.
 
-    Raises `ConfigError` if the runs lack the variant `asked`.
+    Raises `ConfigError` if the runs lack the variant `requested`.
     """
-    if asked is not None:
-        runs.check([asked])
-        return asked
+    if requested is not None:
+        runs.check([requested])
+        return requested
     present = set(runs.runs["variant"])
     if runs.baseline in present:
         return str(runs.baseline)
@@ -106,36 +105,31 @@ def reference(runs: Runs, asked: str | None = None) -> str:
         return str(stated)
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
     controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
-    found = [*controls * is_imported(runs), *labels_of(runs, [USUAL]).values(), base_variant(runs), stated, *planned]
-    ordered = [str(name) for name in (*found, *map(variant_of, drawn_looks(runs))) if name]
+    grpo = labels_of(runs, [DEFAULT_BASELINE]).values()
+    preferred = [*controls * is_imported(runs), *grpo, base_variant(runs), stated, *planned]
+    ordered = [str(name) for name in (*preferred, *map(variant_of, drawn_looks(runs))) if name]
     measured = _with_headline(runs) if is_imported(runs) else present
     return next((name for name in ordered if name in measured), ordered[0])
 
 
 def _with_headline(runs: Runs) -> set[str]:
     """The variants with a complete run that has the headline, or every benchmark."""
-    first = (headlines(runs) or columns(runs))[:1]
-    wanted = (
-        [*benchmarks(runs).values()] if first == [MEAN] else [key for key in runs.logged if is_shown_by(key, first)]
-    )
-    histories, fit = Histories(runs), (runs.runs["state"] == "done").to_numpy(dtype=bool)
-    for key in wanted:
-        fit = fit & histories.curve(key).notna().any(axis=1).to_numpy()
-    return set(runs.runs["variant"][fit])
+    headline = (headlines(runs) or columns(runs))[:1]
+    of_headline = (key for key in runs.logged if is_shown_by(key, headline))
+    histories, is_usable = Histories(runs), (runs.runs["state"] == "done").to_numpy(dtype=bool)
+    for key in benchmarks(runs).values() if headline == [MEAN] else of_headline:
+        is_usable = is_usable & histories.curve(key).notna().any(axis=1).to_numpy()
+    return set(runs.runs["variant"][is_usable])
 
 
 def _is_control(variant: str) -> bool:
     words = _words(variant)
-    is_named = any(word in _CONTROL and before not in _OF_A_METHOD for before, word in pairwise(["", *words]))
+    is_named = any(word in _CONTROL_WORDS and before not in _METHOD_WORDS for before, word in pairwise(["", *words]))
     return is_named and not is_built_in(variant)
 
 
 def _words(variant: str) -> list[str]:
     return re.findall(r"[a-z]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", variant).lower())
-
-
-def _is_single(runs: Runs) -> bool:
-    return is_imported(runs) and has_single_runs(runs)
 
 
 def no_difference(runs: Runs, against: str | None = None) -> str | None:
@@ -157,15 +151,13 @@ def _panels(runs: Runs, pairs: pd.DataFrame) -> list[Panel]:
     return [panel for panel in compared(runs) if not single_differences(runs, pairs, panel.key).empty]
 
 
-def _title_of(panel: Panel, columns: int) -> str:
-    """Names of imported metrics can be wider than a panel."""
-    return (
-        "<br>".join(map(for_figure, textwrap.wrap(panel.title, _LETTERS // columns))) if not panel.unit else panel.title
-    )
+def _column_title(panel: Panel, columns: int) -> str:
+    """Wraps the title of an imported metric, which has no unit and can be wider than a panel."""
+    return panel.title if panel.unit else "<br>".join(map(for_figure, textwrap.wrap(panel.title, _LETTERS // columns)))
 
 
-def _title(runs: Runs, against: str, is_apart: bool) -> str:
-    if _is_single(runs) or is_apart:
+def _title(runs: Runs, against: str, is_unpaired: bool) -> str:
+    if is_single_import(runs) or is_unpaired:
         return f"Difference from {_name(against)}"
     name, same = _name(against), "seed and base model" if len(bases(runs)) > 1 else "seed"
     return f"Difference from {name}: each run minus the {name} run of the same {same}"
@@ -175,16 +167,16 @@ def _name(variant: str) -> str:
     return looks([variant])[variant].name
 
 
-def _notes(runs: Runs, counts: Mapping[str, int], apart: Mapping[str, int], against: str, x: XAxis) -> list[str]:
+def _notes(runs: Runs, counts: Mapping[str, int], unmatched: Mapping[str, int], against: str, x: XAxis) -> list[str]:
     """How to read the figure, what lines and bands mean, and which points are missing."""
     notes = [f"Above 0: higher than {_name(against)}"]
-    what = "pairs or runs" if apart else "pairs"
-    if apart:
+    units = "pairs or runs" if unmatched else "pairs"
+    if unmatched:
         notes.append(f'Rows with "runs": minus the mean of all runs of {_name(against)}, with Welch\'s interval')
     if max(counts.values()) >= LEAST:
-        notes.append(f"Line: mean over {what}; band: its 95% interval, at each step by itself")
-    if min(counts.values()) < LEAST and not _is_single(runs):
-        notes.append(f"Thin lines: single {what}, where there are fewer than {LEAST}, which have no interval")
+        notes.append(f"Line: mean over {units}; band: its 95% interval, at each step by itself")
+    if min(counts.values()) < LEAST and not is_single_import(runs):
+        notes.append(f"Thin lines: single {units}, where there are fewer than {LEAST}, which have no interval")
     if not is_imported(runs):
         notes.append(f"Curves are centred running means over {SMOOTHING} steps, except for held-out accuracy")
     elif not all(panel.markers for panel in compared(runs)):
@@ -197,6 +189,8 @@ def _notes(runs: Runs, counts: Mapping[str, int], apart: Mapping[str, int], agai
     alone = [names[point] for point in runs.drawn if point not in counts and variant_of(point) != against]
     if alone:
         notes.append(f"Without a run of {_name(against)} to compare with, and so not shown: {', '.join(alone)}")
+    if not is_imported(runs):  # another trainer may measure differently
+        notes.append(MEASURED_ON)
     return notes
 
 
@@ -210,8 +204,8 @@ def _table(
     """
     single = single_differences(runs, pairs, panel.key, x, 1 if panel.markers else SMOOTHING)
     few = single["point"].map(counts) < LEAST
-    each = single.loc[few, SINGLE].rename(columns={"value": "mean"}).assign(seeds=1)
-    table = pd.concat([mean_differences(single[~few], runs.looks), each], ignore_index=True)
+    single_rows = single.loc[few, SINGLE].rename(columns={"value": "mean"}).assign(seeds=1)
+    table = pd.concat([mean_differences(single[~few], runs.looks), single_rows], ignore_index=True)
     by_pair = single.groupby(["point", "base", "seed"])["value"].agg(["min", "max"])
     ends = within(usual_ends(by_pair["min"], by_pair["max"]), table)
     if ends is None:
@@ -226,16 +220,7 @@ def _add_point(figure: Grid, table: pd.DataFrame, point: str, look: Look, marker
     is_mean = table["seed"].isna()
     add_curves(figure, table[is_mean], {point: look}, row, column, markers)
     for (base, seed), pair in () if is_mean.all() else table.groupby(["base", "seed"]):
-        figure.add_trace(
-            scatter(
-                x=pair["x"],
-                y=pair["mean"],
-                mode="lines",
-                line={"color": look.colour, "width": 1.1},
-                name=look.name,
-                showlegend=False,
-                hovertemplate=f"%{{y:.4f}}  (base {base:g}, seed {seed:g})",
-            ),
-            row,
-            column,
-        )
+        style = {"mode": "lines", "line": {"color": look.colour, "width": 1.1}}
+        hover = f"%{{y:.4f}}  (base {base:g}, seed {seed:g})"
+        trace = point_trace(look, None, x=pair["x"], y=pair["mean"], hovertemplate=hover, **style)
+        figure.add_trace(trace, row, column)

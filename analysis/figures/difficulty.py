@@ -16,11 +16,11 @@ import pandas as pd
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import size
 from minrl.analysis.compare.ranking import Ranked, corrected
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, sheet
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, point_trace, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.findings import SIGNS, TOO_FEW, variant_names, when_ended
-from minrl.analysis.figures.grid import Grid, Spec, scatter
+from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.panels import held_out
 from minrl.analysis.figures.style import FAINT_INK, INK, Look, looks
 from minrl.analysis.measures.ends import STEADY
@@ -33,11 +33,13 @@ from minrl.core import keys
 from minrl.core.escapes import as_plotly_text
 from minrl.core.values import few, plural
 
-LEAST_RANGE = 0.05  # of the share along an axis; a smaller one shows nothing about difficulty
+LEAST_RANGE = 0.05  # an axis must change the share by this much to show anything about difficulty
 # These settings change how a model learns. If they move the share, it is their effect, and no property of the problems.
-_OF_THE_UPDATE = ("algorithm.", "engine.", "optim.", "trainer.")
-_NAMED = 4  # most names in a list
-_APART, _WIDEST = 0.012, 0.06  # between the variants at one share, and of all of them; parts of the x axis
+_UPDATE_SETTINGS = ("algorithm.", "engine.", "optim.", "trainer.")
+_MOST_NAMES = 4  # in a list
+_COLUMNS = ["endpoint", "place", "all_wrong", "variant", "against", "mean", "low", "high", "n", "significant"]
+# Variants at one share are shifted sideways, so that their intervals do not overlap. In units of the x axis:
+_APART, _WIDEST = 0.012, 0.06  # the distance between two variants, and the width of all of them
 
 
 @dataclass(frozen=True)
@@ -60,24 +62,23 @@ def difficulty(runs: Runs, against: str | None = None, others: Mapping[str, Runs
     drawn = {name: look for name, look in looks(variants).items() if name != against}
     baseline, axes = variant_names(variants)[against], difficulty_axes(runs)
     endpoints = _endpoints(runs)
-    own = _marks(runs, against, [*drawn], _places(runs, axes), endpoints)
+    panel_marks = _marks(runs, against, [*drawn], _places(runs, axes), endpoints)
     studies = [_marks(it, against, [*drawn], {name: {}}, endpoints) for name, it in others.items()]
     added = [[mark for study in studies for mark in study[panel]] for panel in range(len(endpoints))]
-    tables = [_table([*first, *second], against) for first, second in zip(own, added, strict=True)]
-    notes = [*_notes(runs, axes, own[0], baseline), *_other_studies(others, added[0])]
+    tables = [_table([*first, *second], against) for first, second in zip(panel_marks, added, strict=True)]
+    notes = [*_notes(runs, axes, panel_marks[0], baseline), *_other_studies(others, added[0])]
     text = caption(runs, *notes, band=False, paired=True)
     title = f"Does the difference from {baseline} depend on the share of groups that are all wrong?"
-    heading = Heading(title, _finding(runs, own[0], variant_names(variants)))
-    words = [marks[0].ranked.difference.endpoint for marks in own]
+    heading = Heading(title, _finding(runs, panel_marks[0], variant_names(variants)))
+    words = [marks[0].ranked.difference.endpoint for marks in panel_marks]
     titles = [f"{each[0].upper()}{each[1:]}" for each in words]
     entries = [look.name for look in drawn.values()]
-    figure = sheet(titles, len(own), 380, entries, text, heading, shared_x=False, horizontal_spacing=0.1)
-    for column, (table, marks) in enumerate(zip(tables, own, strict=True), start=1):
+    figure = sheet(titles, len(panel_marks), 380, entries, text, heading, shared_x=False, horizontal_spacing=0.1)
+    for column, (table, marks) in enumerate(zip(tables, panel_marks, strict=True), start=1):
         _add_panel(figure, table.dropna(subset=["all_wrong", "mean"]), drawn, [*others], column)
         unit = f"Minus {baseline}, {marks[0].ranked.difference.unit}"
         figure.update_yaxes(title_text=unit, zeroline=True, zerolinecolor=INK, zerolinewidth=1.5, row=1, col=column)
     figure.update_xaxes(title_text=f"All-wrong groups of {baseline}, late", range=[-0.04, 1.04], tickformat=".0%")
-    figure.update_layout(hovermode="closest")
     add_legend(figure, drawn, marks=True)
     return Drawing("difficulty", figure, pd.concat(tables, ignore_index=True))
 
@@ -100,9 +101,8 @@ def difficulty_axes(runs: Runs) -> list[str]:
     """The axes along which the late share of all-wrong groups changes, except settings of the update."""
     shares = pd.Series(late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy(), index=runs.runs.index)
     means = {axis: shares.groupby(runs.runs[axis].map(as_written)).mean() for axis in averaged_axes(runs)}
-    return [
-        axis for axis, it in means.items() if not axis.startswith(_OF_THE_UPDATE) and it.max() - it.min() >= LEAST_RANGE
-    ]
+    moving = [axis for axis, it in means.items() if it.max() - it.min() >= LEAST_RANGE]
+    return [axis for axis in moving if not axis.startswith(_UPDATE_SETTINGS)]
 
 
 def _endpoints(runs: Runs) -> list[str]:
@@ -112,8 +112,8 @@ def _endpoints(runs: Runs) -> list[str]:
 def _places(runs: Runs, axes: Sequence[str]) -> dict[str, dict[str, Any]]:
     """Each combination of the axes' values, by its name."""
     rows = runs.runs[[*axes]][~runs.runs[[*axes]].map(as_written).duplicated()].to_dict("records")
-    found = [{str(axis): value for axis, value in row.items()} for row in rows]
-    return {", ".join(f"{axis} = {as_written(value)}" for axis, value in at.items()): at for at in found}
+    combinations = [{str(axis): value for axis, value in row.items()} for row in rows]
+    return {", ".join(f"{axis} = {as_written(value)}" for axis, value in at.items()): at for at in combinations}
 
 
 def _marks(
@@ -122,7 +122,7 @@ def _marks(
     """For each endpoint, the differences of `minrl compare --at`, corrected for their number."""
     runs.check([against])
     comparisons = Comparisons([runs], checks=False)
-    asked = [(place, of) for place in places for of in variants if of in comparisons.variants]
+    cells = [(place, of) for place in places for of in variants if of in comparisons.variants]
     late = late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy()
     table = runs.runs[[*runs.axes]].map(as_written).assign(share=late)[runs.runs["variant"] == against]
     shares = {
@@ -131,21 +131,20 @@ def _marks(
     }
     marks = []
     for endpoint in endpoints:
-        ranked = corrected([comparisons.attempt(of, against, endpoint, places[place]) for place, of in asked])
-        marks.append([_Mark(place, shares[place], each) for (place, _), each in zip(asked, ranked, strict=True)])
+        ranked = corrected([comparisons.attempt(of, against, endpoint, places[place]) for place, of in cells])
+        marks.append([_Mark(place, shares[place], each) for (place, _), each in zip(cells, ranked, strict=True)])
     return marks
 
 
 def _table(marks: Sequence[_Mark], against: str) -> pd.DataFrame:
-    """Columns endpoint, place, all_wrong (a share), variant, against, mean, low, high, n and significant."""
+    """One row for each mark, from the lowest to the highest share."""
     rows = []
     for mark in marks:
-        found = mark.ranked.difference
-        low, high = (found.low, found.high) if found.is_tested else (nan, nan)
-        named = {"endpoint": found.endpoint, "place": mark.place, "all_wrong": mark.share, "variant": found.of}
-        numbers = {"mean": found.effect, "low": low, "high": high, "n": found.n, "significant": mark.ranked.is_clear}
-        rows.append({**named, "against": against, **numbers})
-    return pd.DataFrame(rows).sort_values("all_wrong", kind="stable", ignore_index=True)
+        difference = mark.ranked.difference
+        low, high = (difference.low, difference.high) if difference.is_tested else (nan, nan)
+        numbers = (difference.effect, low, high, difference.n, mark.ranked.is_clear)
+        rows.append((difference.endpoint, mark.place, mark.share, difference.of, against, *numbers))
+    return pd.DataFrame(rows, columns=_COLUMNS).sort_values("all_wrong", kind="stable", ignore_index=True)
 
 
 def _add_panel(
@@ -154,24 +153,26 @@ def _add_panel(
     apart = min(_APART, _WIDEST / len(drawn)) if table["low"].notna().any() else 0
     is_other = table["place"].isin(others)
     for number, (variant, look) in enumerate(drawn.items()):
-        shift, own = (number - (len(drawn) - 1) / 2) * apart, table["variant"] == variant
-        figure.add_trace(_trace(table[own & ~is_other], shift, variant, look, "lines+markers", 8), 1, column)
-        if (own & is_other).any():
-            figure.add_trace(_trace(table[own & is_other], shift, variant, look, "markers", 13), 1, column)
+        shift, is_variant = (number - (len(drawn) - 1) / 2) * apart, table["variant"] == variant
+        figure.add_trace(_trace(table[is_variant & ~is_other], shift, variant, look, "lines+markers", 8), 1, column)
+        if (is_variant & is_other).any():
+            figure.add_trace(_trace(table[is_variant & is_other], shift, variant, look, "markers", 13), 1, column)
     cell = figure.cells[1, column]
     for name, share in dict(zip(table["place"][is_other], table["all_wrong"][is_other], strict=True)).items():
-        there = {"xref": cell.x, "yref": f"{cell.y} domain"}
+        axes = {"xref": cell.x, "yref": f"{cell.y} domain"}
         band = {"type": "rect", "x0": share - _WIDEST / 2, "x1": share + _WIDEST / 2, "y0": 0, "y1": 1}
         fill = {"fillcolor": FAINT_INK, "opacity": 0.13, "line": {"width": 0}, "layer": "below"}
         label = {"text": as_plotly_text(name), "x": share, "y": 1, "yanchor": "top", "showarrow": False}
         side = {"xanchor": "left", "xshift": 14} if share < 0.75 else {"xanchor": "right", "xshift": -14}
-        figure.layout["shapes"] = [*figure.layout.get("shapes", ()), there | band | fill]
-        figure.layout["annotations"].append(there | label | side | {"font": {"size": 12, "color": FAINT_INK}})
+        figure.layout["shapes"] = [*figure.layout.get("shapes", ()), axes | band | fill]
+        figure.layout["annotations"].append(axes | label | side | {"font": {"size": 12, "color": FAINT_INK}})
 
 
 def _trace(part: pd.DataFrame, shift: float, variant: str, look: Look, mode: str, size: int) -> Spec:
     symbols = [look.symbol if is_clear else f"{look.symbol}-open" for is_clear in part["significant"]]
-    return scatter(
+    return point_trace(
+        look,
+        variant,
         x=part["all_wrong"] + shift,
         y=part["mean"],
         error_y={"array": part["high"] - part["mean"], "width": 0, "thickness": 1.5, "color": look.colour},
@@ -179,9 +180,6 @@ def _trace(part: pd.DataFrame, shift: float, variant: str, look: Look, mode: str
         mode=mode,
         line={"color": look.colour, "dash": look.dash, "width": 1.8},
         marker={"symbol": symbols, "size": size, "color": look.colour, "line": {"width": 1.5, "color": look.colour}},
-        name=look.name,
-        legendgroup=variant,
-        showlegend=False,
         hovertemplate=f"{look.name}, %{{customdata[0]}}, %{{customdata[1]:.0%}} all wrong: %{{y:.4f}}  "
         "(%{customdata[2]:.4f} to %{customdata[3]:.4f}, n = %{customdata[4]})<extra></extra>",
     )
@@ -197,15 +195,15 @@ def _notes(runs: Runs, axes: Sequence[str], marks: Sequence[_Mark], baseline: st
             "Holm's correction for all points of a study in the panel"
         )
     if unmeasured := [*dict.fromkeys(mark.place for mark in marks if isnan(mark.share))]:
-        notes.append(f"Not drawn, because no run of {baseline} has its share there: {few(unmeasured, _NAMED)}")
+        notes.append(f"Not drawn, because no run of {baseline} has its share there: {few(unmeasured, _MOST_NAMES)}")
     unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
     if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:
-        notes.append(f"Not drawn for lack of runs: {few(lacking, _NAMED, '; ')}")
+        notes.append(f"Not drawn for lack of runs: {few(lacking, _MOST_NAMES, '; ')}")
     return notes
 
 
 def _other_studies(others: Mapping[str, Runs], marks: Sequence[_Mark]) -> list[str]:
-    """Names the accuracy of each, because an older study may have no averaged weights."""
+    """A note on each further study. It names the endpoint, because an older study may have no averaged weights."""
     endpoints = {mark.place: mark.ranked.difference.endpoint for mark in marks}
     return [
         f"{name} (large marks): sweep {runs.sweep}, {plural(runs.runs['seed'].nunique(), 'seed')}, "
@@ -223,7 +221,7 @@ def _finding(runs: Runs, marks: Sequence[_Mark], names: Mapping[str, str]) -> st
     ends = [choose(tested, key=lambda mark: mark.share) for choose in (min, max)]
     parts = []
     for place, share in {end.place: end.share for end in ends}.items():
-        clear = [mark.ranked.difference for mark in tested if mark.place == place and mark.ranked.is_clear]
-        said = few([f"{names[each.of]} {size(each)}" for each in clear], _NAMED) or "none"
-        parts.append(f"at {share:.0%} all wrong: {said}")
+        significant = [mark.ranked.difference for mark in tested if mark.place == place and mark.ranked.is_clear]
+        listing = few([f"{names[each.of]} {size(each)}" for each in significant], _MOST_NAMES) or "none"
+        parts.append(f"at {share:.0%} all wrong: {listing}")
     return f"Significant differences in {tested[0].ranked.difference.endpoint} {'; '.join(parts)} ({SIGNS})"

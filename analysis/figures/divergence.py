@@ -45,7 +45,6 @@ def divergence(runs: Runs) -> Drawing:
         add_dots(figure, shown, [drawn[point].colour for point in part["point"]], 1, column)
         name_rows(figure, list(labels.values()), 1, column, shown=column == 1)
         figure.update_xaxes(title_text="share of runs", range=[-0.02, 1.02], row=1, col=column)
-    figure.update_layout(hovermode="closest")
     return Drawing("divergence", figure, table)
 
 
@@ -55,12 +54,12 @@ def _finding(runs: Runs, table: pd.DataFrame) -> str:
     if not ended:
         return ""
     names = names_of(runs)
-    told = []
+    counts = []
     for what in (DIVERGED, COLLAPSED):
         hit = table[(table["what"] == what) & (table["hits"] > 0)]
-        whose = ", ".join(f"{names[point]} {hits}" for point, hits in zip(hit["point"], hit["hits"], strict=True))
-        told.append(f"{hit['hits'].sum() or 'none'} {what.lower()}" + (f" ({whose})" if whose else ""))
-    return f"Of {ended} runs that ended {' and '.join(told)}"
+        by_variant = ", ".join(f"{names[point]} {hits}" for point, hits in zip(hit["point"], hit["hits"], strict=True))
+        counts.append(f"{hit['hits'].sum() or 'none'} {what.lower()}" + (f" ({by_variant})" if by_variant else ""))
+    return f"Of {ended} runs that ended {' and '.join(counts)}"
 
 
 def divergence_table(runs: Runs) -> pd.DataFrame:
@@ -71,9 +70,9 @@ def divergence_table(runs: Runs) -> pd.DataFrame:
     collapsed = diverged | (late_by_run(runs, keys.REWARD_ACCURACY) < COLLAPSE * early).to_numpy()
     rows = []
     for point in runs.drawn:
-        mine = (runs.runs["point"] == point).to_numpy() & ended
+        of_point = (runs.runs["point"] == point).to_numpy() & ended
         for what, hit in ((DIVERGED, diverged), (COLLAPSED, collapsed)):
-            hits, n = int((hit & mine).sum()), int(mine.sum())
+            hits, n = int((hit & of_point).sum()), int(of_point.sum())
             mean, low, high, _ = wilson_interval(hits, n)
             rows.append(
                 {"point": point, "what": what, "hits": hits, "seeds": n, "mean": mean, "low": low, "high": high}

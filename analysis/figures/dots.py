@@ -12,7 +12,7 @@ import pandas as pd
 from minrl.analysis.figures.grid import Grid, scatter
 from minrl.core.escapes import LONGEST_LABEL, for_figure
 
-COLUMNS = ["panel", "label", "value", "low", "high", "n"]  # the data for `add_dots`, one row per dot
+_MARKERS = {"mode": "markers", "showlegend": False, "cliponaxis": False}
 SHARES, UNBOUNDED = (0.0, 1.0), (-math.inf, math.inf)
 _LABELS, _LETTER = 262, 7.3  # pixels: minimum width of the labels, and width of a letter
 
@@ -24,13 +24,12 @@ def add_dots(
     row: int,
     column: int,
     symbol: str = "circle",
-    name: str | None = None,
     digits: int = 3,
     bounds: tuple[float, float] = UNBOUNDED,
 ) -> None:
     """Draws one dot per row of `data`, with its interval as a bar that is cut off at `bounds`.
 
-    data: has the columns `COLUMNS`. NaN means no interval. colours: one per dot. name: adds a legend entry.
+    data: has the columns label, value, low, high and n. NaN means no interval. colours: one per dot.
     """
     upper, lower = reaches(data["value"], data["low"], data["high"], bounds)
     interval = f"%{{customdata[0]:.{digits}f}} to %{{customdata[1]:.{digits}f}}, "
@@ -39,29 +38,18 @@ def add_dots(
     groups: Mapping[Any, Any] = alike.groupby(["colour", "without"], sort=False).indices
     for (colour, without), places in groups.items():
         labels = data["label"].iloc[places]
-        figure.add_trace(
-            scatter(
-                x=data["value"].iloc[places],
-                y=labels,
-                error_x={
-                    "array": upper.iloc[places],
-                    "arrayminus": lower.iloc[places],
-                    "color": colour,
-                    "thickness": 1.8,
-                    "width": 4,
-                },
-                mode="markers",
-                marker={"size": 9, "color": colour, "symbol": symbol, "line": {"width": 1, "color": "white"}},
-                customdata=data[["low", "high", "n"]].iloc[places].assign(label=[*map(_hovered, labels)]),
-                name=name,
-                showlegend=False,
-                cliponaxis=False,
-                hovertemplate=f"%{{x:.{digits}f}}  ({'' if without else interval}"
-                "n = %{customdata[2]})%{customdata[3]}<extra></extra>",
-            ),
-            row,
-            column,
+        bar = {"color": colour, "thickness": 1.8, "width": 4}
+        dots = scatter(
+            x=data["value"].iloc[places],
+            y=labels,
+            error_x={"array": upper.iloc[places], "arrayminus": lower.iloc[places], **bar},
+            marker={"size": 9, "color": colour, "symbol": symbol, "line": {"width": 1, "color": "white"}},
+            customdata=data[["low", "high", "n"]].iloc[places].assign(label=[*map(_hovered, labels)]),
+            hovertemplate=f"%{{x:.{digits}f}}  ({'' if without else interval}"
+            "n = %{customdata[2]})%{customdata[3]}<extra></extra>",
+            **_MARKERS,
         )
+        figure.add_trace(dots, row, column)
 
 
 def _hovered(label: str) -> str:
@@ -84,19 +72,9 @@ def cut_off(low: pd.Series[Any], high: pd.Series[Any]) -> list[str]:
 
 def add_single_runs(figure: Grid, values: pd.DataFrame, colours: Sequence[str], row: int, column: int) -> None:
     """Draws a faint mark for each run behind the dots. `values` has the columns label and value."""
-    figure.add_trace(
-        scatter(
-            x=values["value"],
-            y=values["label"],
-            mode="markers",
-            marker={"symbol": "line-ns-open", "size": 8, "color": list(colours), "opacity": 0.55},
-            showlegend=False,
-            cliponaxis=False,
-            hoverinfo="skip",
-        ),
-        row,
-        column,
-    )
+    marker = {"symbol": "line-ns-open", "size": 8, "color": list(colours), "opacity": 0.55}
+    marks = scatter(x=values["value"], y=values["label"], marker=marker, hoverinfo="skip", **_MARKERS)
+    figure.add_trace(marks, row, column)
 
 
 def labels_width(labels: Iterable[str]) -> int:

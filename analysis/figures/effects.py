@@ -31,10 +31,8 @@ from minrl.analysis.runs.tuning import is_tuning
 from minrl.analysis.statistics.factorial import Levels, contrasts
 from minrl.analysis.statistics.means import LEAST
 
-# --- switches ---------------------------------------------------------------------------------------------------------
-# Defines the effects of settings as weighted sums of variants: pairs with one difference, and factorial designs.
-
-
+_ROW = 23  # pixels
+_ENDPOINTS = {ACCURACY.key: "accuracy_late"}
 _FILTER, _BASELINE = ("algorithm.keep_all_*", "algorithm.random_removal"), ("algorithm.baseline",)
 # The settings in which the presets of a known effect differ. The runs' variant may have further settings.
 SWITCHED = {
@@ -51,14 +49,14 @@ SWITCHED = {
 
 @dataclass(frozen=True)
 class Effect:
-    """A weighted sum of variants' outcomes, with weights that sum to 0. It has the colour of the variant `point_of`."""
+    """A weighted sum of variants' outcomes, with weights that sum to 0. It has the colour of the variant `treated`."""
 
     switch: str
     label: str
     weights: Mapping[str, float]
 
     @property
-    def point_of(self) -> str:
+    def treated(self) -> str:
         return max(self.weights, key=lambda variant: self.weights[variant])
 
 
@@ -111,72 +109,69 @@ EFFECTS = (
 )
 
 
-def effects_of(runs: Runs) -> list[Effect]:
+def _effects_of(runs: Runs) -> list[Effect]:
     """The known effects whose presets are all present, then all other pairs of variants that differ in one setting.
 
     The weights use the labels of the runs.
     """
     settings = studied_settings(runs)
     labels = labels_of(runs, [preset for effect in EFFECTS for preset in effect.weights])
-    found = []
+    present = []
     for effect in EFFECTS:
         if effect.weights.keys() <= labels.keys():
             weights = {labels[preset]: weight for preset, weight in effect.weights.items()}
             first, *others = weights
             keys = [each.key for other in others for each in differing(settings, first, other)]
             if all(any(fnmatchcase(key, pattern) for pattern in SWITCHED[effect.switch]) for key in keys):
-                found.append(replace(effect, weights=weights))
-    named = [set(effect.weights) for effect in found]
+                present.append(replace(effect, weights=weights))
+    covered = [set(effect.weights) for effect in present]
     for pair in switches(runs):
-        if {pair.of, pair.against} not in named:
+        if {pair.of, pair.against} not in covered:
             changed = f"{pair.key}: {pair.usual} \N{RIGHTWARDS ARROW} {pair.value}"
-            found.append(Effect(changed, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0}))
-    return found
-
-
-# --- effects ----------------------------------------------------------------------------------------------------------
-
-_ROW = 23  # pixels
-_ENDPOINTS = {ACCURACY.key: "accuracy_late"}
+            present.append(Effect(changed, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0}))
+    return present
 
 
 @dataclass(frozen=True)
 class _Row:
-    """An effect at one place on the axes, with a treated point, and its difference for each outcome's metric."""
+    """An effect at one place on the axes. point: a treated one, which gives the colour. differences: by metric."""
 
     effect: Effect
     place: str
     point: str
-    found: Mapping[str, PairedDifference]
+    differences: Mapping[str, PairedDifference]
 
     @property
     def label(self) -> str:
         """The effect, with the number of pairs and the runs that are not complete."""
-        counts = [each.n for each in self.found.values()]
-        runs = next(iter(self.found.values())).accounts
-        told = [_span(min(counts), max(counts)), counted(e.condition for e in runs if e.condition != Status.not_run)]
-        told.append(f"{fallen} collapsed" if (fallen := sum(each.collapse is not None for each in runs)) else "")
+        counts = [each.n for each in self.differences.values()]
+        runs = next(iter(self.differences.values())).accounts
+        remarks = ["-".join(map(str, dict.fromkeys((min(counts), max(counts)))))]
+        remarks.append(counted(run.condition for run in runs if run.condition != Status.not_run))
+        if collapsed := sum(run.collapse is not None for run in runs):
+            remarks.append(f"{collapsed} collapsed")
         place = f", {spaced(self.place)}" if self.place else ""
-        return f"{self.effect.label}{place}  ({'; '.join(filter(None, told))})"
+        return f"{self.effect.label}{place}  ({'; '.join(filter(None, remarks))})"
 
 
 def effects(runs: Runs) -> Drawing:
     """Panels for held-out accuracy, training accuracy, KL and entropy. One row per effect and place on the axes."""
-    measured = _measured(runs)
-    table, single = _tables(measured)
+    measured = measure_effects(runs)
+    table, single = effect_tables(measured)
     outcomes = list(_outcomes(runs))
-    found = looks(runs.points)
+    point_looks = looks(runs.points)
     notes = [
-        f"Differences of runs with the same base model, seed and values of the axes{_shown(table)}; in brackets the "
+        f"Differences of runs with the same base model, seed and values of the axes{_key(table)}; in brackets the "
         "number of pairs",
         "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
         "responses, before any filter",
     ]
-    if any(each.method is Method.welch or len({*each.counts}) > 1 for row in measured for each in row.found.values()):
+    differences = [each for row in measured for each in row.differences.values()]
+    if any(each.method is Method.welch or len({*each.counts}) > 1 for each in differences):
         notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
-    rows = _rows(table)
+    rows = _row_labels(table)
     titles = [outcome.title for outcome in outcomes]
     text = caption(runs, *notes, band=False, paired=True)
     heading = Heading("What one setting does: runs that have it minus runs that do not", _finding(runs, measured))
@@ -185,31 +180,30 @@ def effects(runs: Runs) -> Drawing:
     for column, outcome in enumerate(outcomes, start=1):
         part = table[table["outcome"] == outcome.key]
         marks = single[single["outcome"] == outcome.key]
-        colour = {point: found[point].colour for point in found}
-        add_single_runs(figure, marks, [colour[point] for point in marks["point"]], 1, column)
-        shown = _range(part, marks)
-        bounds = (shown[0], shown[1]) if shown else UNBOUNDED
-        add_dots(figure, part, [colour[point] for point in part["point"]], 1, column, digits=4, bounds=bounds)
+        add_single_runs(figure, marks, [point_looks[point].colour for point in marks["point"]], 1, column)
+        x_range = _range(part, marks)
+        bounds = (x_range[0], x_range[1]) if x_range else UNBOUNDED
+        colours = [point_looks[point].colour for point in part["point"]]
+        add_dots(figure, part, colours, 1, column, digits=4, bounds=bounds)
         name_rows(figure, rows, 1, column, shown=column == 1)
         figure.add_vline(x=0, line={"color": INK, "width": 1, "dash": "dash"}, row=1, col=column)
         figure.update_xaxes(
-            title_text=outcome.unit, range=shown, nticks=4, tickangle=0, tickfont_size=11, row=1, col=column
+            title_text=outcome.unit, range=x_range, nticks=4, tickangle=0, tickfont_size=11, row=1, col=column
         )
-        if shown:
-            rows_of = {label: found[point] for label, point in zip(part["label"], part["point"], strict=True)}
-            mark_beyond(figure, _along(part), rows_of, shown, 1, column, across=True)
-    figure.update_layout(hovermode="closest")
+        if x_range:
+            row_looks = {label: point_looks[point] for label, point in zip(part["label"], part["point"], strict=True)}
+            mark_beyond(figure, _as_curves(part), row_looks, x_range, 1, column, across=True)
     figure.update_yaxes(tickfont_size=12.5)
     return Drawing("effects", figure, table.drop(columns="label").rename(columns={"value": "mean", "n": "pairs"}))
 
 
 def _range(part: pd.DataFrame, marks: pd.DataFrame) -> list[float] | None:
     """The range of an axis that a single pair far off would stretch; None if there is no such pair."""
-    ends = within(usual_ends(marks["value"].clip(upper=0), marks["value"].clip(lower=0)), _along(part))
+    ends = within(usual_ends(marks["value"].clip(upper=0), marks["value"].clip(lower=0)), _as_curves(part))
     return axis_range((min(0.0, ends[0]), max(0.0, ends[1]))) if ends else None
 
 
-def _along(part: pd.DataFrame) -> pd.DataFrame:
+def _as_curves(part: pd.DataFrame) -> pd.DataFrame:
     """Each row as a curve with one value, as the functions in `ranges` expect."""
     return part.assign(point=part["label"], x=part["label"], mean=part["value"], seeds=part["n"])
 
@@ -220,61 +214,58 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     key = _outcomes(runs)[0].key
     if _outcomes(runs)[0].unit != ACCURACY.unit or is_tuning(runs):
         return ""
-    ranked = zip(rows, corrected([row.found[key] for row in rows]), strict=True)
+    ranked = zip(rows, corrected([row.differences[key] for row in rows]), strict=True)
     tested = [(row, each) for row, each in ranked if each.difference.is_tested]
     if not tested:
         return TOO_FEW
-    clear = [(row, each) for row, each in tested if each.is_clear]
-    row, most = max(clear or tested, key=lambda pair: abs(pair[1].difference.effect))
-    found, name = most.difference, ", ".join(filter(None, (row.effect.switch, row.effect.label, row.place)))
-    largest = f"{name}: {size(found)} ({found.n} {'runs' if found.method is Method.welch else 'pairs'}; {SIGNS})"
+    significant = [(row, each) for row, each in tested if each.is_clear]
+    row, top = max(significant or tested, key=lambda pair: abs(pair[1].difference.effect))
+    difference, name = top.difference, ", ".join(filter(None, (row.effect.switch, row.effect.label, row.place)))
+    units = "runs" if difference.method is Method.welch else "pairs"
+    largest = f"{name}: {size(difference)} ({difference.n} {units}; {SIGNS})"
     doubts = [each.difference.doubt for _, each in tested if each.is_in_doubt]
     doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
     if len(tested) == 1:
-        return f"The effect on {found.endpoint} is {'' if clear else 'not '}significant. {largest}{doubt}"
-    number = {0: "None", 1: "One"}.get(len(clear), str(len(clear)))
-    text = (
-        f"{number} of {len(tested)} effects on {found.endpoint} {'are' if len(clear) > 1 else 'is'} significant (Holm)"
-    )
-    return text + (f". {'The largest is ' * (len(clear) > 1)}{largest}" if clear else "") + doubt
+        return f"The effect on {difference.endpoint} is {'' if significant else 'not '}significant. {largest}{doubt}"
+    number = {0: "None", 1: "One"}.get(len(significant), str(len(significant)))
+    verb = "are" if len(significant) > 1 else "is"
+    text = f"{number} of {len(tested)} effects on {difference.endpoint} {verb} significant (Holm)"
+    return text + (f". {'The largest is ' * (len(significant) > 1)}{largest}" if significant else "") + doubt
 
 
-def effect_table(runs: Runs) -> tuple[pd.DataFrame, pd.DataFrame]:
-    """The effects that these runs can show, and the paired differences behind them.
-
-    Both tables have the columns outcome (a metric key), switch, effect, place (values of the axes, "" without axes),
-    point (a treated one), label and value. The first also has low, high and n (pairs). The second has one row per pair.
-    """
-    return _tables(_measured(runs))
-
-
-def _measured(runs: Runs) -> list[_Row]:
+def measure_effects(runs: Runs) -> list[_Row]:
+    """The effects that these runs can show, at each place on the axes."""
     comparisons, rows = Comparisons([runs], checks=False), []
     endpoints = {each.key: STEADY if each.markers else _ENDPOINTS.get(each.key, each.key) for each in _outcomes(runs)}
     of_point = runs.runs.drop_duplicates("point").set_index("point")[[*runs.axes]]
     for effect, place, points in _possible(runs):
         of, against = (tuple(name for name, weight in effect.weights.items() if weight * sign > 0) for sign in (1, -1))
-        point = points[effect.point_of]
+        point = points[effect.treated]
         at = {axis: of_point[axis][point] for axis in runs.axes}
-        found = {key: comparisons.attempt(of, against, name, at) for key, name in endpoints.items()}
-        rows.append(_Row(effect, place, point, found))
+        differences = {key: comparisons.attempt(of, against, name, at) for key, name in endpoints.items()}
+        rows.append(_Row(effect, place, point, differences))
     return rows
 
 
-def _tables(rows: Sequence[_Row]) -> tuple[pd.DataFrame, pd.DataFrame]:
+def effect_tables(rows: Sequence[_Row]) -> tuple[pd.DataFrame, pd.DataFrame]:
+    """The effects, and the paired differences behind them.
+
+    Both tables have the columns outcome (a metric key), switch, effect, place (values of the axes, "" without axes),
+    point (a treated one), label and value. The first also has low, high and n (pairs). The second has one row per pair.
+    """
     means, pairs = [], []
     for row in rows:
-        told = {"switch": row.effect.switch, "effect": row.effect.label, "place": row.place, "point": row.point}
-        for key, found in row.found.items():
-            ends = {"low": found.low, "high": found.high} if found.is_tested else {"low": nan, "high": nan}
-            means.append({"outcome": key, **told, "value": found.effect, **ends, "n": found.n, "label": row.label})
-            pairs += [{"outcome": key, **told, "value": each, "label": row.label} for each in found.units["difference"]]
-    # Keeps the columns even if there is no pair.
-    single = pd.DataFrame(pairs, columns=["outcome", "switch", "effect", "place", "point", "value", "label"])
-    return pd.DataFrame(means), single
+        for key, difference in row.differences.items():
+            names = (key, row.effect.switch, row.effect.label, row.place, row.point)
+            low, high = (difference.low, difference.high) if difference.is_tested else (nan, nan)
+            means.append((*names, difference.effect, low, high, difference.n, row.label))
+            pairs += [(*names, each, row.label) for each in difference.units["difference"]]
+    shared = ["outcome", "switch", "effect", "place", "point", "value"]
+    table = pd.DataFrame(means, columns=[*shared, "low", "high", "n", "label"])
+    return table, pd.DataFrame(pairs, columns=[*shared, "label"])
 
 
-def _shown(table: pd.DataFrame) -> str:
+def _key(table: pd.DataFrame) -> str:
     """Explains dots and lines. Fewer than `LEAST` pairs have no interval."""
     if table["n"].max() < LEAST:
         return f", fewer than {LEAST} pairs each, so without an interval"
@@ -290,26 +281,22 @@ def no_effect(runs: Runs) -> str | None:
     return no_switch(runs) or "of the variants that differ in one setting no two have a value of the axes in common"
 
 
-def _span(low: int, high: int) -> str:
-    return str(low) if low == high else f"{low}-{high}"
-
-
 def _possible(runs: Runs) -> list[tuple[Effect, str, dict[str, str]]]:
     """The effects that these runs can show: the effect, the place on the axes, and the point of each variant there."""
     drawn, places = set(runs.drawn), dict.fromkeys(map(place_of, runs.drawn))
-    found = []
-    for effect in effects_of(runs):
+    possible = []
+    for effect in _effects_of(runs):
         for place in places:
             points = {variant: ", ".join(filter(None, (variant, place))) for variant in effect.weights}
             if drawn.issuperset(points.values()):
-                found.append((effect, place, points))
-    return found
+                possible.append((effect, place, points))
+    return possible
 
 
 def _outcomes(runs: Runs) -> list[Panel]:
-    """The outcomes for comparing variants, as panels whose titles say when they are measured."""
-    there = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
-    late = [Panel(panel.key, f"{panel.title}, late", panel.unit) for panel in there]
+    """The outcomes for comparing variants, as panels whose titles state when they are measured."""
+    logged = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
+    late = [Panel(panel.key, f"{panel.title}, late", panel.unit) for panel in logged]
     evaluated = held_out(runs)
     if evaluated is None:
         return [*late[:1], *late[:0:-1]]
@@ -319,7 +306,7 @@ def _outcomes(runs: Runs) -> list[Panel]:
     return [end, *late[:1], *late[:0:-1]]
 
 
-def _rows(table: pd.DataFrame) -> list[str]:
+def _row_labels(table: pd.DataFrame) -> list[str]:
     """The rows of the plot from the top: the name of each setting as a heading, then its effects."""
     rows: list[str] = []
     for switch, part in table.groupby("switch", sort=False):

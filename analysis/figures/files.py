@@ -16,7 +16,7 @@ import pandas as pd
 
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.images import Image, render
-from minrl.analysis.figures.images import browser as browser
+from minrl.analysis.figures.images import browser as browser  # callers check for it before they ask for pictures
 from minrl.analysis.figures.page import PLOTLY, figure_page
 from minrl.analysis.figures.printing import printed
 from minrl.core.files import write_atomically
@@ -73,13 +73,13 @@ def _images(
     """The images of a drawing by their file names. A PNG file is always laid out for a screen."""
     on_paper = [each for each in pictures if each != "png" and isinstance(width, str)]
     scale = SCALE if width is None or isinstance(width, str) else width / drawing.grid.layout["width"]
-    found = {f"{name}.{it}": Image(drawing.grid.spec, it, scale) for it in pictures if it not in on_paper}
+    images = {f"{name}.{it}": Image(drawing.grid.spec, it, scale) for it in pictures if it not in on_paper}
     parts, notes = printed(drawing, str(width)) if on_paper else ([], [])
     for number, part in enumerate(parts, start=1):
-        found |= {f"{name}{f'_part{number}' * (number > 1)}.{it}": Image(part, it, 1) for it in on_paper}
+        images |= {f"{name}{f'_part{number}' * (number > 1)}.{it}": Image(part, it, 1) for it in on_paper}
     for text in notes:
         note(name, text)
-    return found
+    return images
 
 
 def _caption(drawing: Drawing) -> str:

@@ -15,6 +15,7 @@ from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.ranking import PLUS_MINUS, SINGLE, main_rankings, ranking, sentences
+from minrl.analysis.figures.caption import is_single_import
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.headlines import columns, headlines
 from minrl.analysis.measures.numbers import LARGE, TINY
@@ -37,10 +38,10 @@ def too_few(runs: Runs) -> str:
 def when_ended(find: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
     """Returns no finding while a run is running, because late and final values are not known yet."""
 
-    def found(runs: Runs, /, *args: P.args, **kwargs: P.kwargs) -> str:
+    def checked(runs: Runs, /, *args: P.args, **kwargs: P.kwargs) -> str:
         return "" if (runs.runs["state"] == "running").any() else find(runs, *args, **kwargs)
 
-    return found
+    return checked
 
 
 @when_ended
@@ -56,16 +57,16 @@ def finding_of(comparisons: Comparisons, reference: str, shown: Collection[str] 
     """`difference_from` for runs whose comparisons exist already."""
     runs = comparisons.runs
     main = main_rankings(comparisons, reference)
-    found = [main[name] for name in map(comparisons.endpoint, headlines(runs))]
-    tested = [each.difference for ranked in found for each in ranked if each.difference.is_tested]
-    chosen = [[each for each in ranked if shown is None or each.difference.of in shown] for ranked in found]
-    said = sentences([*filter(None, chosen)], variant_names(comparisons.variants), intervals=True)
-    if not said and has_single_runs(runs) and len(comparisons.variants) > 1:
-        said = [SINGLE]
-    text = " ".join(said).removesuffix(".")
+    rankings = [main[name] for name in map(comparisons.endpoint, headlines(runs))]
+    tested = [each.difference for ranked in rankings for each in ranked if each.difference.is_tested]
+    shown_rankings = [[each for each in ranked if shown is None or each.difference.of in shown] for ranked in rankings]
+    statements = sentences([*filter(None, shown_rankings)], variant_names(comparisons.variants), intervals=True)
+    if not statements and has_single_runs(runs) and len(comparisons.variants) > 1:
+        statements = [SINGLE]
+    text = " ".join(statements).removesuffix(".")
     kinds = {"pairs": Method.paired, "runs, Welch's test": Method.welch}
     counts = {words: [each.counts[0] for each in tested if each.method is kind] for words, kind in kinds.items()}
-    method = [f"{between(found, '{:.0f}')} {words}" for words, found in counts.items() if found]
+    method = [f"{between(sizes, '{:.0f}')} {words}" for words, sizes in counts.items() if sizes]
     method += [SIGNS] if PLUS_MINUS in text else []
     method += [f"means over {' and '.join(axes)}"] if (axes := averaged_axes(runs)) else []
     text = f"{text} ({'; '.join(method)})" if text and method else text
@@ -73,7 +74,7 @@ def finding_of(comparisons: Comparisons, reference: str, shown: Collection[str] 
 
 
 def remarks(runs: Runs, reference: str) -> list[str]:
-    """What the comparisons of imported runs say about all of them, such as the step at which they are compared."""
+    """Notes that apply to all comparisons of imported runs, such as the step at which they are compared."""
     return _remarks(Comparisons([runs], checks=False), reference) if is_imported(runs) else []
 
 
@@ -81,8 +82,13 @@ def _remarks(comparisons: Comparisons, reference: str) -> list[str]:
     if not is_imported(comparisons.runs):
         return []
     ranked = [each for name in columns(comparisons.runs)[:1] for each in ranking(comparisons, reference, name)]
-    found = accounts.remarks(line for each in ranked if each.difference.n for line in each.difference.notes)
-    return [f"{line[:1].upper()}{line[1:]}".removesuffix(".") for line in found]
+    lines = accounts.remarks(line for each in ranked if each.difference.n for line in each.difference.notes)
+    return [*map(as_note, lines)]
+
+
+def as_note(line: str) -> str:
+    """A line of a comparison for a caption: with a capital letter, and without a full stop."""
+    return f"{line[:1].upper()}{line[1:]}".removesuffix(".")
 
 
 def variant_names(variants: Collection[str]) -> dict[str, str]:
@@ -91,17 +97,17 @@ def variant_names(variants: Collection[str]) -> dict[str, str]:
 
 
 @when_ended
-def levels(runs: Runs, what: Mapping[str, str]) -> str:
-    """The late values of the variants for each metric in `what` (key: description)."""
-    by_run = {words: late_by_run(runs, key) for key, words in what.items()}
+def levels(runs: Runs, metrics: Mapping[str, str]) -> str:
+    """The late values of the variants for each metric in `metrics` (key: description)."""
+    by_run = {words: late_by_run(runs, key) for key, words in metrics.items()}
     by_run = {words: values for words, values in by_run.items() if np.isfinite(values).any()}
     if not by_run:
         return ""
-    found = "; ".join(f"{words} {by_variant(runs, mean_by_point(runs, values))}" for words, values in by_run.items())
+    listing = "; ".join(f"{words} {by_variant(runs, mean_by_point(runs, values))}" for words, values in by_run.items())
     missing = max(int((~np.isfinite(values)).sum()) for values in by_run.values())
     without = f", without {missing} of {len(runs.runs)} that ended before" if missing else ""
     method = f"{means_of(runs)}{without}".removeprefix(", ")
-    return f"{'Scores' if runs.has_one_step else 'Late in training'}: {found}" + (f" ({method})" if method else "")
+    return f"{'Scores' if runs.has_one_step else 'Late in training'}: {listing}" + (f" ({method})" if method else "")
 
 
 def by_variant(runs: Runs, values: pd.Series[float]) -> str:
@@ -115,9 +121,9 @@ def by_variant(runs: Runs, values: pd.Series[float]) -> str:
 
 
 def means_of(runs: Runs) -> str:
-    """What the numbers of `by_variant` are."""
-    is_single = is_imported(runs) and has_single_runs(runs)
-    return ", ".join(["means over runs"] * (not is_single) + ["lowest to highest variant"] * (len(runs.drawn) > 2))
+    """Explains the numbers of `by_variant`: ``means over runs, lowest to highest variant``."""
+    parts = ["means over runs"] * (not is_single_import(runs)) + ["lowest to highest variant"] * (len(runs.drawn) > 2)
+    return ", ".join(parts)
 
 
 def names_of(runs: Runs) -> dict[str, str]:
@@ -143,9 +149,14 @@ def written(*values: float) -> list[str]:
     """The numbers with three decimals, or more if the smallest one needs them. All have the same number of decimals."""
     sizes = [abs(value) for value in values if value and np.isfinite(value)]
     if sizes and max(sizes) < TINY / 10:
-        return [f"{value:.2e}".replace("-", "\N{MINUS SIGN}") for value in values]
+        return [with_minus(f"{value:.2e}") for value in values]
     digits = 2 if sizes and LARGE <= min(sizes) <= max(sizes) < 1000 else 3
     while digits < 8 and any(round(size, digits) == 0 for size in sizes):
         digits += 1
     form = ",.0f" if any(size >= 1000 for size in sizes) and digits == 3 else f".{digits}f"
-    return [f"{value:{form}}".replace("-", "\N{MINUS SIGN}") for value in values]
+    return [with_minus(f"{value:{form}}") for value in values]
+
+
+def with_minus(text: str) -> str:
+    """Replaces hyphens by minus signs, which are as wide as plus signs."""
+    return text.replace("-", "\N{MINUS SIGN}")

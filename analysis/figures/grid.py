@@ -51,8 +51,8 @@ class Grid:
         tall_first: bool = False,
     ) -> None:
         """Adds the axes, like Plotly's `make_subplots`. tall_first: the first column is one panel of full height."""
-        room = (_BEFORE_SECOND_AXIS if secondary_y else 1) - horizontal_spacing * (len(column_widths) - 1)
-        widths = [room * each / sum(column_widths) for each in column_widths]
+        total_width = (_BEFORE_SECOND_AXIS if secondary_y else 1) - horizontal_spacing * (len(column_widths) - 1)
+        widths = [total_width * each / sum(column_widths) for each in column_widths]
         height = (1 - vertical_spacing * (rows - 1)) / rows
         places = [
             (row, col) for row in range(rows) for col in range(len(widths)) if not (tall_first and row and not col)
@@ -82,16 +82,16 @@ class Grid:
         update(self.layout, properties)
 
     def update_xaxes(self, row: int | None = None, col: int | None = None, **properties: Any) -> None:
-        for cell in self._chosen(row, col):
+        for cell in self._cells_at(row, col):
             update(self.layout[axis_key(cell.x)], properties)
 
     def update_yaxes(
         self, row: int | None = None, col: int | None = None, secondary_y: bool = False, **properties: Any
     ) -> None:
-        for cell in self._chosen(row, col):
+        for cell in self._cells_at(row, col):
             update(self.layout[axis_key(str(cell.second if secondary_y else cell.y))], properties)
 
-    def _chosen(self, row: int | None, col: int | None) -> list[GridCell]:
+    def _cells_at(self, row: int | None, col: int | None) -> list[GridCell]:
         if row is not None and col is not None:
             return [self.cells[row, col]]
         return [cell for cell in self.cells.values() if row in (None, cell.row) and col in (None, cell.col)]

@@ -37,8 +37,8 @@ def browser() -> str | None:
     """The Chrome or Chromium for images (from BROWSER_PATH, plotly's own download, PATH or the usual places)."""
     from choreographer.browsers.chromium import Chromium
 
-    found = Chromium.find_browser(skip_local=False)
-    return str(found) if found and os.access(found, os.X_OK) else None
+    path = Chromium.find_browser(skip_local=False)
+    return str(path) if path and os.access(path, os.X_OK) else None
 
 
 def render(images: Sequence[Image]) -> list[bytes]:
@@ -63,18 +63,18 @@ async def _content(tab: Any, image: Image) -> bytes:
 
     width, height = (image.figure["layout"][name] for name in ("width", "height"))
     options = {"format": "png" if image.format == "png" else "svg", "width": width, "height": height}
-    drawn = f"Plotly.toImage({to_json_plotly(image.figure)}, {to_json_plotly(options | {'scale': image.scale})})"
+    script = f"Plotly.toImage({to_json_plotly(image.figure)}, {to_json_plotly(options | {'scale': image.scale})})"
     if image.format == "pdf":
-        await _evaluate(tab, f"{drawn}.then(url => {_SHOW}(url, {width * image.scale}, {height * image.scale}))")
+        await _evaluate(tab, f"{script}.then(url => {_SHOW}(url, {width * image.scale}, {height * image.scale}))")
         page = await _send(tab, "Page.printToPDF", printBackground=True, preferCSSPageSize=True, pageRanges="1")
         return base64.b64decode(page["data"])
-    content = (await _evaluate(tab, drawn)).partition(",")[2]  # of a data URL
+    content = (await _evaluate(tab, script)).partition(",")[2]  # of a data URL
     return base64.b64decode(content) if image.format == "png" else unquote(content).encode()
 
 
 async def _evaluate(tab: Any, script: str) -> Any:
-    found = await _send(tab, "Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
-    return found["result"].get("value")
+    answer = await _send(tab, "Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
+    return answer["result"].get("value")
 
 
 async def _send(tab: Any, command: str, **params: object) -> Any:

@@ -1,19 +1,77 @@
-"""Draws curves of any logged metrics."""
+"""Draws figures with one metric in each panel: `learning_curves`, `ablation`, and the metrics that a user names."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from minrl.analysis.figures.canvas import Drawing, Heading
-from minrl.analysis.figures.findings import levels
-from minrl.analysis.figures.panels import curve_panels, held_out, metric_panel
+from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.findings import by_variant, levels, mean_by_point, means_of, remarks, when_ended, written
+from minrl.analysis.figures.needs import Needs
+from minrl.analysis.figures.panels import (
+    ACCURACY,
+    ENTROPY,
+    MEASURED_ON,
+    SMOOTHED,
+    SMOOTHING,
+    curve_panels,
+    held_out,
+    kl_panel,
+    metric_panel,
+    names_of_levels,
+    studied_panels,
+)
 from minrl.analysis.measures.benchmarks import with_mean
 from minrl.analysis.measures.endpoints import HELD_OUT, endpoint_of
 from minrl.analysis.measures.lookup import look_up
 from minrl.analysis.measures.metric_words import imported_names
+from minrl.analysis.measures.outcomes import base_values, late_by_run
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs
+from minrl.analysis.runs import Runs, is_imported
 from minrl.core.errors import ConfigError, nearest
+
+# The paper's reward axis is (1 + mean of the -1/+1 reward) / 2, which equals the share correct.
+REWARD = replace(ACCURACY, title="Reward (training accuracy)")
+
+
+def learning_curves(runs: Runs, x: XAxis) -> Drawing:
+    """Training accuracy, held-out accuracy if there is one, entropy and KL. Imported runs have their own metrics."""
+    if is_imported(runs):
+        panels = studied_panels(runs)
+        findings = [levels(runs, {panel.key: panel.title for panel in panels[:1]}), *remarks(runs, reference(runs))]
+        columns = 3 if len(panels) > 4 and not any(panel.unit for panel in panels) else min(2, len(panels))
+        heading = Heading("Learning curves", ". ".join(filter(None, findings)))
+        return curve_panels("learning_curves", runs, x, panels, columns, [], heading)
+    evaluated = held_out(runs)
+    panels = [ACCURACY, *([evaluated] if evaluated else []), ENTROPY, kl_panel(runs)]
+    heading = Heading("Learning curves", _held_out_change(runs))
+    return curve_panels("learning_curves", runs, x, panels, 2, [MEASURED_ON], heading)
+
+
+def no_curves(runs: Runs) -> str | None:
+    """Why there are no learning curves; None if there are."""
+    return None if is_imported(runs) and studied_panels(runs) else Needs((ACCURACY.key,))(runs)
+
+
+@when_ended
+def _held_out_change(runs: Runs) -> str:
+    """How much held-out accuracy has changed."""
+    evaluated = held_out(runs)
+    if evaluated is None:
+        return levels(runs, {ACCURACY.key: "training accuracy"})
+    before, after = base_values(runs, evaluated.key).dropna(), late_by_run(runs, evaluated.key)
+    if before.empty or after.isna().all():
+        return ""
+    last = by_variant(runs, mean_by_point(runs, after))
+    return f"Held-out accuracy: {written(before.mean())[0]} before training, late in training {last} ({means_of(runs)})"
+
+
+def ablation(runs: Runs, x: XAxis) -> Drawing:
+    """Reward, KL and entropy, as in the paper's figure 4. Smoothed, because seven raw curves would be unreadable."""
+    heading = Heading("Reward, KL and entropy of every variant", levels(runs, names_of_levels(runs)))
+    panels = [REWARD, kl_panel(runs), ENTROPY]
+    return curve_panels("ablation", runs, x, panels, 3, [SMOOTHED, MEASURED_ON], heading, SMOOTHING)
 
 
 def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:

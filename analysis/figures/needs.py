@@ -33,8 +33,8 @@ class Needs:
 
     def __call__(self, runs: Runs) -> str | None:
         if len(present := labels_of(runs, self.variants)) < self.least and self.variants:
-            found = f"only {', '.join(present)}" if present else "none"
-            return f"it needs {self.least} of {', '.join(self.variants)}; the runs have {found}"
+            available = f"only {', '.join(present)}" if present else "none"
+            return f"it needs {self.least} of {', '.join(self.variants)}; the runs have {available}"
         if runs.axes and not self.axes:
             choice = f"{runs.axes[0]}={as_written(runs.runs[runs.axes[0]].iloc[0])}"
             return f"the sweep has axes ({', '.join(runs.axes)}), and it shows one curve a variant: try --at {choice}"
@@ -50,18 +50,14 @@ class Needs:
 
 
 @dataclass(frozen=True)
-class Figure:
-    """A drawing with its requirements. Called with runs and x, it returns the drawing, or None (see `missing`).
+class _Drawable:
+    """The function that draws a figure, and the one that returns why some runs cannot be drawn.
 
     Base models are pooled first, so that no figure confuses them with variants. Captions mention their number.
     """
 
-    draw: Callable[[Runs, XAxis], Drawing]
+    draw: Callable[..., Drawing]
     needs: Callable[[Runs], str | None]
-
-    def __call__(self, runs: Runs, x: XAxis) -> Drawing | None:
-        shown = self._shown(runs)
-        return None if self.needs(shown) else self.draw(shown, x)
 
     def missing(self, runs: Runs) -> str | None:
         """Why these runs cannot be drawn, in one line; None if they can."""
@@ -72,20 +68,20 @@ class Figure:
         return self.needs.narrowed(pooled) if isinstance(self.needs, Needs) else pooled
 
 
-@dataclass(frozen=True)
-class Summary:
-    """Like `Figure`, for drawings of final results, which have no x."""
+class Figure(_Drawable):
+    """A figure of curves. Called with runs and x, it returns the drawing, or None (see `missing`)."""
 
-    draw: Callable[..., Drawing]  # of runs; some also take a baseline
-    needs: Callable[[Runs], str | None]
+    def __call__(self, runs: Runs, x: XAxis) -> Drawing | None:
+        shown = self._shown(runs)
+        return None if self.needs(shown) else self.draw(shown, x)
+
+
+class Summary(_Drawable):
+    """Like `Figure`, for final results, which have no x."""
 
     def __call__(self, runs: Runs) -> Drawing | None:
-        pooled = prepared(runs)
-        return None if self.needs(pooled) else self.draw(pooled)
-
-    def missing(self, runs: Runs) -> str | None:
-        """Why these runs cannot be drawn, in one line; None if they can."""
-        return self.needs(prepared(runs))
+        shown = self._shown(runs)
+        return None if self.needs(shown) else self.draw(shown)
 
 
 def prepared(runs: Runs) -> Runs:

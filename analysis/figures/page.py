@@ -1,16 +1,18 @@
-"""Writes a figure as its own HTML page. It is interactive, needs no network, and explains if plotly.js is missing.
+"""Writes the HTML page of a figure, and the index page of a folder of figures. Neither needs a network.
 
 All pages in a folder share one plotly.js, which is as large as forty figures.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from html import escape
 from html.parser import HTMLParser
 from pathlib import Path
 
 from minrl.analysis.figures.canvas import Heading
 from minrl.analysis.figures.grid import Spec
+from minrl.core.files import write_atomically
 
 PLOTLY = "plotly.min.js"
 # Dark mode inverts figures, and then restores the hue of each variant. On narrow screens the figure scrolls, not the
@@ -22,34 +24,48 @@ body { font: 15px/1.45 Helvetica, Arial, "Liberation Sans", sans-serif; margin: 
 .scrolls { overflow-x: auto; }
 .scrolls > * { filter: var(--figure); }
 """
-_ALONE = (
+_WITHOUT_PLOTLY = (
     f"This figure is drawn by <code>{PLOTLY}</code>, which is in the folder where it was made: copy both, "
     "or take the picture. <code>minrl report</code> writes all of a sweep into one file."
 )
+INDEX = "index.html"
+_INDEX_STYLE = """
+body { max-width: 1100px; margin: 1.5rem auto; padding: 0 1rem; }
+h2 { font-size: 1.05rem; margin: 2rem 0 .2rem; }
+h2 a { font-weight: normal; font-size: .9rem; margin-left: .6rem; }
+.said { margin: .2rem 0 .6rem; }
+@media (min-width: 760px) { .said { display: none; } }  /* the figure says it itself */
+img, iframe { width: 100%; min-width: 720px; border: 0; }
+iframe { filter: none; }
+"""
+_DEFAULT_HEIGHT = 620  # in pixels, for figures from earlier versions
+_MARGINS = 40  # of a figure's page, in pixels
 
 
 def figure_page(figure: Spec, heading: Heading) -> str:
-    """The HTML of a page, with the finding as its description."""
+    """An interactive page. Its head has the finding and the height, which `head_of` reads for the index."""
     from plotly.io import to_html
 
     head = [
-        "<meta charset=utf-8>",
-        "<meta name=viewport content='width=device-width'>",
-        f"<title>{escape(heading.title)}</title>",
         f'<meta name=description content="{escape(heading.finding)}">',
         f"<meta name=height content={figure['layout']['height']}>",
         f"<style>{STYLE}</style>",
         f'<script src="{PLOTLY}"></script>',
     ]
     config = {"displaylogo": False, "responsive": False}
-    drawn = to_html(figure, config, full_html=False, include_plotlyjs=False, validate=False)
+    plot = to_html(figure, config, full_html=False, include_plotlyjs=False, validate=False)
     label = escape(" ".join(filter(None, (heading.title, heading.finding))))
     body = [
-        f'<div class=scrolls tabindex=0 role=group aria-label="{label}">{drawn}</div>',
-        f"<p id=alone><b>{escape(heading.title)}</b><br>{escape(heading.finding)}<br>{_ALONE}</p>",
+        f'<div class=scrolls tabindex=0 role=group aria-label="{label}">{plot}</div>',
+        f"<p id=alone><b>{escape(heading.title)}</b><br>{escape(heading.finding)}<br>{_WITHOUT_PLOTLY}</p>",
         "<script>document.querySelector('Plotly' in window ? '#alone' : '.scrolls').remove()</script>",
     ]
-    return f"<!doctype html><html lang=en><head>{''.join(head)}</head><body>{''.join(body)}</body></html>\n"
+    return _document(heading.title, head, body)
+
+
+def _document(title: str, head: Sequence[str], body: Sequence[str]) -> str:
+    start = f"<meta charset=utf-8><meta name=viewport content='width=device-width'><title>{escape(title)}</title>"
+    return f"<!doctype html><html lang=en><head>{start}{''.join(head)}</head><body>{''.join(body)}</body></html>\n"
 
 
 def head_of(page: Path) -> tuple[Heading, int | None]:
@@ -64,12 +80,42 @@ class _Head(HTMLParser):
     title = finding = height = ""
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        given = dict(attrs)
-        if tag == "meta" and given.get("name") == "description":
-            self.finding = given.get("content") or ""
-        elif tag == "meta" and given.get("name") == "height":
-            self.height = given.get("content") or ""
+        attributes = dict(attrs)
+        if tag == "meta" and attributes.get("name") == "description":
+            self.finding = attributes.get("content") or ""
+        elif tag == "meta" and attributes.get("name") == "height":
+            self.height = attributes.get("content") or ""
 
     def handle_data(self, data: str) -> None:
         if self.lasttag == "title" and not self.title:
             self.title = data.strip()
+
+
+def write_index(folder: Path, title: str, order: Sequence[str]) -> Path:
+    """Writes a page with all figures in `folder`, also earlier ones. Those in `order` come first. Returns its path."""
+    names = sorted(file.stem for file in folder.glob("*.html") if file.name != INDEX)
+    names.sort(key=lambda name: next((at for at, figure in enumerate(order) if name.startswith(figure)), len(order)))
+    tables = sorted(file.name for file in folder.glob("*.md"))
+    links = " · ".join(f'<a href="{escape(name)}">{escape(name)}</a>' for name in tables)
+    body = [
+        f"<h1>{escape(title)}</h1>",
+        f"<p>Tables: {links}</p>" if links else "",
+        *(_index_entry(folder, name) for name in names),
+    ]
+    write_atomically(folder / INDEX, _document(title, [f"<style>{STYLE}{_INDEX_STYLE}</style>"], body))
+    return folder / INDEX
+
+
+def _index_entry(folder: Path, name: str) -> str:
+    """Shows an image if there is one, because a page with fifteen interactive figures takes seconds to load."""
+    words, page = name.replace("_", " "), f"{escape(name)}.html"
+    heading, height = head_of(folder / f"{name}.html")
+    finding = heading.finding
+    picture = f'<a href="{page}"><img src="{escape(name)}.png" alt="{escape(finding or words)}" loading="lazy"></a>'
+    frame_height = (height or _DEFAULT_HEIGHT) + _MARGINS
+    frame = f'<iframe src="{page}" title="{escape(words)}" height={frame_height} loading="lazy"></iframe>'
+    links = f'<a href="{page}">interactive</a><a href="{escape(name)}.csv">numbers</a>'
+    links += f'<a href="{escape(name)}.pdf">PDF</a>' * (folder / f"{name}.pdf").is_file()
+    shown = picture if (folder / f"{name}.png").is_file() else frame
+    paragraph = f"<p class=said>{escape(finding)}.</p>" if finding else ""
+    return f"<h2>{escape(words)}{links}</h2>{paragraph}<div class=scrolls tabindex=0>{shown}</div>"

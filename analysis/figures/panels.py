@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, point_trace, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.grid import Grid, Spec, scatter
 from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
@@ -53,16 +53,16 @@ class Panel:
 ACCURACY = Panel(keys.REWARD_ACCURACY, "Training accuracy", SHARE)
 ENTROPY = Panel(keys.ROLLOUT_ENTROPY, "Entropy", "nats per token")
 KL = Panel(keys.ROLLOUT_KL_K3, "KL to the base", "nats per token (k3)")
-# What all figures of runs show, like claims: a single spike of k3 in one run can dominate a mean over ten. Only figures
-# in the form of the paper show k3, because the paper does.
+# Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. Only the figures
+# that follow the paper show k3, because the paper does.
 KL_K1 = Panel(keys.ROLLOUT_KL_K1, KL.title, "nats per token (k1)")
 # Names of these metrics in findings.
 LEVELS = {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy", KL.key: "KL to the base"}
-_OF_SEEDS = "  (%{customdata[0]:.4g} to %{customdata[1]:.4g}, seeds: %{customdata[2]})"
+_BAND_HOVER = "  (%{customdata[0]:.4g} to %{customdata[1]:.4g}, seeds: %{customdata[2]})"
 MOST_COMPARED = 4  # panels side by side
-FEW_STEPS = 20  # so few values of a curve get markers, and are not smoothed
+FEW_STEPS = 20  # a curve with at most so many values gets markers, and is not smoothed
 _DENSE = 0.5  # share of the steps; a metric that is logged less often gets markers
-BANDED = 8  # maximum number of curves with bands in a panel; more bands would merge into a grey area
+MOST_BANDS = 4  # curves with bands in a panel; more bands would merge into a grey block
 SMOOTHING = 5  # steps, for figures whose raw curves would be unreadable
 SMOOTHED = f"Every seed's curve is a centred running mean over {SMOOTHING} steps"
 LATE = "the mean over the last quarter of the steps"
@@ -80,21 +80,31 @@ def curve_panels(
     window: int = 1,
 ) -> Drawing:
     """One line per point in each panel, with a band over seeds, and one legend for all panels."""
-    drawn = drawn_looks(runs)
-    entries = [look.name for look in drawn.values()]
-    text = caption(runs, *notes, band=len(drawn) <= BANDED)
-    figure = sheet([for_figure(panel.title) for panel in panels], columns, 270, entries, text, heading)
-    tables = []
-    for place, panel in enumerate(panels):
+    drawn, tables = drawn_looks(runs), []
+    for panel in panels:
         table = curves(runs, panel.key, x, 1 if panel.markers else window)
-        if panel.points is not None:
-            table = table[table["point"].isin(panel.points)]
-        add_panel(figure, runs, table, panel, place // columns + 1, place % columns + 1)
-        tables.append(table)
+        tables.append(table if panel.points is None else table[table["point"].isin(panel.points)])
+    titles, entries = [for_figure(panel.title) for panel in panels], [look.name for look in drawn.values()]
+    figure = sheet(titles, columns, 270, entries, curves_caption(runs, tables, *notes), heading)
+    for (row, column), panel, table in zip(figure.cells, panels, tables, strict=False):
+        add_panel(figure, runs, table, panel, row, column)
     data = pd.concat(tables, ignore_index=True).drop_duplicates(ignore_index=True)
-    finish_x(figure, data, len(panels), columns, x.label)
+    finish_x(figure, data, x.label)
     add_legend(figure, drawn)
     return Drawing(name, figure, data, tuple(curves(runs, key, x, window) for key in other_kl(runs, panels)))
+
+
+def _has_bands(table: pd.DataFrame) -> bool:
+    """Whether a panel with this table from `curves` has few enough curves for bands."""
+    return table["point"].nunique() <= MOST_BANDS
+
+
+def curves_caption(runs: Runs, tables: Sequence[pd.DataFrame], *notes: str) -> str:
+    """`caption` for panels with these tables from `curves`. It explains their bands, or how to get them."""
+    if any(not _has_bands(table) and (table["seeds"] > 1).any() for table in tables):
+        choice = f"up to {MOST_BANDS} variants with --variants" + ", and values of axes with --at" * bool(runs.axes)
+        notes = (f"Panels with more than {MOST_BANDS} curves have no bands: to see them, choose {choice}", *notes)
+    return caption(runs, *notes, band=any(_has_bands(table) for table in tables if not table.empty))
 
 
 def add_panel(figure: Grid, runs: Runs, table: pd.DataFrame, panel: Panel, row: int, column: int) -> None:
@@ -102,12 +112,12 @@ def add_panel(figure: Grid, runs: Runs, table: pd.DataFrame, panel: Panel, row: 
     drawn = drawn_looks(runs)
     add_curves(figure, table, drawn, row, column, panel.markers)
     figure.update_yaxes(title_text=panel.unit, rangemode=panel.range_mode, row=row, col=column)
-    if table["point"].nunique() > BANDED:
+    if not _has_bands(table):
         table = table.assign(low=table["mean"], high=table["mean"])
     if ends := ends_of(runs, panel.key, table):
-        shown = axis_range(ends, panel.range_mode == "tozero")
-        figure.update_yaxes(range=shown, row=row, col=column)
-        mark_beyond(figure, table, drawn, shown, row, column)
+        y_range = axis_range(ends, panel.range_mode == "tozero")
+        figure.update_yaxes(range=y_range, row=row, col=column)
+        mark_beyond(figure, table, drawn, y_range, row, column)
 
 
 def drawn_looks(runs: Runs) -> dict[str, Look]:
@@ -120,8 +130,8 @@ def drawn_looks(runs: Runs) -> dict[str, Look]:
 
 def held_out(runs: Runs) -> Panel | None:
     """average@k over all held-out problems, with the largest logged k; None if nothing was evaluated."""
-    found = held_out_keys(runs).get(keys.VAL_ALL)
-    return Panel(found[0], f"Held-out accuracy (average@{found[1]})", SHARE, markers=True) if found else None
+    key, k = held_out_keys(runs).get(keys.VAL_ALL, ("", 0))
+    return Panel(key, f"Held-out accuracy (average@{k})", SHARE, markers=True) if key else None
 
 
 def kl_panel(runs: Runs) -> Panel:
@@ -149,43 +159,39 @@ def compared(runs: Runs) -> list[Panel]:
     one variant has are left out.
     """
     if is_imported(runs):
-        parts = benchmarks(runs).values() if MEAN in runs.logged else ()
-        found = [panel for panel in studied_panels(runs) if panel.key not in parts]
+        benchmark_keys = benchmarks(runs).values() if MEAN in runs.logged else ()
+        panels = [panel for panel in studied_panels(runs) if panel.key not in benchmark_keys]
         keys_of, variants = runs.metrics["key"], runs.metrics["variant"]
-        shared = (panel for panel in found if variants[keys_of == panel.key].nunique() > 1)
-        return [*islice(shared, MOST_COMPARED)] or found[:MOST_COMPARED]
-    return _usual(runs)
+        shared = (panel for panel in panels if variants[keys_of == panel.key].nunique() > 1)
+        return [*islice(shared, MOST_COMPARED)] or panels[:MOST_COMPARED]
+    return _standard_panels(runs)
 
 
 def studied_panels(runs: Runs) -> list[Panel]:
-    """The metrics of imported runs that their table has, whatever their names. The headline comes first."""
-    usual = {panel.key: panel for panel in _usual(runs)}
+    """Panels for the metrics that `minrl compare` shows for imported runs. The headline comes first."""
+    standard = {panel.key: panel for panel in _standard_panels(runs)}
     first, others = ([endpoint_of(name).key for name in each] for each in (headlines(runs), shown_columns(runs)))
     evaluated = held_out(runs)
     first = [evaluated.key if evaluated and key == HELD_OUT else key for key in first]
-    ordered = dict.fromkeys([*first, *benchmarks(runs).values(), *usual, *others])
-    return [usual.get(key) or metric_panel(runs, key) for key in ordered if key in runs.logged]
+    ordered = dict.fromkeys([*first, *benchmarks(runs).values(), *standard, *others])
+    return [standard.get(key) or metric_panel(runs, key) for key in ordered if key in runs.logged]
 
 
 def metric_panel(runs: Runs, key: str) -> Panel:
     """A panel for any metric, with the name that its benchmark or its trainer gives it."""
     sets = benchmarks(runs)
-    titles = {ours: name for name, ours in (*imported_names([runs]).items(), *sets.items())}
+    titles = {metric: name for name, metric in (*imported_names([runs]).items(), *sets.items())}
     titles[MEAN] = f"Mean of {len(sets)} benchmarks"
     steps = runs.metrics["step"]
-    own = steps[runs.metrics["key"] == key].nunique()
-    return Panel(key, titles.get(key, key), "", markers=bool(own < _DENSE * steps.nunique() or own <= FEW_STEPS))
+    logged_steps = steps[runs.metrics["key"] == key].nunique()
+    is_sparse = bool(logged_steps < _DENSE * steps.nunique() or logged_steps <= FEW_STEPS)
+    return Panel(key, titles.get(key, key), "", markers=is_sparse)
 
 
-def measured_on(runs: Runs) -> list[str]:
-    """`MEASURED_ON` as a note. Another trainer may measure otherwise."""
-    return [] if is_imported(runs) else [MEASURED_ON]
-
-
-def _usual(runs: Runs) -> list[Panel]:
+def _standard_panels(runs: Runs) -> list[Panel]:
     evaluated = held_out(runs)
-    there = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
-    return [*([evaluated] if evaluated else []), *there]
+    logged = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
+    return [*([evaluated] if evaluated else []), *logged]
 
 
 def add_curves(
@@ -195,40 +201,41 @@ def add_curves(
 
     Bands are drawn first, so that they do not cover lines.
     """
-    found = curves_by_point(data)
-    parts = {point: found[point] for point in drawn if point in found}
-    for point, part in parts.items() if len(parts) <= BANDED else ():
+    parts = curves_by_point(data, drawn)
+    for point, part in parts.items() if _has_bands(data) else ():
         banded = {name: values[~np.isnan(part["low"])] for name, values in part.items()}
         if (banded["seeds"] > 1).any():
-            figure.add_trace(
-                _band(banded, drawn[point].faint(0.16 if len(parts) <= BANDED / 2 else 0.07), point), row, column
-            )
+            figure.add_trace(_band(banded, drawn[point].faint(0.16), point), row, column)
     for point, part in parts.items():
         figure.add_trace(curve_line(part, drawn[point], point, drawn[point].dash, markers), row, column)
 
 
-def curves_by_point(data: pd.DataFrame) -> dict[str, Curve]:
-    """The curve of each point in a table from `curves`. Arrays are much faster to select from than a data frame."""
+def curves_by_point(data: pd.DataFrame, order: Iterable[str]) -> dict[str, Curve]:
+    """The curves of these points in a table from `curves`. Arrays are much faster to select from than a data frame."""
     points = data["point"].to_numpy()
     columns = {name: data[name].to_numpy(dtype=float) for name in ("x", "mean", "low", "high", "seeds")}
-    return {str(it): {name: values[points == it] for name, values in columns.items()} for it in dict.fromkeys(points)}
+    rows = {point: points == point for point in order}
+    return {point: {name: values[at] for name, values in columns.items()} for point, at in rows.items() if at.any()}
 
 
 def curve_line(part: Curve, look: Look, point: str, dash: str, markers: bool = False) -> Spec:
     """The mean over seeds of one point. Hovering shows the ends of the band and the number of seeds."""
-    return scatter(
+    return point_trace(
+        look,
+        point,
         x=part["x"],
         y=part["mean"],
         customdata=np.column_stack([part["low"], part["high"], part["seeds"]]),
-        mode="lines+markers" if markers else "lines",
-        line={"color": look.colour, "dash": dash, "width": 1.9},
-        marker={"size": 6, "symbol": look.symbol},
         cliponaxis=False,
-        name=look.name,
-        legendgroup=point,
-        showlegend=False,
-        hovertemplate="%{y:.4g}" + _OF_SEEDS * bool(part["seeds"].max() > 1),
+        hovertemplate="%{y:.4g}" + _BAND_HOVER * bool(part["seeds"].max() > 1),
+        **line_style(look, dash, markers),
     )
+
+
+def line_style(look: Look, dash: str, markers: bool) -> Spec:
+    """The properties of a trace that draw it as a curve."""
+    line, marker = {"color": look.colour, "dash": dash, "width": 1.9}, {"size": 6, "symbol": look.symbol}
+    return {"mode": "lines+markers" if markers else "lines", "line": line, "marker": marker}
 
 
 def _band(part: Curve, colour: str, point: str) -> Spec:

@@ -41,16 +41,16 @@ def check_width(width: int | str | None) -> None:
 
 
 def printed(drawing: Drawing, width: str) -> tuple[list[Spec], list[str]]:
-    """The figure for a width of `MEDIA`, in one or more parts, and notes on where it does not keep to this size."""
+    """The figure for a width of `MEDIA`, in one or more parts, and notes if it does not fit this size."""
     notes, medium = [], MEDIA[width]
     if drawing.printed is not None:
         parts = drawing.printed(medium)
     else:
-        sheet = _Sheet(drawing.grid, medium)
-        if not sheet.fits and medium != MEDIA["page"]:
-            sheet = _Sheet(drawing.grid, MEDIA["page"])
+        layout = _PrintLayout(drawing.grid, medium)
+        if not layout.fits and medium != MEDIA["page"]:
+            layout = _PrintLayout(drawing.grid, MEDIA["page"])
             notes.append("too wide for a column, so in the width of a page")
-        parts = sheet.parts()
+        parts = layout.parts()
     if len(parts) > 1:
         notes.append("too tall for one page, so continued in further files (_part2, ...)")
     if any(part["layout"]["height"] > medium.height for part in parts):
@@ -62,7 +62,7 @@ def printed(drawing: Drawing, width: str) -> tuple[list[Spec], list[str]]:
 class _Panel:
     """x, y, second: its axes, as traces name them. name: the text to the left of its row.
 
-    labels: those of a y axis with names. x_title, y_title: its own, or else those that it shares with a neighbour.
+    labels: those of a y axis with names. x_title, y_title: if it has none, those of the panel below or to its left.
     """
 
     x: str
@@ -76,7 +76,7 @@ class _Panel:
 
 
 @dataclass(frozen=True)
-class _Band:
+class _PanelRow:
     """Panels side by side. labels: broken into lines. The lengths are in pixels.
 
     left: space for labels or the row's name. before, after: space for the axes of each panel. step: from one panel to
@@ -97,7 +97,7 @@ class _Band:
         return self.step - self.before - self.after
 
 
-class _Sheet:
+class _PrintLayout:
     """Places the panels of a figure from `sheet` on a medium."""
 
     def __init__(self, grid: Grid, medium: Medium) -> None:
@@ -107,19 +107,19 @@ class _Sheet:
         self.has_names = any(panel.name for panel in panels)
         self.titles = [panel.title for panel in panels[: self.columns]]
         groups = groupby(panels, lambda it: () if self.has_names else (it.labels, "" if it.labels else it.x_title))
-        self.bands = [band for _, group in groups for band in self._bands([*group])]
-        self.fits = all(band.width >= _NARROWEST for band in self.bands)
+        self.rows = [row for _, group in groups for row in self._panel_rows([*group])]
+        self.fits = all(row.width >= _NARROWEST for row in self.rows)
         self.entries = [trace for trace in grid.data if _is_entry(trace)]
-        room = medium.width - _LEGEND_MARK - 2 * _GAP
-        self.entry_names = [_broken(trace["name"], room) for trace in self.entries]
-        rows = paged(self.entry_names, lambda row: sum(_width(name) + _LEGEND_MARK for name in row) < medium.width)
-        self.legend = sum(_LEGEND_ROW + _TEXT * (max(map(_lines, row)) - 1) for row in rows) + _GAP * bool(rows)
+        name_width = medium.width - _LEGEND_MARK - 2 * _GAP
+        self.entry_names = [_broken(trace["name"], name_width) for trace in self.entries]
+        lines = paged(self.entry_names, lambda line: sum(_width(name) + _LEGEND_MARK for name in line) < medium.width)
+        self.legend = sum(_LEGEND_ROW + _TEXT * (max(map(_lines, line)) - 1) for line in lines) + _GAP * bool(lines)
 
     def parts(self) -> list[Spec]:
-        room = self.medium.height - self.legend - 2 * _EDGE
-        return [*map(self._part, paged(self.bands, lambda bands: sum(map(sum, self._heights(bands))) <= room))]
+        height = self.medium.height - self.legend - 2 * _EDGE
+        return [*map(self._part, paged(self.rows, lambda rows: sum(map(sum, self._heights(rows))) <= height))]
 
-    def _bands(self, panels: Sequence[_Panel]) -> list[_Band]:
+    def _panel_rows(self, panels: Sequence[_Panel]) -> list[_PanelRow]:
         """As many panels in a row as the screen has, or as fit. Rows with names cannot be broken."""
         share = 0.3 if self.medium.width > 2 * _NARROWEST * 3 else 0.55
         labels = [_broken(label, share * self.medium.width) for label in panels[0].labels]
@@ -129,44 +129,45 @@ class _Sheet:
         before = _EDGE if labels else _Y_TICKS + _TEXT * lines
         seconds = [_lines(_broken(self._y_title(each.second), _HIGHEST * 0.8)) for each in panels if each.second]
         after = _Y_TICKS + _TEXT * max(seconds) + _EDGE if seconds else 1.5 * _GAP
-        room, across = self.medium.width - left, min(self.columns, len(panels))
+        width, across = self.medium.width - left, min(self.columns, len(panels))
         if not self.has_names:
-            across = max(1, min(across, int(room // (before + _NARROWEST + after))))
+            across = max(1, min(across, int(width // (before + _NARROWEST + after))))
             across = math.ceil(len(panels) / math.ceil(len(panels) / across))
-        height = min(_HIGHEST, max(0.8 * _HIGHEST, 0.75 * (room / across - before - after)))
+        height = min(_HIGHEST, max(0.8 * _HIGHEST, 0.75 * (width / across - before - after)))
         if labels:
             height = (len(labels) + 0.2) * (_TEXT * max(map(_lines, labels)) + 1)
-        bands = []
+        rows = []
         for at in range(0, len(panels), across):
-            own = panels[at : at + across]
-            tall = max(_NAMED_ROW, _TEXT * _lines(own[0].name)) if self.has_names else height
-            bands.append(_Band(own, labels, left, before, after, room / across, tall, at + across >= len(panels)))
-        return bands
+            in_row = panels[at : at + across]
+            row_height = max(_NAMED_ROW, _TEXT * _lines(in_row[0].name)) if self.has_names else height
+            is_last = at + across >= len(panels)
+            rows.append(_PanelRow(in_row, labels, left, before, after, width / across, row_height, is_last))
+        return rows
 
     def _y_title(self, axis: str) -> str:
         return _title(self.layout[axis_key(axis)])
 
-    def _titles(self, band: _Band, is_first: bool) -> list[str]:
+    def _titles(self, row: _PanelRow, is_first: bool) -> list[str]:
         """In a figure with a row for each variant, each part has the titles of the columns."""
-        titles = self.titles * is_first if self.has_names else [panel.title for panel in band.panels]
-        return [_broken(title, band.width + 2 * min(band.before, _GAP), bold=True) for title in titles]
+        titles = self.titles * is_first if self.has_names else [panel.title for panel in row.panels]
+        return [_broken(title, row.width + 2 * min(row.before, _GAP), bold=True) for title in titles]
 
-    def _x_titles(self, band: _Band, is_last: bool) -> list[str]:
-        is_shown = is_last or band.is_last or bool(band.labels)
-        return [_broken(panel.x_title * is_shown, band.width + _GAP) for panel in band.panels]
+    def _x_titles(self, row: _PanelRow, is_last: bool) -> list[str]:
+        is_shown = is_last or row.is_last or bool(row.labels)
+        return [_broken(panel.x_title * is_shown, row.width + _GAP) for panel in row.panels]
 
-    def _heights(self, bands: Sequence[_Band]) -> list[tuple[float, float, float]]:
-        """The space above the panels of each band, for them, and below them."""
-        found = []
-        for band in bands:
-            is_last = band is bands[-1]
-            above = _TEXT * max(map(_lines, self._titles(band, band is bands[0])), default=0) + _GAP
-            below = _TEXT * max(map(_lines, self._x_titles(band, is_last))) + _X_TICKS
-            found.append((above, band.height, below if is_last or not self.has_names else _EDGE))
-        return found
+    def _heights(self, rows: Sequence[_PanelRow]) -> list[tuple[float, float, float]]:
+        """The space above the panels of each row, for them, and below them."""
+        heights = []
+        for row in rows:
+            is_last = row is rows[-1]
+            above = _TEXT * max(map(_lines, self._titles(row, row is rows[0])), default=0) + _GAP
+            below = _TEXT * max(map(_lines, self._x_titles(row, is_last))) + _X_TICKS
+            heights.append((above, row.height, below if is_last or not self.has_names else _EDGE))
+        return heights
 
-    def _part(self, bands: Sequence[_Band]) -> Spec:
-        heights, width = self._heights(bands), self.medium.width
+    def _part(self, rows: Sequence[_PanelRow]) -> Spec:
+        heights, width = self._heights(rows), self.medium.width
         height = math.ceil(self.legend + sum(map(sum, heights)) + 2 * _EDGE)
         layout = {
             **{"width": width, "height": height, "annotations": [], "showlegend": bool(self.entries)},
@@ -177,11 +178,11 @@ class _Sheet:
             "uniformtext": {"mode": "show", "minsize": FONT},
         }
         top = self.legend + _EDGE
-        for band, (above, own, below) in zip(bands, heights, strict=True):
-            domain = [1 - (top + above + own) / height, 1 - (top + above) / height]
-            self._place(layout, band, domain, band is bands[0], band is bands[-1])
-            top += above + own + below
-        first, shown = bands[0].panels[0], {panel.x for band in bands for panel in band.panels}
+        for row, (above, inner, below) in zip(rows, heights, strict=True):
+            domain = [1 - (top + above + inner) / height, 1 - (top + above) / height]
+            self._place(layout, row, domain, row is rows[0], row is rows[-1])
+            top += above + inner + below
+        first, shown = rows[0].panels[0], {panel.x for row in rows for panel in row.panels}
         layout["shapes"] = [each for each in self.layout.get("shapes", ()) if each["xref"] in shown]
         data = [each for each in self.data if not _is_entry(each) and each["xaxis"] in shown]
         data += [
@@ -190,59 +191,59 @@ class _Sheet:
         ]
         return {"data": [*map(_thinner, data)], "layout": layout}
 
-    def _place(self, layout: Spec, band: _Band, domain: list[float], is_first: bool, is_last: bool) -> None:
-        """Adds the axes and texts of a band to `layout`."""
+    def _place(self, layout: Spec, row: _PanelRow, domain: list[float], is_first: bool, is_last: bool) -> None:
+        """Adds the axes and texts of a row to `layout`."""
         note = {"showarrow": False, "borderpad": 0, "borderwidth": 0}
-        titles, x_titles = self._titles(band, is_first), self._x_titles(band, is_last)
-        for place, panel in enumerate(band.panels):
-            start = band.left + place * band.step + band.before
-            x = _axis(self.layout[axis_key(panel.x)], x_titles[place], band.width / (3.4 * FONT))
-            x["domain"] = [start / self.medium.width, (start + band.width) / self.medium.width]
+        titles, x_titles = self._titles(row, is_first), self._x_titles(row, is_last)
+        for place, panel in enumerate(row.panels):
+            start = row.left + place * row.step + row.before
+            x = _axis(self.layout[axis_key(panel.x)], x_titles[place], row.width / (3.4 * FONT))
+            x["domain"] = [start / self.medium.width, (start + row.width) / self.medium.width]
             layout[axis_key(panel.x)] = x | {"showticklabels": is_last or not self.has_names, "tickangle": 0}
-            title = _broken(self._y_title(panel.y) if place else panel.y_title, band.height)
-            y = _axis(self.layout[axis_key(panel.y)], title, band.height / (1.6 * FONT))
-            y |= {"ticktext": band.labels} if band.labels else {}
-            layout[axis_key(panel.y)] = y | {"domain": domain, "showticklabels": not (band.labels and place)}
+            title = _broken(self._y_title(panel.y) if place else panel.y_title, row.height)
+            y = _axis(self.layout[axis_key(panel.y)], title, row.height / (1.6 * FONT))
+            y |= {"ticktext": row.labels} if row.labels else {}
+            layout[axis_key(panel.y)] = y | {"domain": domain, "showticklabels": not (row.labels and place)}
             if panel.second:
-                title = _broken(self._y_title(panel.second), band.height)
+                title = _broken(self._y_title(panel.second), row.height)
                 layout[axis_key(panel.second)] = _axis(self.layout[axis_key(panel.second)], title, y["nticks"])
             above = {"xref": f"{panel.x} domain", "x": 0.5, "yref": f"{panel.y} domain", "y": 1, "yanchor": "bottom"}
             layout["annotations"] += [
                 note | above | {"text": text, "yshift": 3} for text in titles[place : place + 1] if text
             ]
             if panel.name:
-                beside = {"xref": "paper", "x": 0, "xanchor": "left", "yref": f"{panel.y} domain", "y": 0.5}
-                layout["annotations"].append(note | beside | {"text": panel.name, "align": "left", "xshift": _EDGE})
+                at_left = {"xref": "paper", "x": 0, "xanchor": "left", "yref": f"{panel.y} domain", "y": 0.5}
+                layout["annotations"].append(note | at_left | {"text": panel.name, "align": "left", "xshift": _EDGE})
 
 
 def _panels(grid: Grid) -> list[_Panel]:
     """The panels, row by row, without the empty places of the last row."""
-    layout, cells, found = grid.layout, [*grid.cells.values()], []
+    layout, cells, panels = grid.layout, [*grid.cells.values()], []
     names = {note["yref"]: note["text"] for note in layout["annotations"]}
     for cell, title in zip(cells, layout["meta"]["titles"], strict=False):
         below = (_title(layout[axis_key(it.x)]) for it in cells if it.col == cell.col and it.row >= cell.row)
         before = (_title(layout[axis_key(it.y)]) for it in reversed(cells) if it.row == cell.row and it.col <= cell.col)
         labels = tuple(layout[axis_key(cell.y)].get("ticktext", ()))
         titles = next(filter(None, below), ""), "" if labels else next(filter(None, before), "")
-        found.append(_Panel(cell.x, cell.y, cell.second, title, names.get(f"{cell.y} domain", ""), labels, *titles))
-    return found
+        panels.append(_Panel(cell.x, cell.y, cell.second, title, names.get(f"{cell.y} domain", ""), labels, *titles))
+    return panels
 
 
 def _axis(axis: Spec, title: str, ticks: float) -> Spec:
     """A copy that does not depend on other axes, which may be in another part. All such axes have their own range."""
-    found = {name: value for name, value in axis.items() if name not in ("matches", "tickfont")}
-    return found | {"title": {"text": title}, "nticks": min(6, max(4, int(ticks)))}
+    copy = {name: value for name, value in axis.items() if name not in ("matches", "tickfont")}
+    return copy | {"title": {"text": title}, "nticks": min(6, max(4, int(ticks)))}
 
 
 def _template(layout: Spec) -> Spec:
     """Powers of ten are written as 1e-5, because a raised exponent would be smaller than the other type."""
-    found: Spec = deepcopy(layout["template"])
+    template: Spec = deepcopy(layout["template"])
     for name in ("xaxis", "yaxis"):
-        axis = found["layout"][name]
+        axis = template["layout"][name]
         axis |= {"title": {"font": {"size": FONT}, "standoff": 5}, "tickfont": {"size": FONT}, "ticklen": 3}
         axis |= {"linewidth": 0.7, "tickwidth": 0.7, "gridwidth": 0.7, "zerolinewidth": 0.8}
         axis |= {"exponentformat": "e"} if "exponentformat" in axis else {}
-    return found
+    return template
 
 
 def _thinner(trace: Spec) -> Spec:
@@ -257,13 +258,13 @@ def _thinner(trace: Spec) -> Spec:
 
 def _broken(text: str, width: float, bold: bool = False) -> str:
     """Plotly's text with further line breaks. A line stays bold if it is within ``<b>``."""
-    found = []
+    all_lines = []
     for line in text.split("<br>"):
         bold = bold or line.startswith("<b>")
         lines = map(as_plotly_text, wrapped(_plain(line), width, FONT, bold))
-        found += [f"<b>{each}</b>" if bold else each for each in lines]
+        all_lines += [f"<b>{each}</b>" if bold else each for each in lines]
         bold = bold and "</b>" not in line
-    return "<br>".join(found)
+    return "<br>".join(all_lines)
 
 
 def _plain(line: str) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
+from itertools import chain
 from math import inf, isfinite
 from typing import Literal
 
@@ -18,7 +19,7 @@ from minrl.analysis.compare.beside import run_notes_of
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, spread, written
 from minrl.analysis.compare.ranking import Ranked, main_rankings, ranking, rankings
-from minrl.analysis.figures.findings import finding_of, variant_names
+from minrl.analysis.figures.findings import finding_of, variant_names, with_minus
 from minrl.analysis.figures.style import looks, place_of, spaced
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.endpoints import SHARE
@@ -114,34 +115,35 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     """The result at equal steps, with the variant `against` as the baseline."""
     runs, names = comparisons.runs, variant_names(comparisons.variants)
     is_compared = len(names) > 1 and not is_tuning(runs)
-    found = _rankings(comparisons, against, is_compared)
+    by_endpoint = _rankings(comparisons, against, is_compared)
     main = {*map(comparisons.endpoint, headlines(runs))}
     panels = []
-    for endpoint, ranked in found.items():
+    for endpoint, ranked in by_endpoint.items():
         measured = comparisons.measured(endpoint)
-        rows = _compared(comparisons, endpoint, ranked, names) if is_compared else _by_point(comparisons, endpoint)
+        rows = _ranked_rows(comparisons, endpoint, ranked, names) if is_compared else _point_rows(comparisons, endpoint)
         panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
     order = {row.label: place for panel in panels[:1] for place, row in enumerate(panel.rows)}
     panels = [replace(each, rows=tuple(sorted(each.rows, key=lambda row: order[row.label]))) for each in panels]
-    notes = run_notes_of([each.difference for ranked in found.values() for each in ranked])
+    notes = run_notes_of([each.difference for ranked in by_endpoint.values() for each in ranked])
     finding = _unfinished(runs) or (finding_of(comparisons, against) if is_compared and panels else "")
     return Result(against, names[against], tuple(panels), finding, _key(panels, names[against]), tuple(notes))
 
 
-def in_percent(found: Result) -> Result:
+def in_percent(result: Result) -> Result:
     """The panels of shares in percent, like the table for a paper. The finding and the notes stay as they are."""
-    shares = [it for it in found.panels if it.unit == SHARE and all(abs(row.mean or 0) <= 1 for row in it.rows)]
+    shares = [it for it in result.panels if it.unit == SHARE and all(abs(row.mean or 0) <= 1 for row in it.rows)]
     decimals = 1 + any(0 < (row.half or 0) < 0.001 for panel in shares for row in panel.rows)
     panels = [
         replace(it, unit="%", rows=tuple(_row_in_percent(row, decimals) for row in it.rows)) if it in shares else it
-        for it in found.panels
+        for it in result.panels
     ]
-    return replace(found, panels=tuple(panels))
+    return replace(result, panels=tuple(panels))
 
 
 def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
     def text(value: float | None, sign: str = "") -> str:
-        return "" if value is None else _minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")  # rounds as the share
+        # Scaling a Decimal is exact, so the percentage rounds as the share does.
+        return "" if value is None else with_minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")
 
     texts = {"mean_text": text(row.mean), "difference": text(row.effect, "+") or row.difference}
     if row.low is not None:
@@ -162,20 +164,19 @@ def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict
     sets = [MEAN, *comparisons.benchmarks.values()] if comparisons.benchmarks and not runs.axes else []
     if not is_compared:
         return {comparisons.endpoint(name): [] for name in [*(headlines(runs) or columns(runs)), *sets]}
-    found = main_rankings(comparisons, against)
-    if not found:
+    main = main_rankings(comparisons, against)
+    if not main:
         return {name: ranking(comparisons, against, name) for name in map(comparisons.endpoint, columns(runs))}
-    return found if MEAN in found else found | rankings(comparisons, against, sets) | found
+    return main if MEAN in main else main | rankings(comparisons, against, sets) | main
 
 
-def _compared(
+def _ranked_rows(
     comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked], names: Mapping[str, str]
 ) -> list[VariantRow]:
     """The rows in the order of `ranked`, with the baseline before the first variant that is below it."""
     first = ranked[0].difference
-    known = [run for each in ranked for run in each.difference.accounts]
-    unused = {str(run.run_id) for run in known} - {str(run.run_id) for run in known if run.used}
-    dots = _dots(comparisons, endpoint, unused, first.against, known)
+    run_accounts = [run for each in ranked for run in each.difference.accounts]
+    dots = _dots(comparisons, endpoint, first.against, run_accounts)
     scale = comparisons.scale(endpoint)
 
     def row(variant: str) -> VariantRow:
@@ -188,54 +189,57 @@ def _compared(
     return rows
 
 
-def _by_point(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
+def _point_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
     """A row for each point, highest mean first."""
     runs, scale = comparisons.runs, comparisons.scale(endpoint)
-    dots = [each for own in _dots(comparisons, endpoint, set()).values() for each in own]
+    dots = [*chain.from_iterable(_dots(comparisons, endpoint).values())]
     condition = statuses(comparisons.histories, comparisons.measured(endpoint))
     rows = []
     for point, look in looks(runs.drawn).items():
-        own = [dot for dot, of in dots if of == point]
-        fallen = sum(dot.kind == "collapsed" for dot in own)
+        of_point = [dot for dot, of in dots if of == point]
+        collapsed = sum(dot.kind == "collapsed" for dot in of_point)
         marks = [
             counted(condition[run] for run in runs.runs["run_id"][runs.runs["point"] == point]),
-            f"{fallen} {accounts.COLLAPSED}" if fallen else "",
+            f"{collapsed} {accounts.COLLAPSED}" if collapsed else "",
         ]
-        rows.append(replace(_row(point, look.name, own, scale), mark=", ".join(filter(None, marks))))
+        rows.append(replace(_row(point, look.name, of_point, scale), mark=", ".join(filter(None, marks))))
     return sorted(rows, key=lambda row: inf if row.mean is None else -row.mean)
 
 
 def _row(label: str, name: str, dots: Sequence[Dot], scale: float) -> VariantRow:
     mean = sum(dot.value for dot in dots) / len(dots) if dots else None
-    return VariantRow(label, name, tuple(dots), mean, "" if mean is None else _minus(number(mean, scale, DIGITS)))
+    return VariantRow(label, name, tuple(dots), mean, "" if mean is None else with_minus(number(mean, scale, DIGITS)))
 
 
 def _with_difference(row: VariantRow, ranked: Ranked) -> VariantRow:
-    found = ranked.difference
-    if not found.n:
-        return replace(row, mark=found.mark, difference="not compared")
-    row = replace(row, mark=found.mark, effect=found.effect, difference=_minus(written(found, found.effect, DIGITS)))
-    if not found.is_tested:
-        return replace(row, interval=f"({text})", half=found.half_width) if (text := spread(found, DIGITS)) else row
-    low, high, half = (written(found, it, DIGITS, "") for it in (found.low, found.high, found.half_width))
-    side: Side = "" if not ranked.is_clear else "above" if found.effect > 0 else "below"
-    row = replace(row, low=found.low, high=found.high, p=ranked.p, side=side, half=found.half_width)
-    return replace(row, interval=_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
+    difference = ranked.difference
+    row = replace(row, mark=difference.mark)
+    if not difference.n:
+        return replace(row, difference="not compared")
+    row = replace(row, effect=difference.effect, difference=with_minus(written(difference, difference.effect, DIGITS)))
+    if not difference.is_tested:
+        text = spread(difference, DIGITS)
+        return replace(row, interval=f"({text})", half=difference.half_width) if text else row
+    ends = (difference.low, difference.high, difference.half_width)
+    low, high, half = (written(difference, it, DIGITS, "") for it in ends)
+    side: Side = "" if not ranked.is_clear else "above" if difference.effect > 0 else "below"
+    row = replace(row, low=difference.low, high=difference.high, p=ranked.p, side=side, half=difference.half_width)
+    return replace(row, interval=with_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
 
 
 def _dots(
-    comparisons: Comparisons, endpoint: str, unused: set[str], against: str | None = None, known: Sequence[Account] = ()
+    comparisons: Comparisons, endpoint: str, against: str | None = None, run_accounts: Sequence[Account] = ()
 ) -> dict[str, list[tuple[Dot, str]]]:
-    """The runs that have a value, each with its point, by variant. known: their accounts in the comparisons."""
+    """The runs that have a value, each with its point, by variant. run_accounts: from the comparisons."""
     runs, scale = comparisons.runs, comparisons.scale(endpoint)
     condition = statuses(comparisons.histories, comparisons.measured(endpoint))
-    condition |= {str(run.run_id): run.condition for run in known}
-    collapses = (
-        {str(run.run_id): run.collapse for run in known if run.collapse} if known else comparisons.collapses.found
-    )
+    condition |= {str(run.run_id): run.condition for run in run_accounts}
+    unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
+    of_accounts = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}
+    collapses = of_accounts if run_accounts else comparisons.collapses.found
     names, points = _run_names(runs), dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
-    found: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
-    for variant, own in found.items():
+    by_variant: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
+    for variant, dots in by_variant.items():
         for run, value in comparisons.values(variant, endpoint, against).items():
             if not isfinite(value):
                 continue
@@ -243,29 +247,29 @@ def _dots(
             kind: Kind = "unused" if run in unused else "complete"
             kind = "collapsed" if collapse else "failed" if condition[str(run)] in FAILED else kind
             facts = [
-                _minus(number(value, scale, DIGITS)),
+                with_minus(number(value, scale, DIGITS)),
                 str(condition[str(run)]) if condition[str(run)] != Status.complete else "",
                 f"{accounts.COLLAPSED} ({collapse.words})" if collapse else "",
                 "not used in the difference" if run in unused else "",
             ]
             text = ": ".join(filter(None, [name, ", ".join(filter(None, facts))]))
-            own.append((Dot(str(run), seed, float(value), kind, text), points[run]))
-    return found
+            dots.append((Dot(str(run), seed, float(value), kind, text), points[run]))
+    return by_variant
 
 
 def _run_names(runs: Runs) -> dict[str, tuple[int | None, str]]:
     """The seed of each run, and what distinguishes it within its variant: ``n = 8, base 1, seed 3``."""
     table, seedless, has_bases = runs.runs, without_seed(runs), len(bases(runs)) > 1
-    found = {}
+    names = {}
     for at, (run, point, seed) in enumerate(zip(table["run_id"], table["point"], table["seed"], strict=True)):
         base = f"base {table[BASE_SEED].iloc[at]}" if has_bases else ""
         parts = [spaced(place_of(str(point))), base, "" if run in seedless else f"seed {seed}"]
-        found[str(run)] = None if run in seedless else int(seed), ", ".join(filter(None, parts))
-    return found
+        names[str(run)] = None if run in seedless else int(seed), ", ".join(filter(None, parts))
+    return names
 
 
 def _unfinished(runs: Runs) -> str:
-    """Replaces the finding while runs are running; otherwise ""."""
+    """The text in place of the finding while runs are running; otherwise ""."""
     state = runs.runs["state"]
     if not (state == "running").any():
         return ""
@@ -279,15 +283,11 @@ def _key(panels: Sequence[ResultPanel], against: str) -> str:
     parts = ["Dot: one run", *["line: mean"] * any(len(row.dots) > 1 for row in rows)]
     parts += [f"dotted line: {against}"] * any(row.is_baseline and row.dots != () for row in rows)
     parts += [words for kind, words in _SYMBOLS.items() if kind in kinds]
-    found = ["; ".join(parts)]
+    sentences = ["; ".join(parts)]
     if any(row.effect is not None for row in rows):
         is_tested = any(row.p is not None for row in rows)
-        found.append(f"Numbers: difference from {against}" + ", with its 95% interval" * is_tested)
-    found += [words for start, words in _SPREADS.items() if any(row.interval.startswith(start) for row in rows)]
+        sentences.append(f"Numbers: difference from {against}" + ", with its 95% interval" * is_tested)
+    sentences += [words for start, words in _SPREADS.items() if any(row.interval.startswith(start) for row in rows)]
     if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
-        found.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")
-    return ". ".join(found)
-
-
-def _minus(text: str) -> str:
-    return text.replace("-", "\N{MINUS SIGN}")
+        sentences.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")
+    return ". ".join(sentences)

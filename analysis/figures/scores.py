@@ -44,8 +44,7 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
     heading = Heading("Scores of every variant", difference_from(runs, against))
     figure = sheet(titles, across, _ROW * max(3, len(drawn)), [], text, heading, row_gap=TITLED_GAP, **grid)
     tables = []
-    for place, name in enumerate(endpoints):
-        row, column = place // across + 1, place % across + 1
+    for name, (row, column) in zip(endpoints, figure.cells, strict=False):
         levels = pd.Series({variant: comparisons.level(variant, name) for variant in drawn})
         written = [number(level, comparisons.scale(name), 3) for level in levels]
         bars = {"x": levels, "y": labels, "text": written, "marker_color": [look.colour for look in drawn.values()]}
@@ -56,6 +55,5 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
             figure.add_vline(x=levels[against], line={"color": INK, "width": 1, "dash": "dash"}, row=row, col=column)
         key = comparisons.measured(name).key
         tables.append(pd.DataFrame({"variant": levels.index, "key": key, "mean": levels.to_numpy()}))
-    figure.update_layout(hovermode="closest")
     figure.update_yaxes(showgrid=False)
     return Drawing("scores", figure, pd.concat(tables, ignore_index=True))

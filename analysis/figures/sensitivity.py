@@ -5,9 +5,9 @@ from __future__ import annotations
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, sheet
+from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, point_trace, sheet
 from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.grid import Spec, scatter
+from minrl.analysis.figures.grid import Spec
 from minrl.analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
 from minrl.analysis.figures.style import Look, looks
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, late_by_run
@@ -25,7 +25,7 @@ def sensitivity(runs: Runs) -> Drawing:
     """One panel per axis. Its values are evenly spaced, so that a grid of learning rates looks as on a log scale."""
     drawn = looks(tuple(dict.fromkeys(map(str, runs.runs["variant"]))))
     axes = averaged_axes(runs)
-    table = sensitivity_table(runs)
+    table = _table(runs)
     evaluated = held_out(runs)
     key = end_key(runs, evaluated.key) if evaluated else ""
     end = evaluation_of(key) if key.startswith(keys.AFTER_TRAINING) else LATE
@@ -39,8 +39,7 @@ def sensitivity(runs: Runs) -> Drawing:
     columns = min(2, len(axes))
     title = "Held-out accuracy" if evaluated else "Training accuracy"
     figure = sheet([title] * len(axes), columns, 300, entries, text, heading, shared_x=False, row_gap=TITLED_GAP)
-    for place, (axis, values) in enumerate(axes.items()):
-        row, column = place // columns + 1, place % columns + 1
+    for (axis, values), (row, column) in zip(axes.items(), figure.cells, strict=False):
         names = [*map(as_written, values)]
         apart = min(_APART * len(names), _WIDEST / len(drawn)) if has_intervals else 0
         for number, (variant, look) in enumerate(drawn.items()):
@@ -49,13 +48,14 @@ def sensitivity(runs: Runs) -> Drawing:
             figure.add_trace(_line(part, [names.index(value) + shift for value in part["value"]], look), row, column)
         figure.update_xaxes(title_text=axis, tickvals=[*range(len(names))], ticktext=names, row=row, col=column)
         figure.update_yaxes(title_text=SHARE if column == 1 else None, row=row, col=column)
-    figure.update_layout(hovermode="closest")
     add_legend(figure, drawn)
     return Drawing("sensitivity", figure, table)
 
 
 def _line(part: pd.DataFrame, x: list[float], look: Look) -> Spec:
-    return scatter(
+    return point_trace(
+        look,
+        None,
         x=x,
         y=part["mean"],
         error_y={"array": part["high"] - part["mean"], "width": 0, "thickness": 1.6},
@@ -63,14 +63,12 @@ def _line(part: pd.DataFrame, x: list[float], look: Look) -> Spec:
         mode="lines+markers",
         line={"color": look.colour, "dash": look.dash, "width": 2},
         marker={"symbol": look.symbol, "size": 8, "color": look.colour},
-        name=look.name,
-        showlegend=False,
         hovertemplate=f"{look.name}, %{{customdata[0]}}: %{{y:.4f}}  (%{{customdata[1]:.4f}} to "
         "%{customdata[2]:.4f}, n = %{customdata[3]})<extra></extra>",
     )
 
 
-def sensitivity_table(runs: Runs) -> pd.DataFrame:
+def _table(runs: Runs) -> pd.DataFrame:
     """Columns axis, value, variant (text), mean, low, high (accuracy), n (seeds)."""
     evaluated = held_out(runs)
     final = late_by_run(runs, end_key(runs, evaluated.key) if evaluated else ACCURACY.key)
@@ -84,8 +82,8 @@ def sensitivity_table(runs: Runs) -> pd.DataFrame:
                 units = part.groupby(["base", "seed"])["accuracy"].mean()
                 if len(units):
                     mean, low, high, n = t_interval(units.tolist(), bases=units.index.get_level_values("base").tolist())
-                    told = {"axis": axis, "value": value, "variant": str(variant)}
-                    rows.append(told | {"mean": mean, "low": low, "high": high, "n": n})
+                    place = {"axis": axis, "value": value, "variant": str(variant)}
+                    rows.append(place | {"mean": mean, "low": low, "high": high, "n": n})
     return pd.DataFrame(rows)
 
 

@@ -8,10 +8,10 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, name_rows, sheet, style_axes
+from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, label_rows, point_trace, sheet, style_axes
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import when_ended, written
-from minrl.analysis.figures.grid import Grid, scatter
+from minrl.analysis.figures.grid import Grid
 from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
@@ -36,31 +36,30 @@ _HEIGHT, _GAP = 104, 18  # pixels
 def spaghetti(runs: Runs, x: XAxis) -> Drawing:
     """One row per point, one column per metric. With several base models, each has its own dash."""
     drawn, panels = drawn_looks(runs), (ACCURACY, ENTROPY, kl_panel(runs))
-    told_apart = [] if own_bases(runs) else bases(runs)
-    dashes = {base: DASHES[place % len(DASHES)] for place, base in enumerate(told_apart)}
-    told = "Thin: single runs" + (_told(dashes) if len(dashes) > 1 else "")
+    shared_bases = [] if own_bases(runs) else bases(runs)
+    dashes = {base: DASHES[place % len(DASHES)] for place, base in enumerate(shared_bases)}
+    note = "Thin: single runs" + "".join(f", base {base} {dash}" for base, dash in dashes.items() if len(dashes) > 1)
     titles = [f"{panel.title}, {panel.unit}" for panel in panels] + [""] * (len(panels) * (len(drawn) - 1))
-    text = caption(runs, told, MEASURED_ON)
+    text = caption(runs, note, MEASURED_ON)
     heading = Heading("Every run by itself", _finding(runs))
     grid: dict[str, Any] = {"left": NAMES, "row_gap": _GAP, "horizontal_spacing": 0.055}
     figure = sheet(titles, len(panels), _HEIGHT, [], text, heading, **grid)
     dash_of, tables = _dash_of(runs, dashes), []
     for column, panel in enumerate(panels, start=1):
         single, mean = run_curves(runs, panel.key, x), curves(runs, panel.key, x)
-        shown, runs_of, mean_of = _range(single, mean, panel), by_point(single), by_point(mean)
+        y_range, runs_of, mean_of = _range(single, mean, panel), by_point(single), by_point(mean)
         for row, (point, look) in enumerate(drawn.items(), start=1):
             if point in mean_of:
                 _add_single(figure, runs_of[point], look, dash_of, row, column)
                 add_curves(figure, mean_of[point], {point: look}, row, column, markers=False)
-                if shown:
-                    mark_beyond(figure, mean_of[point], {point: look}, shown, row, column)
-        figure.update_yaxes(range=shown, col=column)
+                if y_range:
+                    mark_beyond(figure, mean_of[point], {point: look}, y_range, row, column)
+        figure.update_yaxes(range=y_range, col=column)
         tables.append(_with_mean(single, mean))
-    name_rows(figure, dict.fromkeys((look.name for look in drawn.values()), ""), len(panels))
+    label_rows(figure, dict.fromkeys((look.name for look in drawn.values()), ""))
     data = pd.concat(tables, ignore_index=True)
     style_axes(figure, "y", nticks=5)
-    style_axes(figure, "x", showticklabels=False)
-    finish_x(figure, data, len(panels) * len(drawn), len(panels), x.label)
+    finish_x(figure, data, x.label)
     not_shown = tuple(_with_mean(run_curves(runs, key, x), curves(runs, key, x)) for key in other_kl(runs, panels))
     return Drawing("seed_curves", figure, data, not_shown)
 
@@ -74,12 +73,12 @@ def _finding(runs: Runs) -> str:
     """How much runs of one variant differ, compared with the differences between variants."""
     late = late_by_run(runs, ACCURACY.key)
     by_point = late.groupby(runs.runs["point"].to_numpy())
-    apart = (by_point.max() - by_point.min())[by_point.count() > 1]
-    if apart.empty:
+    spans = (by_point.max() - by_point.min())[by_point.count() > 1]
+    if spans.empty:
         return ""
-    told = f"In late training accuracy the runs of one variant are up to {written(apart.max())[0]} apart"
+    text = f"In late training accuracy the runs of one variant are up to {written(spans.max())[0]} apart"
     means = by_point.mean().dropna()
-    return told + (f", the variants' means {written(means.max() - means.min())[0]}" if len(means) > 1 else "")
+    return text + (f", the variants' means {written(means.max() - means.min())[0]}" if len(means) > 1 else "")
 
 
 def _range(single: pd.DataFrame, mean: pd.DataFrame, panel: Panel) -> list[float] | None:
@@ -89,10 +88,6 @@ def _range(single: pd.DataFrame, mean: pd.DataFrame, panel: Panel) -> list[float
     by_run = single.groupby("run_id")["value"].agg(["min", "max"])
     ends = within(usual_ends(by_run["min"], by_run["max"]), mean) or (by_run["min"].min(), by_run["max"].max())
     return axis_range(ends, panel.range_mode == "tozero")
-
-
-def _told(dashes: Mapping[int, str]) -> str:
-    return "".join(f", base {base} {dash}" for base, dash in dashes.items())
 
 
 def _dash_of(runs: Runs, dashes: Mapping[int, str]) -> dict[str, str]:
@@ -109,17 +104,6 @@ def _add_single(
     for dash, part in data.groupby(data["run_id"].map(dash_of), sort=False):
         run_ids = part["run_id"].to_numpy()
         begins = np.flatnonzero(run_ids[1:] != run_ids[:-1]) + 1
-        figure.add_trace(
-            scatter(
-                x=np.insert(part["x"].to_numpy(float), begins, np.nan),
-                y=np.insert(part["value"].to_numpy(float), begins, np.nan),
-                mode="lines",
-                line={"color": look.colour, "dash": dash, "width": 0.8},
-                opacity=0.55,
-                name=look.name,
-                showlegend=False,
-                hoverinfo="skip",
-            ),
-            row,
-            column,
-        )
+        x, y = (np.insert(part[name].to_numpy(float), begins, np.nan) for name in ("x", "value"))
+        style = {"mode": "lines", "line": {"color": look.colour, "dash": dash, "width": 0.8}, "opacity": 0.55}
+        figure.add_trace(point_trace(look, None, x=x, y=y, hoverinfo="skip", **style), row, column)

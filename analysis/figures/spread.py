@@ -6,11 +6,10 @@ from collections.abc import Sequence
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
+from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, point_trace, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import by_variant, when_ended
-from minrl.analysis.figures.grid import Spec, scatter
-from minrl.analysis.figures.panels import Panel, compared, drawn_looks, held_out
+from minrl.analysis.figures.panels import Panel, compared, drawn_looks, held_out, line_style
 from minrl.analysis.figures.ranges import by_point
 from minrl.analysis.measures.curves import run_curves
 from minrl.analysis.measures.x_axis import XAxis
@@ -35,29 +34,17 @@ def seed_spread(runs: Runs, x: XAxis) -> Drawing:
     """One panel per metric, one line per point."""
     drawn, panels = drawn_looks(runs), compared(runs)
     text, heading = caption(runs, NOTE, band=False, paired=True), Heading("Spread between seeds", _finding(runs))
-    figure = sheet(
-        [for_figure(panel.title) for panel in panels], 2, 270, [look.name for look in drawn.values()], text, heading
-    )
+    titles, entries = [for_figure(panel.title) for panel in panels], [look.name for look in drawn.values()]
+    figure = sheet(titles, 2, 270, entries, text, heading)
     data = spreads(runs, panels, x)
-    for place, panel in enumerate(panels):
-        cell: Spec = {"row": place // 2 + 1, "col": place % 2 + 1}
+    for panel, (row, column) in zip(panels, figure.cells, strict=False):
         for point, part in by_point(data[data["key"] == panel.key]).items():
             if (look := drawn.get(point)) is not None:
-                line = scatter(
-                    x=part["x"],
-                    y=part["sd"],
-                    customdata=part["seeds"],
-                    mode="lines+markers" if panel.markers else "lines",
-                    line={"color": look.colour, "dash": look.dash, "width": 1.9},
-                    marker={"size": 6, "symbol": look.symbol},
-                    name=look.name,
-                    legendgroup=point,
-                    showlegend=False,
-                    hovertemplate="%{y:.4f}  (seeds: %{customdata})",
-                )
-                figure.add_trace(line, **cell)
-        figure.update_yaxes(title_text=panel.unit, rangemode="tozero", **cell)
-    finish_x(figure, data, len(panels), 2, x.label)
+                style = line_style(look, look.dash, panel.markers)
+                style |= {"customdata": part["seeds"], "hovertemplate": "%{y:.4f}  (seeds: %{customdata})"}
+                figure.add_trace(point_trace(look, point, x=part["x"], y=part["sd"], **style), row, column)
+        figure.update_yaxes(title_text=panel.unit, rangemode="tozero", row=row, col=column)
+    finish_x(figure, data, x.label)
     add_legend(figure, drawn)
     return Drawing("seed_spread", figure, data)
 
@@ -65,8 +52,8 @@ def seed_spread(runs: Runs, x: XAxis) -> Drawing:
 def spreads(runs: Runs, panels: Sequence[Panel], x: XAxis) -> pd.DataFrame:
     """Columns point, key, x, mean, sd and seeds, wherever at least `FEWEST` runs have a value."""
     single = pd.concat(run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
-    found = single.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
-    enough: pd.DataFrame = found[found["seeds"] >= FEWEST]
+    table = single.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
+    enough: pd.DataFrame = table[table["seeds"] >= FEWEST]
     return enough.reset_index().sort_values("x", kind="stable", ignore_index=True)
 
 

@@ -26,7 +26,7 @@ INK, FAINT_INK, GRID = "#222222", "#666666", "#E6E6E6"
 
 # The name in legends, colour and dash of each label, in the order of legends. A variant looks like this unless one
 # before it has taken the colour.
-_KNOWN = {
+_PRESETS = {
     "raft": ("RAFT", ORANGE, "solid"),
     "raft_sum": ("RAFT (plain sum)", ORANGE, "dot"),
     "raftpp_no_clip": ("RAFT++ without clip", INDIGO, "dash"),
@@ -73,7 +73,7 @@ _KNOWN = {
     "released_reinforce_rej": ("Reinforce-Rej (released code)", BLUE, "longdash"),
 }
 # Other labels for the same variants, which a sweep on Reinforce may use.
-_SHORT = {
+_ALIASES = {
     "iterative_dpo": "dpo",
     "mean_zero": "reinforce_mean_zero",
     "remove_all_correct": "reinforce_remove_all_correct",
@@ -124,16 +124,16 @@ def _looks(points: Sequence[str]) -> Mapping[str, Look]:
     by_dash = 1 < len(places) <= len(DASHES) and 1 < len(variants) <= len(_COLOURS)
     base = _variant_looks(variants)
     if by_dash:
-        found = {
+        point_looks = {
             point: replace(base[variant_of(point)], dash=DASHES[places.index(place_of(point))]) for point in ordered
         }
     else:
         first = {variant_of(point): point for point in reversed(ordered)}
         labels = {point: variant if first[variant := variant_of(point)] == point else point for point in ordered}
-        own = _variant_looks([*labels.values()])
-        found = {point: own[label] for point, label in labels.items()}
+        label_looks = _variant_looks([*labels.values()])
+        point_looks = {point: label_looks[label] for point, label in labels.items()}
     names = {point: (base[variant_of(point)].name, spaced(place_of(point))) for point in ordered}
-    return {point: replace(look, name=", ".join(filter(None, names[point]))) for point, look in found.items()}
+    return {point: replace(look, name=", ".join(filter(None, names[point]))) for point, look in point_looks.items()}
 
 
 def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
@@ -141,24 +141,24 @@ def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
     exact_last = sorted(variants, key=lambda variant: variant == canonical(variant))
     # If a preset has several spellings, only one gets its look.
     spelled = {canonical(variant): variant for variant in exact_last}
-    known = {variant: Look(*_KNOWN[name]) for name, variant in spelled.items() if name in _KNOWN}
-    known = {own: look for own, look in known.items() if look.name == own or look.name not in variants}
-    found: dict[str, Look] = {}
-    for variant in filter(known.__contains__, variants):
-        look, taken = known[variant], found.values()
+    presets = {variant: Look(*_PRESETS[name]) for name, variant in spelled.items() if name in _PRESETS}
+    presets = {label: look for label, look in presets.items() if look.name == label or look.name not in variants}
+    assigned: dict[str, Look] = {}
+    for variant in filter(presets.__contains__, variants):
+        look, taken = presets[variant], assigned.values()
         if look.colour not in {each.colour for each in taken}:
             is_clear = look.dash not in _dashes_like(look.colour, taken)
-            found[variant] = look if is_clear else replace(look, dash=_free_dash(look.colour, taken))
+            assigned[variant] = look if is_clear else replace(look, dash=_free_dash(look.colour, taken))
     combinations = cycle(product(DASHES, _COLOURS))
     for variant in variants:
-        if variant not in found:
-            if len(found) < 2 * len(DASHES) * len(_COLOURS):
-                colour = _free_colour(found.values())
-                dash = _free_dash(colour, found.values())
+        if variant not in assigned:
+            if len(assigned) < 2 * len(DASHES) * len(_COLOURS):
+                colour = _free_colour(assigned.values())
+                dash = _free_dash(colour, assigned.values())
             else:  # looks repeat anyway, and the search would take quadratic time
                 dash, colour = next(combinations)
-            found[variant] = Look(known[variant].name if variant in known else variant, colour, dash)
-    return found
+            assigned[variant] = Look(presets[variant].name if variant in presets else variant, colour, dash)
+    return assigned
 
 
 def _free_colour(taken: Collection[Look]) -> str:
@@ -183,16 +183,16 @@ def _dashes_like(colour: str, taken: Collection[Look]) -> list[str]:
 def canonical(variant: str) -> str:
     """The preset for a variant's label, whatever its spelling: ``remove-both`` is ``reinforce_rej``."""
     plain = variant.replace("/", "_").replace("-", "_").replace(".", "_").lower()
-    return _SHORT.get(plain, plain)
+    return _ALIASES.get(plain, plain)
 
 
 def is_built_in(variant: str) -> bool:
     """Whether this is the label of a method that minrl's sweeps or presets have."""
-    return variant in _KNOWN or variant in _SHORT
+    return variant in _PRESETS or variant in _ALIASES
 
 
 def _rank(variant: str) -> tuple[int, str]:
-    order = list(_KNOWN)
+    order = list(_PRESETS)
     name = canonical(variant)
     return (order.index(name) if name in order else len(order), variant)
 

@@ -28,11 +28,12 @@ _PANELS = {
     ENTROPY: ("Push on entropy", "% per step"),
 }
 _COLOURS = (VERMILLION, ORANGE, SKY, BLUE)  # from the worst kind to the best
-_WHOLE = Look("whole update", INK, "solid")
+_TOTAL = Look("whole update", INK, "solid")
 _ROW, _LETTERS = 38, 24  # pixels of a row, and letters in a line of its name
 
 
 def not_explained(runs: Runs) -> str | None:
+    """Why there is nothing to draw; None if `minrl explain` has run."""
     return None if explanation_file(runs) else f"it needs `minrl explain {runs.sweep}`"
 
 
@@ -42,41 +43,36 @@ def updates(runs: Runs) -> Drawing:
     return updates_drawing(read_explanation(file))
 
 
-def updates_drawing(found: Explanation) -> Drawing:
+def updates_drawing(explanation: Explanation) -> Drawing:
     """One row for each variant. The bars of the kinds add up to the whole update."""
-    total = sum(found.responses.values())
+    total, variants = sum(explanation.responses.values()), explanation.variants
     kinds = {
         kind: Look(f"{kind} ({count / total:.0%})", colour, "solid")
-        for (kind, count), colour in zip(found.responses.items(), _COLOURS, strict=True)
+        for (kind, count), colour in zip(explanation.responses.items(), _COLOURS, strict=True)
     }
     caption = (
-        f"All variants get the same {found.where}; the legend has the share of each kind. A push is the first-order "
-        f"effect of one step with Adam's scaling. Lines are 95% intervals over {found.batches} batches. "
-        "A run moves less, so compare the rows."
+        f"All variants get the same {explanation.where}; the legend has the share of each kind. A push is the "
+        f"first-order effect of one step with Adam's scaling. Lines are 95% intervals over {explanation.batches} "
+        "batches. A run moves less, so compare the rows."
     )
-    if hidden := {name: each["not_shown"] for name, each in found.variants.items() if each["not_shown"]}:
+    if hidden := {name: each["not_shown"] for name, each in variants.items() if each["not_shown"]}:
         caption += f" *Not shown: {few([*dict.fromkeys(chain.from_iterable(hidden.values()))], 5)}."
-    figure = sheet(
-        [title for title, _ in _PANELS.values()],
-        *(len(_PANELS), max(120, _ROW * len(found.variants)), [it.name for it in (*kinds.values(), _WHOLE)], caption),
-        heading=Heading("Which responses do the work?", found.sentence),
-        left=NAMES,
-        shared_x=False,
-        shared_yaxes=True,
-        horizontal_spacing=0.03,
-    )
-    data = found.table[found.table["quantity"].isin([*_PANELS])]
+    titles, entries = [title for title, _ in _PANELS.values()], [look.name for look in (*kinds.values(), _TOTAL)]
+    heading, height = Heading("Which responses do the work?", explanation.sentence), max(120, _ROW * len(variants))
+    grid: Spec = {"left": NAMES, "shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.03}
+    figure = sheet(titles, len(_PANELS), height, entries, caption, heading, **grid)
+    data = explanation.table[explanation.table["quantity"].isin([*_PANELS])]
     for column, (quantity, (_, unit)) in enumerate(_PANELS.items(), start=1):
         for kind, rows in data[data["quantity"] == quantity].groupby("kind", sort=False):
             if kind != ALL:
                 figure.add_trace(_bars(rows, str(kind), kinds[str(kind)]), 1, column)
         figure.add_trace(_marks(data[(data["quantity"] == quantity) & (data["kind"] == ALL)]), 1, column)
         figure.update_xaxes(title_text=unit, zeroline=True, zerolinecolor=INK, row=1, col=column)
-    figure.update_layout(barmode="relative", bargap=0.3, hovermode="closest")
-    known = looks([*found.variants])
-    names = ["<br>".join(wrap(known[name].name + "*" * (name in hidden), _LETTERS)) for name in found.variants]
+    figure.update_layout(barmode="relative", bargap=0.3)
+    variant_looks = looks([*variants])
+    names = ["<br>".join(wrap(variant_looks[name].name + "*" * (name in hidden), _LETTERS)) for name in variants]
     figure.update_yaxes(tickvals=[*range(len(names))], ticktext=names, range=[len(names) - 0.5, -0.5], showgrid=False)
-    add_legend(figure, kinds | {ALL: _WHOLE}, areas=True)
+    add_legend(figure, kinds | {ALL: _TOTAL}, areas=True)
     return Drawing("updates", figure, data.reset_index(drop=True))
 
 
@@ -95,4 +91,4 @@ def _bars(rows: pd.DataFrame, kind: str, look: Look) -> Spec:
 def _marks(rows: pd.DataFrame) -> Spec:
     error = {"array": 100 * rows["half_width"], "color": INK, "thickness": 1.5, "width": 3}
     marker = {"color": INK, "size": 8, "symbol": "square", "line": {"color": "white", "width": 1}}
-    return scatter(**_places(rows), mode="markers", marker=marker, error_x=error, name=_WHOLE.name, legendgroup=ALL)
+    return scatter(**_places(rows), mode="markers", marker=marker, error_x=error, name=_TOTAL.name, legendgroup=ALL)

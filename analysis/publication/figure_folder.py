@@ -11,11 +11,12 @@ from minrl.analysis.compare.user_names import as_chosen, find_metric, find_varia
 from minrl.analysis.figures import all_figures, draw_all
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.files import browser, write_drawings
-from minrl.analysis.figures.index import write_index
 from minrl.analysis.figures.metrics import metric_panels
+from minrl.analysis.figures.page import write_index
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.tables.final import final_markdown, final_table, with_names
+from minrl.analysis.publication.tables.final import final_markdown, with_names
 from minrl.analysis.publication.tables.late import late_report
+from minrl.analysis.publication.tables.levels import final_table
 from minrl.analysis.publication.tables.spread import spread_markdown
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import check_comparable, studied
@@ -66,8 +67,8 @@ def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list
     folders = []
     for runs in sweeps:
         archive = [Path(runs.source).stem] if runs.source.endswith(".zip") and not is_imported(runs) else []
-        usual = Path(runs_dir, *archive, runs.sweep, "figures")
-        folder = usual if out is None else out / runs.sweep if len(sweeps) > 1 else out
+        default = Path(runs_dir, *archive, runs.sweep, "figures")
+        folder = default if out is None else out / runs.sweep if len(sweeps) > 1 else out
         if folder in folders:
             raise ConfigError(
                 f"the figures of two sweeps would both be written to {folder}: draw one at a time, with --out"

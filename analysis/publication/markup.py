@@ -43,7 +43,7 @@ _MATH = {
         "\N{MICRO SIGN}": "mu",
     },
 }
-_KNOWN = {
+_COMMANDS = {
     **_ASCII,
     **{each: f"\\{name}{{}}" for each, name in _LETTERS.items()},
     **{each: f"$\\{name}$" for each, name in _MATH.items()},
@@ -59,7 +59,7 @@ _DEFINITION = (
 
 
 def for_github(text: str) -> str:
-    """`for_markdown`, and the text starts no list, formula or link, and notifies nobody."""
+    """Like `for_markdown`. The text also cannot start a list, a formula or a link, or mention a user."""
     escaped = _LINKED.sub(r"\g<0><!-- -->", for_markdown(text)).replace("$", r"<span>\$</span>")
     return _BLOCK.sub(r"\1\\", escaped, count=1)
 
@@ -72,17 +72,17 @@ def for_latex(text: str) -> str:
         for each, after in zip(plain, f"{plain[1:]} ", strict=False)
     ]
     parts = []
-    for is_known, group in groupby(written, key=lambda pair: bool(pair[1])):
+    for has_command, group in groupby(written, key=lambda pair: bool(pair[1])):
         characters, commands = zip(*group, strict=True)
         points = " ".join(f"U+{ord(each):04X}" for each in characters)
-        parts.append("".join(commands) if is_known else f"{UNICODE}{{{''.join(characters)}}}{{[{points}]}}")
+        parts.append("".join(commands) if has_command else f"{UNICODE}{{{''.join(characters)}}}{{[{points}]}}")
     return "".join(parts)
 
 
 def _character(character: str) -> str:
     """The LaTeX for one character; "" if pdflatex has none without further packages."""
-    if character in _KNOWN or character.isascii():
-        return _KNOWN.get(character, character)
+    if character in _COMMANDS or character.isascii():
+        return _COMMANDS.get(character, character)
     letter, *accents = list(unicodedata.normalize("NFD", character))
     is_latin = letter.isascii() and letter.isalpha() and len(accents) == 1 and accents[0] in _ACCENTS
     return f"\\{_ACCENTS[accents[0]]}{{{letter}}}" if is_latin else ""

@@ -57,15 +57,15 @@ def _trained(results: Results) -> pd.DataFrame:
     return table[table["variant"] != (results.untrained or "")]
 
 
-def _own(results: Results) -> pd.DataFrame:
-    """Those that minrl's trainer has trained. The settings of other runs are only defaults."""
+def _trained_by_minrl(results: Results) -> pd.DataFrame:
+    """The rows of `_trained` from minrl's trainer. The settings of other runs are only defaults."""
     table, histories = _trained(results), results.comparisons.histories
     return table[~(histories.is_custom | histories.is_imported)[table.index].to_numpy(dtype=bool)]
 
 
 def _named(results: Results, variants: Iterable[object]) -> str:
-    chosen = {*variants}
-    return listed(name for variant, name in results.names.items() if variant in chosen)
+    wanted = {*variants}
+    return listed(name for variant, name in results.names.items() if variant in wanted)
 
 
 def _subject(results: Results, table: pd.DataFrame) -> str:
@@ -74,7 +74,7 @@ def _subject(results: Results, table: pd.DataFrame) -> str:
     return "Each run" if is_all else f"Each run of {_named(results, table['variant'])}"
 
 
-def _each(results: Results) -> str:
+def _each_variant(results: Results) -> str:
     return "each variant" if results.untrained is None else "each trained variant"
 
 
@@ -86,20 +86,20 @@ def _values(table: pd.DataFrame, key: str) -> str:
 
 
 def _design(results: Results) -> Iterator[str]:
-    comparisons, names, own = results.comparisons, results.names, _own(results)
+    comparisons, names, native = results.comparisons, results.names, _trained_by_minrl(results)
     others = [variant for variant in names if variant != results.against]
     yield f"We compared {_named(results, others)} with the baseline {names[results.against]}."
     if results.untrained is not None:
         yield f"The variant {names[results.untrained]} is the untrained model."
     if further := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - {*names}:
         yield f"This comparison leaves out {plural(len(further), 'other variant')} of the study."
-    used = [f"the {name} {text}" for name in ("model", "task") if (text := _described(own, name))]
+    used = [f"the {name} {text}" for name in ("model", "task") if (text := _described(native, name))]
     if used:
-        yield f"{_subject(results, own)} used {', and '.join(used)}."
+        yield f"{_subject(results, native)} used {', and '.join(used)}."
     table, histories = _trained(results), comparisons.histories
     origins = {"used a custom trainer": histories.is_custom, "was imported from files": histories.is_imported}
-    for origin, chosen in origins.items():
-        if len(part := table[chosen[table.index].to_numpy(dtype=bool)]):
+    for origin, has_origin in origins.items():
+        if len(part := table[has_origin[table.index].to_numpy(dtype=bool)]):
             yield f"{_subject(results, part)} {origin}."
     yield from results.selection
 
@@ -110,42 +110,38 @@ def _described(table: pd.DataFrame, name: str) -> str:
 
 def _seeds(results: Results) -> Iterator[str]:
     runs, table = results.comparisons.runs, _trained(results)
-    made_up, groups = without_seed(runs), dict[str, list[str]]()
-    if made_up and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
-        made_up = {*table.index}
-    for variant, own in table.groupby("variant", sort=False):
-        seeds = {*map(int, own["seed"])}
-        named = "" if made_up & {*own.index} else f" (seed{'s' * (len(seeds) > 1)} {seed_range(seeds)})"
-        groups.setdefault(plural(len(own), "run") + named, []).append(str(variant))
+    seedless, groups = without_seed(runs), dict[str, list[str]]()
+    if seedless and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
+        seedless = {*table.index}
+    for variant, rows in table.groupby("variant", sort=False):
+        seeds = {*map(int, rows["seed"])}
+        named = "" if seedless & {*rows.index} else f" (seed{'s' * (len(seeds) > 1)} {seed_range(seeds)})"
+        groups.setdefault(plural(len(rows), "run") + named, []).append(str(variant))
     if len(groups) == 1 and len(next(iter(groups.values()))) == len({*results.names} - {results.untrained}):
-        yield f"{_each(results).capitalize()} has {next(iter(groups))}."
+        yield f"{_each_variant(results).capitalize()} has {next(iter(groups))}."
     else:
         counts = [f"{count} of {'each of ' * (len(of) > 1)}{_named(results, of)}" for count, of in groups.items()]
         yield f"The study has {'; '.join(counts)}."
-    if _values(_own(results), BASE_SEED):
-        several = len(bases(runs))
-        if several == 1:
-            return
-        start = "Each seed has its own base model" if own_bases(runs) else f"The runs start from {several} base models"
-        scope = (
-            "base models that are trained the same way" if own_bases(runs) or several >= MANY_BASES else "these models"
-        )
+    if _values(_trained_by_minrl(results), BASE_SEED) and (number := len(bases(runs))) != 1:
+        start = "Each seed has its own base model" if own_bases(runs) else f"The runs start from {number} base models"
+        is_general = own_bases(runs) or number >= MANY_BASES
+        scope = "base models that are trained the same way" if is_general else "these models"
         yield f"{start}. Paired runs share their base model, and intervals apply to {scope}."
 
 
 def _budget(results: Results) -> Iterator[str]:
-    comparisons, own = results.comparisons, _own(results)
-    if steps := _values(own, "trainer.steps"):
-        prompts, responses = (_values(own, key) for key in ("rollout.prompts_per_step", "rollout.n"))
+    comparisons, native = results.comparisons, _trained_by_minrl(results)
+    if steps := _values(native, "trainer.steps"):
+        prompts, responses = (_values(native, key) for key in ("rollout.prompts_per_step", "rollout.n"))
         batch = (
             f", with {prompts} prompts per step and {responses} responses per prompt" if prompts and responses else ""
         )
         varies = ", depending on its settings" * (" or " in steps + batch)
-        yield f"{_subject(results, own)} had a budget of {steps} training steps{batch}{varies}."
-        if "algorithm.rejected" in own and len(dynamic := own[own["algorithm.rejected"] == "resample"]):
+        yield f"{_subject(results, native)} had a budget of {steps} training steps{batch}{varies}."
+        if "algorithm.rejected" in native and len(dynamic := native[native["algorithm.rejected"] == "resample"]):
             yield f"Dynamic sampling adds further prompts for {_named(results, dynamic['variant'])}."
-        yield from _tokens(comparisons.runs, own)
-    others = _trained(results).drop(index=own.index)
+        yield from _tokens(comparisons.runs, native)
+    others = _trained(results).drop(index=native.index)
     if len(others) and not comparisons.runs.has_one_step:
         last = comparisons.histories.last[others.index].dropna()
         yield from [f"{_subject(results, others)} has values up to step {_span(last)}."] if len(last) else []
@@ -156,8 +152,8 @@ def _budget(results: Results) -> Iterator[str]:
         )
 
 
-def _tokens(runs: Runs, own: pd.DataFrame) -> Iterator[str]:
-    spent = by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(own.index)
+def _tokens(runs: Runs, native: pd.DataFrame) -> Iterator[str]:
+    spent = by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(native.index)
     if spent.notna().all():
         yield f"A run generated {_span(spent, ',')} tokens in training."
 
@@ -197,22 +193,23 @@ def _endpoint(results: Results, column: Column) -> str:
 
 def _benchmark(results: Results, name: str) -> str:
     table = results.comparisons.runs.runs
-    found = [form.format(text) for key, form in _OF_EVALUATIONS.items() if (text := _values(table, f"{key}.{name}"))]
-    return name + (f" ({', '.join(found)})" if found else "")
+    settings = [form.format(text) for key, form in _OF_EVALUATIONS.items() if (text := _values(table, f"{key}.{name}"))]
+    return name + (f" ({', '.join(settings)})" if settings else "")
 
 
 def _evaluation(results: Results, column: Column) -> Iterator[str]:
     """The size of the evaluation, which only minrl's trainer records."""
-    runs, own = results.comparisons.runs, _own(results)
+    runs, native = results.comparisons.runs, _trained_by_minrl(results)
     key = full_key(results.comparisons.measured(column.endpoint).key, runs.logged)
-    found = re.fullmatch(rf"\w+/{keys.VAL_ALL}/\w+_at_(\d+)", key)
-    if found is None or len(own) < len(_trained(results)):
+    match = re.fullmatch(rf"\w+/{keys.VAL_ALL}/\w+_at_(\d+)", key)
+    if match is None or len(native) < len(_trained(results)):
         return
     is_final = key.startswith(keys.AFTER_TRAINING)
-    table = own.assign(heldout=runs.final_problems.reindex(own.index)).dropna(subset="heldout") if is_final else own
-    problems = f"each of {count} held-out problems" if (count := _values(table, "heldout")) else "each held-out problem"
+    if is_final:
+        native = native.assign(heldout=runs.final_problems.reindex(native.index)).dropna(subset="heldout")
+    problems = f"each of {n} held-out problems" if (n := _values(native, "heldout")) else "each held-out problem"
     when = "The evaluation after training" if is_final else "Each evaluation during training"
-    yield f"{when} sampled {plural(int(found[1]), 'response')} to {problems}."
+    yield f"{when} sampled {plural(int(match[1]), 'response')} to {problems}."
 
 
 def _tests(results: Results) -> Iterator[str]:
@@ -231,35 +228,35 @@ def _tests(results: Results) -> Iterator[str]:
 
 
 def _where(results: Results, members: list[PairedDifference], compared: list[PairedDifference]) -> str:
-    """``for A and B, ``, with the endpoints of a variant that has another method in others."""
+    """``for A and B, ``: where a test was used. It names endpoints if a variant has another test at other ones."""
     by_endpoints: dict[str, list[str]] = {}
     for variant in dict.fromkeys(each.of for each in members):
-        own = [each.endpoint for each in members if each.of == variant]
-        is_all = len(own) == sum(each.of == variant for each in compared)
-        by_endpoints.setdefault("" if is_all else f" in {listed(own)}", []).append(variant)
+        endpoints = [each.endpoint for each in members if each.of == variant]
+        is_all = len(endpoints) == sum(each.of == variant for each in compared)
+        by_endpoints.setdefault("" if is_all else f" in {listed(endpoints)}", []).append(variant)
     return f"for {' and for '.join(_named(results, of) + where for where, of in by_endpoints.items())}, "
 
 
 def _tuned(results: Results) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
     """The record of `minrl tune` in each source that has one, with the compared runs of this source."""
     table = _trained(results)
-    found = [
+    records = [
         ((runs.plan or {}).get("tuned"), table[table.index.isin(runs.runs["run_id"])])
         for runs in results.comparisons.sources
     ]
-    return [(record, own) for record, own in found if record and len(own)]
+    return [(record, rows) for record, rows in records if record and len(rows)]
 
 
 def _tuning(results: Results) -> Iterator[str]:
-    for record, own in _tuned(results):
+    for record, rows in _tuned(results):
         over, seeds = record["over"], record.get("seeds")
-        is_all = {*own["variant"]} == {*_trained(results)["variant"]}
+        is_all = {*rows["variant"]} == {*_trained(results)["variant"]}
         grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in over.items())
         on = f", on separate runs with seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}" if seeds else ""
-        yield f"For {_each(results) if is_all else _named(results, own['variant'])}, we tuned {grid}{on}."
-        for key in (key for key in over if key in own):
+        yield f"For {_each_variant(results) if is_all else _named(results, rows['variant'])}, we tuned {grid}{on}."
+        for key in (key for key in over if key in rows):
             by_value: dict[str, list[str]] = {}
-            for variant, part in own.groupby("variant", sort=False):
+            for variant, part in rows.groupby("variant", sort=False):
                 by_value.setdefault(listed(dict.fromkeys(map(as_written, part[key])), "or"), []).append(str(variant))
             chosen = [f"{value} for {_named(results, of)}" for value, of in by_value.items()]
             text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
@@ -268,9 +265,9 @@ def _tuning(results: Results) -> Iterator[str]:
 
 def _failures(results: Results) -> Iterator[str]:
     """Names every run that is left out, is not complete or has collapsed."""
-    found, names = results.differences, results.names
+    differences, names = results.differences, results.names
     by_endpoint: dict[str, list[str]] = {}
-    for each in found:
+    for each in differences:
         named = [
             replace(run, variant=names[run.variant], point=names[run.variant] + run.point.removeprefix(run.variant))
             for run in each.accounts
@@ -278,13 +275,13 @@ def _failures(results: Results) -> Iterator[str]:
         ]
         lines = (*accounts.notes(named), *accounts.remarks(each.notes))
         by_endpoint.setdefault(each.endpoint.removesuffix(each.budget.at_equal), []).extend(lines)
-    if alone := {each.of for each in found} - {each.of for each in found if each.n}:
+    if alone := {each.of for each in differences} - {each.of for each in differences if each.n}:
         yield f"We could not compare {_named(results, alone)} with the baseline."
-    runs = [run for each in found for run in each.accounts]
+    runs = [run for each in differences for run in each.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."
     yield from map(sentence, accounts.merged(by_endpoint))
-    if any(run.condition in FAILED for each in found if each.is_tested for run in each.accounts):
+    if any(run.condition in FAILED for each in differences if each.is_tested for run in each.accounts):
         yield "A difference is significant only if it remains so when failed runs count against it."
     yield from _collapses(results)
 
@@ -322,19 +319,19 @@ def _cautions(results: Results) -> Iterator[str]:
 
 def _not_recorded(results: Results) -> Iterator[str]:
     """What authors must add from their own records."""
-    runs, table, own = results.comparisons.runs, _trained(results), _own(results)
-    others = table.drop(index=own.index)
+    runs, table, native = results.comparisons.runs, _trained(results), _trained_by_minrl(results)
+    others = table.drop(index=native.index)
     plan = (runs.plan or {}).get(IMPORTED) or {}
     is_renumbered = plan.get("has_seeds", True) and table["variant"].is_unique  # single runs with different seeds
     missing = ["the seeds"] * bool(without_seed(runs) and not is_renumbered)
-    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(own, name)]
-    if len(others) or not _values(own, "trainer.steps"):
+    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(native, name)]
+    if len(others) or not _values(native, "trainer.steps"):
         missing.append("the training budget" if runs.has_one_step else "the number of samples in a step")
     missing += ["the size of the evaluation"] * (
         len(others) > 0 and not any(it.over_problems for it in results.differences)
     )
     if missing:
-        whose = f" for {_named(results, others['variant'])}" if len(others) and len(own) else ""
+        whose = f" for {_named(results, others['variant'])}" if len(others) and len(native) else ""
         yield f"Not recorded by minrl{whose}: {listed(missing)}."
     tuned = {variant for _, part in _tuned(results) for variant in part["variant"]}
     if untuned := {*table["variant"]} - tuned:

@@ -109,7 +109,7 @@ def table_of(results: Results) -> PaperTable:
 
 def _digits(results: Results) -> list[_Digits]:
     """Scores are in percent with one decimal, or with two if an interval would otherwise look like none."""
-    found = []
+    formats = []
     for column in results.columns:
         first, key = column.ranked[0].difference, results.comparisons.measured(column.endpoint).key
         largest = max((abs(it) for name in results.names for it in results.values(name, column)), default=0.0)
@@ -117,9 +117,9 @@ def _digits(results: Results) -> list[_Digits]:
         is_score = column.endpoint in (MEAN, *results.benchmark_names) or is_accuracy(meaning(key))
         is_percent = is_share or (is_score and LARGE <= first.scale <= 100)
         halves = [each.difference.half_width * (100 if is_share else 1) for each in column.ranked]
-        found.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in halves)))
-    decimals = 1 + any(is_narrow for *_, is_narrow in found)
-    return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in found]
+        formats.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in halves)))
+    decimals = 1 + any(is_narrow for *_, is_narrow in formats)
+    return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in formats]
 
 
 def _ranked(column: Column, variant: str) -> Ranked | None:
@@ -134,18 +134,18 @@ def _cell(results: Results, variant: str, column: Column, digits: _Digits, footn
         return TableCell(difference="baseline")
     if ranked is None or not ranked.difference.n:
         return TableCell(level, spread)
-    found = ranked.difference
+    difference = ranked.difference
     mark = "*" if ranked.is_clear else footnotes.letter(_footnote(ranked))
-    return TableCell(level, spread, digits(found.effect, "+"), digits(found.half_width), mark)
+    return TableCell(level, spread, digits(difference.effect, "+"), digits(difference.half_width), mark)
 
 
 def _footnote(ranked: Ranked) -> str:
-    found = ranked.difference
+    difference = ranked.difference
     if ranked.is_in_doubt:
-        return f"Not significant, because the difference depends on {found.doubt}."
-    if found.untested is not None:
-        return f"No test: {found.failure.reason if found.failure else found.untested}."
-    return _PROBLEMS if found.over_problems else _REPEATS if isfinite(found.repeat_range) else ""
+        return f"Not significant, because the difference depends on {difference.doubt}."
+    if difference.untested is not None:
+        return f"No test: {difference.failure.reason if difference.failure else difference.untested}."
+    return _PROBLEMS if difference.over_problems else _REPEATS if isfinite(difference.repeat_range) else ""
 
 
 def _count(results: Results, variant: str) -> str:
@@ -158,8 +158,8 @@ def _count(results: Results, variant: str) -> str:
 
 
 def _words(column: Column) -> str:
-    found = column.ranked[0].difference
-    return found.endpoint.removesuffix(found.budget.at_equal)
+    difference = column.ranked[0].difference
+    return difference.endpoint.removesuffix(difference.budget.at_equal)
 
 
 def _has_benchmarks(results: Results) -> bool:
@@ -231,19 +231,20 @@ def correction(results: Results) -> str:
 
 def _limits(results: Results) -> Iterator[str]:
     """What readers must know about the measures and the runs."""
-    comparisons, found = results.comparisons, results.differences
+    comparisons, differences = results.comparisons, results.differences
     if comparisons.budget is not XAxis.step:
         yield explained(comparisons.budget)
-    elif any(each.endpoint.startswith("late ") for each in found):
+    elif any(each.endpoint.startswith("late ") for each in differences):
         yield LATE_NOTE
     if results.untrained is not None:
         yield f"The row {results.names[results.untrained]} is the untrained model."
     yield from results.selection
     if len(comparisons.looks.sizes) > 1:
         yield "Intervals and tests are corrected for planned interim analyses."
-    if any(each.n and each.method is Method.paired and not all(run.used for run in each.accounts) for each in found):
+    paired = [each for each in differences if each.n and each.method is Method.paired]
+    if not all(run.used for each in paired for run in each.accounts):
         yield "Paired differences use only the seeds that both variants have."
-    if any(run.collapse and run.used for each in found for run in each.accounts):
+    if any(run.collapse and run.used for each in differences for run in each.accounts):
         yield "Collapsed runs are included."
-    remarks = (line for each in found for line in each.notes if line.startswith("compared "))
+    remarks = (line for each in differences for line in each.notes if line.startswith("compared "))
     yield from map(sentence, dict.fromkeys(remarks))

@@ -29,12 +29,12 @@ File = str | os.PathLike[str] | None
 class Publication:
     """A comparison for a paper or a pull request. A gate has only a summary. Notebooks show the summary."""
 
-    _of: Results | Gate
+    _source: Results | Gate
 
     @property
     def gate(self) -> Gate | None:
         """The result of the requirements, with its exit code; None without requirements."""
-        return self._of if isinstance(self._of, Gate) else None
+        return self._source if isinstance(self._source, Gate) else None
 
     def table(self, format: str = "tex", label: str = "results") -> str:
         """Variants by benchmarks or endpoints, with a caption. format: tex, with the label ``tab:LABEL``, or md."""
@@ -50,7 +50,7 @@ class Publication:
 
     def summary(self) -> str:
         """The result in a few lines of Markdown."""
-        return gate_summary(self._of) if isinstance(self._of, Gate) else summary_of(self._of)
+        return gate_summary(self._source) if isinstance(self._source, Gate) else summary_of(self._source)
 
     def save(self, *, table: File = None, methods: File = None, summary: File = None) -> list[Path]:
         """Writes these files in the formats of their endings, and returns their paths.
@@ -58,8 +58,8 @@ class Publication:
         A summary is appended to a file without an ending, and to ``$GITHUB_STEP_SUMMARY``. Other files are replaced.
         Raises `ConfigError` before it writes any file.
         """
-        given = {"table": table, "methods": methods, "summary": summary}
-        files = {kind: local_path(os.fspath(file), kind) for kind, file in given.items() if file is not None}
+        requested = {"table": table, "methods": methods, "summary": summary}
+        files = {kind: local_path(os.fspath(file), kind) for kind, file in requested.items() if file is not None}
         check_files(files)
         texts = {kind: self._text(kind, path) for kind, path in files.items()}
         for kind, path in files.items():
@@ -76,11 +76,11 @@ class Publication:
 
     def _results(self, kind: str, format: str) -> Results:
         if f".{format}" not in ENDINGS[kind]:
-            known = ", ".join(ending[1:] for ending in ENDINGS[kind])
-            raise ConfigError(f"unknown format {format!r} of the {kind}: choose from {known}")
-        if isinstance(self._of, Gate):
+            formats = ", ".join(ending[1:] for ending in ENDINGS[kind])
+            raise ConfigError(f"unknown format {format!r} of the {kind}: choose from {formats}")
+        if isinstance(self._source, Gate):
             raise ConfigError(f"a gate has only a summary: for the {kind}, leave out the requirements")
-        return self._of
+        return self._source
 
     def __repr__(self) -> str:
         return self.summary()

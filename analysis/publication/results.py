@@ -53,11 +53,11 @@ class Results:
             return [printed[name] for name in names]
         if comparisons.budget is not XAxis.step:
             return self.printed
-        found = [
+        of_benchmarks = [
             Column(name, comparisons.level(self.against, name, self.against), ranked, family=len(names))
             for name, ranked in rankings(comparisons, self.against, names).items()
         ]
-        return found + [column for column in self.printed if column.is_headline]
+        return of_benchmarks + [column for column in self.printed if column.is_headline]
 
     @property
     def main(self) -> list[Column]:
@@ -81,8 +81,8 @@ class Results:
         """The name that figures give each variant. The untrained model is first, then the baseline, then the best."""
         ranked = [each.difference.of for each in self.printed[0].ranked]
         variants = [*dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None)]
-        found = looks(variants)
-        names = {variant: found[variant].name for variant in variants}
+        variant_looks = looks(variants)
+        names = {variant: variant_looks[variant].name for variant in variants}
         return names if len({*names.values()}) == len(names) else dict(zip(variants, variants, strict=True))
 
     @cached_property
@@ -102,11 +102,11 @@ class Results:
     def selection(self) -> list[str]:
         """Sentences on the runs that the user has selected, and on the settings that differences are averaged over."""
         runs = self.comparisons.runs
-        chosen = [f"{key} = {as_written(value)}" for key, value in runs.held.items()]
-        chosen += [f"seeds {self.seeds}"] if self.seeds else []
+        conditions = [f"{key} = {as_written(value)}" for key, value in runs.held.items()]
+        conditions += [f"seeds {self.seeds}"] if self.seeds else []
         axes = [f"{axis} = {', '.join(map(as_written, values))}" for axis, values in averaged_axes(runs).items()]
         return [
-            *([f"Only runs with {' and '.join(chosen)} are used."] if chosen else []),
+            *([f"Only runs with {' and '.join(conditions)} are used."] if conditions else []),
             *([f"Results are means over {'; '.join(axes)}."] if axes else []),
         ]
 

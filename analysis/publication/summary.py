@@ -61,15 +61,15 @@ def gate_summary(gate: Gate) -> str:
     record, first = gate.record, gate.differences[0]
     pairs = [*zip(record["comparisons"], gate.differences, strict=True)]
     head = ["Requirement", "Result", f"{first.of} minus {first.against}", "95% interval", "Runs"]
-    compared = [found for each, found in pairs if not each["incomplete"]]
+    compared = [difference for each, difference in pairs if not each["incomplete"]]
     notes = [
         *(f"not complete: {line}" for each, _ in pairs for line in each["incomplete"]),
-        *(line for found in compared for line in (*found.notes, *collapse_lines([found]))),
-        *(f"cannot be checked: {line}" for found in compared if (line := unchecked(found.conditions))),
-        *(_alarm(each, found) for each, found in pairs),
+        *(line for difference in compared for line in (*difference.notes, *collapse_lines([difference]))),
+        *(f"cannot be checked: {line}" for difference in compared if (line := unchecked(difference.conditions))),
+        *(_alarm(each, difference) for each, difference in pairs),
         *(f"warning: {line}" for line in record["warnings"]),
     ]
-    is_tested = any(found.is_tested for found in compared)
+    is_tested = any(difference.is_tested for difference in compared)
     one_sided = "The test is one-sided at 5%, so it can decide although the two-sided interval includes the margin."
     return _document(
         f"Gate {_GATE[gate.exit_code]}: {first.of} compared with {first.against}",
@@ -81,21 +81,22 @@ def gate_summary(gate: Gate) -> str:
     )
 
 
-def _requirement(record: Record, found: PairedDifference) -> list[str]:
+def _requirement(record: Record, difference: PairedDifference) -> list[str]:
     """As in the terminal, runs that are not complete give no difference: it would be that of the survivors."""
-    row = [f"{record['requirement']}{found.budget.at_equal}", _VERDICTS[record["verdict"]]]
-    if record["incomplete"] or found.failure:
+    row = [f"{record['requirement']}{difference.budget.at_equal}", _VERDICTS[record["verdict"]]]
+    if record["incomplete"] or difference.failure:
         return [*row, *"---"]
-    interval = f"{written(found, found.low)} to {written(found, found.high)}" if found.is_tested else spread(found, 4)
-    runs = f"{found.n} pairs" if found.method is Method.paired else "{} and {}".format(*found.counts)
-    return [*row, f"{written(found, found.effect)} {found.unit}", interval or "-", runs]
+    ends = (written(difference, end) for end in (difference.low, difference.high))
+    interval = " to ".join(ends) if difference.is_tested else spread(difference, 4)
+    runs = f"{difference.n} pairs" if difference.method is Method.paired else "{} and {}".format(*difference.counts)
+    return [*row, f"{written(difference, difference.effect)} {difference.unit}", interval or "-", runs]
 
 
-def _alarm(record: Record, found: PairedDifference) -> str | None:
+def _alarm(record: Record, difference: PairedDifference) -> str | None:
     if record["alarm_at"] is None:
         return None
     side = "below" if ">=" in record["requirement"].split()[-2] else "above"
-    limit = written(found, record["alarm_at"])
+    limit = written(difference, record["alarm_at"])
     return f"{record['requirement']}: these runs are too few to pass. The alarm is raised {side} {limit}."
 
 

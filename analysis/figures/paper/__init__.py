@@ -34,7 +34,6 @@ TABLE_1_SETS = {
     "olympiad_bench": "OlympiadBench",
     "average": "Average",
 }
-DIGITISED = (3, 4)  # figures whose curves are stored
 
 _FOLDER = Path(__file__).parent
 
@@ -45,8 +44,6 @@ def digitised_curves(figure: int) -> pd.DataFrame:
     Metrics of figure 3 are `accuracy` (average@16 over three held-out sets, converted from percent to a share),
     `entropy` and `kl_loss`. Those of figure 4 are `train_accuracy` (share correct), `entropy` and `kl_loss`.
     """
-    if figure not in DIGITISED:
-        raise ValueError(f"figure {figure} was not digitised: take one of {DIGITISED}")
     table = pd.read_csv(_FOLDER / f"figure{figure}.csv").astype({"step": "int64", "value": "float64"})
     table.loc[table["metric"] == "accuracy", "value"] /= 100
     table.insert(2, "variant", table["method"].map(VARIANTS))

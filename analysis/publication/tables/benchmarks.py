@@ -29,13 +29,12 @@ Differences = Mapping[tuple[str, str], Ranked]  # by point and benchmark
 
 
 @dataclass(frozen=True)
-class Written:
-    """A table as text. The first cell of a row is its name. has_runs: whether the last column describes the runs."""
+class TableText:
+    """A table as text. The first cell of a row is its name."""
 
     head: list[str]
     rows: list[list[str]]
     note: str
-    has_runs: bool
 
 
 def benchmark_table(comparisons: Comparisons) -> pd.DataFrame:
@@ -43,8 +42,8 @@ def benchmark_table(comparisons: Comparisons) -> pd.DataFrame:
     if not comparisons.benchmarks:
         raise ConfigError("these runs have fewer than two benchmarks or held-out sets")
     table = final_table(comparisons.runs, comparisons.histories)
-    is_kept = table["set"].isin([*comparisons.benchmarks, mean_name(comparisons.benchmarks)])
-    return table[is_kept & ((table["point"] != "") | (not has_untrained(comparisons.runs)))].reset_index(drop=True)
+    is_benchmark = table["set"].isin([*comparisons.benchmarks, mean_name(comparisons.benchmarks)])
+    return table[is_benchmark & ((table["point"] != "") | (not has_untrained(comparisons.runs)))].reset_index(drop=True)
 
 
 def benchmark_differences(comparisons: Comparisons, against: str) -> Differences:
@@ -52,14 +51,14 @@ def benchmark_differences(comparisons: Comparisons, against: str) -> Differences
     runs, sets = comparisons.runs, comparisons.benchmarks
     endpoints = {mean_name(sets): MEAN, **sets} if sets else {}
     points = runs.runs[runs.runs["variant"] != against].drop_duplicates("point").to_dict("records")
-    found = {
+    differences = {
         (str(row["point"]), name): comparisons.attempt(
             str(row["variant"]), against, endpoint, {axis: row[axis] for axis in runs.axes}
         )
         for name, endpoint in endpoints.items()
         for row in points
     }
-    return dict(zip(found, corrected([*found.values()]), strict=True))
+    return dict(zip(differences, corrected([*differences.values()]), strict=True))
 
 
 def benchmark_frame(
@@ -68,50 +67,50 @@ def benchmark_frame(
     """`benchmark_table` with the columns `DIFFERENCE`, which are empty for the baseline and for step 0."""
     comparisons = Comparisons(sources, everyone(sources, against) if against else None, at, accept)
     against = reference(comparisons.runs, against)
-    table, found = benchmark_table(comparisons), benchmark_differences(comparisons, against)
-    rows = [_record(found.get(cell), against) for cell in zip(table["point"], table["set"], strict=True)]
+    table, differences = benchmark_table(comparisons), benchmark_differences(comparisons, against)
+    rows = [_record(differences.get(cell), against) for cell in zip(table["point"], table["set"], strict=True)]
     return table.join(pd.DataFrame(rows, columns=DIFFERENCE))
 
 
 def _record(ranked: Ranked | None, against: str) -> tuple[object, ...]:
     if ranked is None:
         return against, nan, nan, nan, nan, 0, False
-    found = ranked.difference
-    test = (found.low, found.high, ranked.p) if found.is_tested else (nan, nan, nan)
-    return against, found.effect, *test, found.n, ranked.is_clear
+    difference = ranked.difference
+    test = (difference.low, difference.high, ranked.p) if difference.is_tested else (nan, nan, nan)
+    return against, difference.effect, *test, difference.n, ranked.is_clear
 
 
-def benchmark_notes(found: Differences) -> list[str]:
+def benchmark_notes(differences: Differences) -> list[str]:
     """What readers must know about the runs behind these differences."""
-    return run_notes_of([each.difference for each in found.values()])
+    return run_notes_of([each.difference for each in differences.values()])
 
 
 def as_text(
-    table: pd.DataFrame, runs: Runs, found: Differences, names: Mapping[str, str] | None = None, intervals: bool = True
-) -> Written:
-    """Rows of `final_table` with one column for each set, and with stars and the mean's difference from `found`.
+    table: pd.DataFrame, runs: Runs, ranked: Differences, names: Mapping[str, str] | None = None, intervals: bool = True
+) -> TableText:
+    """Rows of `final_table` with one column for each set, and with stars and the mean's difference.
 
     names: by point; by default the column method. intervals: whether levels get half of their interval.
     """
     scale, sets = scale_of(table["mean"]), dict(zip(table["set"], table["k"], strict=True))
-    against = next((each.difference.against for each in found.values()), "")
-    mean = next((name for _, name in found), None)
+    against = next((each.difference.against for each in ranked.values()), "")
+    mean = next((name for _, name in ranked), None)
     has_runs = not is_imported(runs) or bool(table["runs"].max() > 1 or table["not_complete"].any())
-    has_stars = any(each.difference.is_tested for each in found.values())
+    has_stars = any(each.difference.is_tested for each in ranked.values())
     rows = []
     for (method, point), part in table.groupby(["method", "point"], sort=False):
         cells = {row["set"]: row for row in part.to_dict("records")}
         row = [str(method) if names is None else names.get(str(point), str(method))]
         for name in sets:
-            star = " *" if (each := found.get((str(point), name))) and each.is_clear else "  "
-            row.append(with_interval(cells[name], scale, intervals) + star * has_stars)
+            star = " *" if (each := ranked.get((str(point), name))) and each.is_clear else "  "
+            row.append(_with_interval(cells[name], scale, intervals) + star * has_stars)
         if mean is not None:
-            row.append(size(each.difference) if (each := found.get((str(point), mean))) else "")
-        rows.append([*row, *[runs_of(part)] * has_runs])
+            row.append(size(each.difference) if (each := ranked.get((str(point), mean))) else "")
+        rows.append([*row, *[_run_count(part)] * has_runs])
     with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean} - {0}) > 1
     head = [_heading(name, k if with_k and name != mean else 0, runs) for name, k in sets.items()]
     head += [f"{mean} minus {against}"] * (mean is not None) + ["runs"] * has_runs
-    return Written(["method", *head], rows, _note(table, runs, against if has_stars else "", intervals), has_runs)
+    return TableText(["method", *head], rows, _note(table, runs, against if has_stars else "", intervals))
 
 
 def _heading(name: str, k: int, runs: Runs) -> str:
@@ -144,13 +143,13 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool) -> str
     return " ".join(notes)
 
 
-def runs_of(part: pd.DataFrame) -> str:
+def _run_count(part: pd.DataFrame) -> str:
     """``10``, or ``10 (2 diverged)``, for the rows of one method in `final_table`."""
     marked = "; ".join(filter(None, dict.fromkeys(part["not_complete"])))
     return f"{part['runs'].max()}{f' ({marked})' if marked else ''}"
 
 
-def with_interval(row: Row, scale: float = 1.0, interval: bool = True) -> str:
+def _with_interval(row: Row, scale: float, interval: bool) -> str:
     """``0.500 ± 0.248``: the mean and half of the interval from a row of `final_table`; a dash if there is none."""
     half = row["high"] - row["mean"] if interval else nan
     return number(row["mean"], scale, 3) + ("" if isnan(half) else f" {PLUS_MINUS} {number(half, scale, 3)}")

@@ -20,8 +20,6 @@ from minrl.analysis.statistics.means import MANY_BASES
 from minrl.core.escapes import for_markdown
 from minrl.core.text_table import TextTable
 
-__all__ = ["final_markdown", "final_table", "heading_lines", "paper_markdown", "with_names"]
-
 
 def with_names(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     """`final_table` with the columns model, task and heldout_problems. The base model had no final evaluation."""
@@ -45,12 +43,12 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
     lines += ["", for_markdown(text.note) if is_imported(runs) else f"Share correct. {text.note}"]
     lines += [for_markdown(f"{line}.") for line in remarks(runs, against)]
-    several = bases(runs)
-    if len(several) > 1:
-        many = own_bases(runs) or len(several) >= MANY_BASES
+    base_seeds = bases(runs)
+    if len(base_seeds) > 1:
+        many = own_bases(runs) or len(base_seeds) >= MANY_BASES
         scope = "any base model trained the same way" if many else "these base models"
-        lines.append(f"The runs start from {len(several)} base models. The intervals apply to {scope}.")
-    return "\n".join(lines) + "\n" + (f"\n{paper_markdown()}" if paper and not is_imported(runs) else "")
+        lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
+    return "\n".join(lines) + "\n" + (f"\n{_paper_markdown()}" if paper and not is_imported(runs) else "")
 
 
 def heading_lines(runs: Runs, title: str) -> list[str]:
@@ -59,7 +57,7 @@ def heading_lines(runs: Runs, title: str) -> list[str]:
     return [f"# {runs.sweep}: {title}", "", *([f"Runs of {of}.", ""] if of else [])]
 
 
-def paper_markdown() -> str:
+def _paper_markdown() -> str:
     """The paper's table 1 as shares. It has one run per method, so no intervals."""
     rows = [
         [row["model"], row["method"], *(f"{row[name]:.3f}" for name in TABLE_1_SETS)]

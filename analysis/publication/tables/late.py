@@ -7,13 +7,14 @@ from collections.abc import Mapping
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.figures.caption import is_single_import
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.findings import remarks
 from minrl.analysis.figures.panels import studied_panels
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.endpoints import HELD_OUT, METRIC, endpoint_of
 from minrl.analysis.measures.numbers import LARGE, TINY, number, scale_of
-from minrl.analysis.measures.outcomes import has_single_runs, late_by_run
+from minrl.analysis.measures.outcomes import late_by_run
 from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.names import described
@@ -42,18 +43,18 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
     return table.assign(mean=table.mean(axis=1), IQM=[interquartile_mean(row[np.isfinite(row)]) for row in values])
 
 
-def to_markdown(table: pd.DataFrame, digits: int = 3, marked: Mapping[str, str] | None = None) -> str:
+def to_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None) -> str:
     """The table as GitHub-flavoured Markdown, with dashes for missing values. marked: a remark for some points."""
     rows = []
     scale = scale_of(table.to_numpy().ravel(), is_score=False)
     for name, row in table.iterrows():
-        cells = [number(value, scale if scale < TINY or scale >= LARGE else 1.0, digits) for value in row]
+        cells = [number(value, scale if scale < TINY or scale >= LARGE else 1.0, 3) for value in row]
         mark = f" ({marked[str(name)]})" if marked and name in marked else ""
         rows.append([f"{name}{mark}", *cells])
     return TextTable(["variant", *map(str, table.columns)], rows, "lr").markdown()
 
 
-def headline_metrics(runs: Runs) -> dict[str, str]:
+def _headings(runs: Runs) -> dict[str, str]:
     """The main metrics of a sweep that its runs have logged, with a heading for each."""
     headings = {
         keys.REWARD_ACCURACY: "training accuracy",
@@ -65,25 +66,24 @@ def headline_metrics(runs: Runs) -> dict[str, str]:
     held_out = {
         key: f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}" for key in logged if key.startswith(HELD_OUT)
     }
-    found = held_out | {key: heading for key, heading in headings.items() if key in logged}
+    standard = held_out | {key: heading for key, heading in headings.items() if key in logged}
     if not is_imported(runs):
-        return found
-    theirs = {panel.key: for_markdown(panel.title) for panel in studied_panels(runs) if panel.key != MEAN}
-    return theirs | found
+        return standard
+    imported = {panel.key: for_markdown(panel.title) for panel in studied_panels(runs) if panel.key != MEAN}
+    return imported | standard
 
 
 def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
-    """The late means of the main metrics, as Markdown and as a data frame: metric, point, the seeds, mean, IQM,
-    not_complete.
-    """
-    tables = {key: late_means(runs, key) for key in headline_metrics(runs)}
+    """The late means of the main metrics as Markdown, and as columns metric, point, seeds, mean, IQM, not_complete."""
+    headings = _headings(runs)
+    tables = {key: late_means(runs, key) for key in headings}
     of = described(runs.runs)
     title = "scores" if is_imported(runs) and runs.has_one_step else "means over the last quarter of the steps"
     text = [f"# {runs.sweep}: {title}", *([f"Runs of {of}."] if of else [])]
     text += [for_markdown(f"{line}.") for line in remarks(runs, reference(runs))]
     marked = {key: marks(runs, endpoint_of(METRIC + key)) for key in tables}
-    is_single = is_imported(runs) and has_single_runs(runs)
-    for key, heading in headline_metrics(runs).items():
+    is_single = is_single_import(runs)
+    for key, heading in headings.items():
         table = tables[key][["mean"]].rename(columns={"mean": "value"}) if is_single else tables[key]
         text.append(f"## {heading}\n\n{to_markdown(table, marked=marked[key])}")
     if not tables:

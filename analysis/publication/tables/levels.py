@@ -24,11 +24,12 @@ from minrl.core import keys
 BASE = "Base"
 ARCHITECTURE = "model.architecture"
 COLUMNS = ["method", "point", "set", "k", "mean", "low", "high", "runs", "not_complete"]
+_NOTHING = (nan, nan, nan, 0)  # mean, low, high and runs of a method without values
 
 
 @dataclass(frozen=True)
 class _Set:
-    """The metrics of a column during training and at the end. It has several if it is their mean."""
+    """The metric keys of a column, during training and at the end. A mean of benchmarks has one for each benchmark."""
 
     during: Sequence[str]
     end: Sequence[str]
@@ -60,19 +61,16 @@ def final_table(runs: Runs, histories: Histories | None = None) -> pd.DataFrame:
         marked = marks(runs, endpoint_of(METRIC + (each.end[0] if len(each.end) == 1 else MEAN)))
         for point, look in drawn:
             if point in of_points:  # the runs of the untrained variant are copies of one evaluation
-                own = final.iloc[of_points[point]]
-                values[look.name, point] = own.dropna().drop_duplicates() if variant_of(point) == base else own
-        for (method, point), found in values.items():
-            mean, low, high, n = t_interval(found.tolist(), bases=found.index.tolist()) if len(found) else _NOTHING
+                ends = final.iloc[of_points[point]]
+                values[look.name, point] = ends.dropna().drop_duplicates() if variant_of(point) == base else ends
+        for (method, point), scores in values.items():
+            mean, low, high, n = t_interval(scores.tolist(), bases=scores.index.tolist()) if len(scores) else _NOTHING
             k = _k(each.end if point else each.during)
             rows.append((method, point, name, k, mean, low, high, n, marked.get(point, "")))
     table = pd.DataFrame(rows, columns=COLUMNS)
     if is_imported(runs) and table.loc[table["point"] == "", "mean"].isna().all():
         return table[table["point"] != ""].reset_index(drop=True)
     return table
-
-
-_NOTHING = (nan, nan, nan, 0)
 
 
 def _sets(runs: Runs) -> dict[str, _Set]:
@@ -82,11 +80,11 @@ def _sets(runs: Runs) -> dict[str, _Set]:
     if not named:
         main = [endpoint_of(name).key for name in leading(runs)] if is_imported(runs) and not held_out else []
         return held_out | {key: _Set([key], [key]) for key in main if key in runs.logged}
-    found = {name: _Set([key], [final[name]]) for name, key in named.items()}
-    found[mean_name(named)] = _Set([*named.values()], [*final.values()])
+    sets = {name: _Set([key], [final[name]]) for name, key in named.items()}
+    sets[mean_name(named)] = _Set([*named.values()], [*final.values()])
     others = {name: each for name, each in held_out.items() if each.during[0] not in named.values()}
     first = {name: each for name, each in others.items() if name == keys.VAL_ALL}
-    return first | found | {name: each for name, each in others.items() if name not in found}
+    return first | sets | {name: each for name, each in others.items() if name not in sets}
 
 
 def _mean(parts: Sequence[pd.Series[Any]]) -> pd.Series[Any]:
@@ -94,8 +92,8 @@ def _mean(parts: Sequence[pd.Series[Any]]) -> pd.Series[Any]:
 
 
 def _k(metrics: Sequence[str]) -> int:
-    found = {int(match[1]) if (match := re.search(rf"/{keys.AVERAGE_AT}(\d+)$", key)) else 0 for key in metrics}
-    return found.pop() if len(found) == 1 else 0
+    ks = {int(match[1]) if (match := re.search(rf"/{keys.AVERAGE_AT}(\d+)$", key)) else 0 for key in metrics}
+    return ks.pop() if len(ks) == 1 else 0
 
 
 def _bases(runs: Runs, metrics: Sequence[str]) -> dict[tuple[str, str], pd.Series[Any]]:

@@ -20,11 +20,11 @@ MOST_STEPS = 8  # columns; seed_spread.csv has all steps
 def spread_markdown(runs: Runs) -> str | None:
     """A row for each variant and a column for each evaluation. None without held-out accuracy of `FEWEST` seeds."""
     panel = held_out(runs)
-    if panel is None or (found := spreads(runs, [panel], XAxis.step)).empty:
+    if panel is None or (by_step := spreads(runs, [panel], XAxis.step)).empty:
         return None
-    table = found.pivot_table(index="point", columns="x", values="sd")
+    table = by_step.pivot_table(index="point", columns="x", values="sd")
     shown = np.linspace(0, len(table.columns) - 1, min(len(table.columns), MOST_STEPS)).round().astype(int)
-    table, seeds = table.iloc[:, shown], found.groupby("point")["seeds"].agg(["min", "max"])
+    table, seeds = table.iloc[:, shown], by_step.groupby("point")["seeds"].agg(["min", "max"])
     lines = heading_lines(runs, "standard deviation of held-out accuracy between seeds")
     rows = []
     for point, look in looks(runs.points).items():

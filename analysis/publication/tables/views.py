@@ -23,7 +23,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.text_table import aligned
 from minrl.core.values import few
 
-_CHOSEN = (
+_BEST_WARNING = (
     "Warning: each best checkpoint was chosen on the same data that scores it. These values are too good, more so for "
     "noisy runs, and get no test."
 )
@@ -45,12 +45,12 @@ def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View
     if name not in VIEWS:
         raise ConfigError(f"unknown view {name!r}: choose one of {', '.join(VIEWS)}")
     runs = comparisons.runs
-    found = VIEWS[name](comparisons, metric or (headlines(runs) or columns(runs))[0])
+    table = VIEWS[name](comparisons, metric or (headlines(runs) or columns(runs))[0])
     status = run_statuses(comparisons.histories)
     rows = zip(*(runs.runs[column] for column in ("run_id", "point", "seed")), strict=True)
     left = [f"{point}, seed {seed} ({status[run]})" for run, point, seed in rows if status[run] is not Status.complete]
-    lines = [*drafts.heading(comparisons.sources), *found.lines, *[f"Left out: {few(left, 6, '; ')}."] * bool(left)]
-    return View(found.frame, lines)
+    lines = [*drafts.heading(comparisons.sources), *table.lines, *[f"Left out: {few(left, 6, '; ')}."] * bool(left)]
+    return View(table.frame, lines)
 
 
 def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
@@ -74,11 +74,11 @@ def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.
 
 def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
     """The late mean of each run, over the steps of its own variant."""
-    histories, measured, found = comparisons.histories, comparisons.measured(endpoint), dict[str, float]()
+    histories, measured, by_run = comparisons.histories, comparisons.measured(endpoint), dict[str, float]()
     for _, run_ids in comparisons.runs.runs.groupby("variant")["run_id"]:
-        own = histories.among(run_ids.tolist())
-        found |= dict(zip(own.run_ids, own.values(measured), strict=True))
-    return np.array([found[run] for run in histories.run_ids])
+        of_variant = histories.among(run_ids.tolist())
+        by_run |= dict(zip(of_variant.run_ids, of_variant.values(measured), strict=True))
+    return np.array([by_run[run] for run in histories.run_ids])
 
 
 def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "") -> str:
@@ -89,8 +89,8 @@ def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "")
 
 
 def _title(comparisons: Comparisons, endpoint: str) -> str:
-    found = comparisons.measured(endpoint)
-    return found.words + (", in points" if found.is_share else f", in {found.unit}" * bool(found.unit))
+    measured = comparisons.measured(endpoint)
+    return measured.words + (", in points" if measured.is_share else f", in {measured.unit}" * bool(measured.unit))
 
 
 def _gain(comparisons: Comparisons, metric: str) -> View:
@@ -99,38 +99,24 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
         raise ConfigError(f"no run has {metric} at step 0: compare the variants with the untrained model by --against")
     table = _complete(comparisons, start=values[:, 0], end=_ends(comparisons, name))
     records, text = [], partial(_text, comparisons, name)
-    for point, own in table.groupby("point", sort=False):
-        gains = (own["end"] - own["start"]).dropna()
+    for point, of_point in table.groupby("point", sort=False):
+        gains = (of_point["end"] - of_point["start"]).dropna()
         is_tested = len(gains) >= LEAST and not drafts.questions(comparisons.sources)
         low, high = map(as_float, estimate(gains).interval()) if is_tested else (np.nan, np.nan)
-        levels = own.loc[gains.index, ["start", "end"]].mean().to_dict()
+        levels = of_point.loc[gains.index, ["start", "end"]].mean().to_dict()
         records.append({"point": point, "runs": len(gains), **levels, "gain": gains.mean(), "low": low, "high": high})
     frame = pd.DataFrame(records, columns=["point", "runs", "start", "end", "gain", "low", "high"])
-    rows = [
-        [
-            str(point),
-            str(n),
-            text(start),
-            text(end),
-            text(gain, "+"),
-            f"{PLUS_MINUS} {text(high - gain)}" * (low < high),
-        ]
-        for point, n, start, end, gain, low, high in frame.itertuples(index=False)
-    ]
+    rows = [["", "runs", "step 0", "late", "gain", ""]]
+    for point, n, start, end, gain, low, high in frame.itertuples(index=False):
+        half = f"{PLUS_MINUS} {text(high - gain)}" if low < high else ""
+        rows.append([str(point), str(n), text(start), text(end), text(gain, "+"), half])
     lacking = int((table["end"] - table["start"]).isna().sum())
-    notes = [f"{PLUS_MINUS}: 95% interval over runs, not corrected for the other rows."] * bool(
-        frame["low"].notna().any()
-    )
-    notes += [f"Left out, without a value at step 0 or at the end: {lacking} of {len(table)} runs."] * bool(lacking)
-    head = ["", "runs", "step 0", "late", "gain", ""]
-    return View(
-        frame,
-        [
-            f"Gain from step 0: {_title(comparisons, name).removeprefix('late ')}",
-            *aligned([head, *rows], "lrrrrl"),
-            *notes,
-        ],
-    )
+    lines = [f"Gain from step 0: {_title(comparisons, name).removeprefix('late ')}", *aligned(rows, "lrrrrl")]
+    if frame["low"].notna().any():
+        lines.append(f"{PLUS_MINUS}: 95% interval over runs, not corrected for the other rows.")
+    if lacking:
+        lines.append(f"Left out, without a value at step 0 or at the end: {lacking} of {len(table)} runs.")
+    return View(frame, lines)
 
 
 def _best(comparisons: Comparisons, metric: str) -> View:
@@ -147,7 +133,7 @@ def _best(comparisons: Comparisons, metric: str) -> View:
         [str(it), str(n), text(top), f"{step:g}", text(end)] for it, n, top, step, end in frame.itertuples(index=False)
     ]
     title = f"Best checkpoint of each run: {_title(comparisons, name).removeprefix('late ')}"
-    return View(frame, [title, *aligned([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _CHOSEN])
+    return View(frame, [title, *aligned([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _BEST_WARNING])
 
 
 def _conditions(comparisons: Comparisons, metric: str) -> View:
@@ -167,7 +153,7 @@ def _conditions(comparisons: Comparisons, metric: str) -> View:
         )
     else:
         raise ConfigError(f"{metric} has only one condition: name a benchmark, condition or axis in a study file")
-    rows = [[str(point), *(_text(comparisons, name, value) for value in own)] for point, own in frame.iterrows()]
+    rows = [[str(point), *(_text(comparisons, name, value) for value in means)] for point, means in frame.iterrows()]
     lines = aligned([["", *map(str, frame.columns)], *rows], "l" + "r" * len(frame.columns))
     title = f"Means over runs, without a test: {_title(comparisons, name)}"
     return View(frame.rename_axis(index="point", columns=None).reset_index(allow_duplicates=True), [title, *lines])

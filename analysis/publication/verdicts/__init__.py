@@ -1,1 +1,1 @@
-"""Writes verdicts for the terminal, as a page, and as files."""
+"""Writes the verdicts of claims for the terminal, as pages, and as files. `analysis.claims` decides them."""

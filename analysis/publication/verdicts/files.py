@@ -68,7 +68,7 @@ def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
         "unit": deciding.comparison.measured.unit,
         "n": deciding.n,
         "about": None if deciding.measured is None else str(deciding.measured.about),
-        **_of_claim(verdict),
+        **_p_and_units_needed(verdict),
         **_for_readers(verdict),
         **_precision(verdict),
     }
@@ -88,7 +88,7 @@ def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
 
 
 def _precision(verdict: ClaimVerdict) -> dict[str, float | None]:
-    """The difference at which the chances hold, and what new seeds give for it, in the unit of the weakest test."""
+    """The difference that the power refers to, and the half widths with new seeds, in the unit of the weakest test."""
     options = verdict.outlook.options if verdict.outlook and verdict.outlook.claims else ()
     half_widths = {each.seeds: each.half_width for each in options}
     stated = options[0].difference if options else None
@@ -119,7 +119,7 @@ def _outlook(verdict: ClaimVerdict) -> dict[str, Any] | None:
     }
 
 
-def _of_claim(verdict: ClaimVerdict) -> dict[str, Any]:
+def _p_and_units_needed(verdict: ClaimVerdict) -> dict[str, Any]:
     least, most = verdict.needed or (None, None)
     return {"p_corrected": verdict.p, "p_holm": verdict.p, "units_needed": least, "units_needed_at_most": most}
 
@@ -131,34 +131,27 @@ def _records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
         "statement": claim.statement,
         "question": claim.question,
         "verdict": str(verdict.status),
-        **_of_claim(verdict),
+        **_p_and_units_needed(verdict),
         "depends_on_diverged_runs": verdict.without_carrying is not None or verdict.doubt is Doubt.failed_runs,
         "claims_in_question": verdict.family,
     }
-    both = [("decides", verdict.findings), ("beside", verdict.beside)]
     former, added = former_columns(verdict), _for_readers(verdict)
-    return [
-        shared
-        | {"role": role}
-        | _record(finding)
-        | _names(verdict, finding)
-        | former
-        | former_test_columns(finding)
-        | added
-        | _joint(verdict, finding)
-        for role, findings in both
-        for finding in findings
-    ]
+    rows = []
+    for role, findings in (("decides", verdict.findings), ("beside", verdict.beside)):
+        for finding in findings:
+            row = shared | {"role": role} | _record(finding) | _model_and_task(verdict, finding)
+            rows.append(row | former | former_test_columns(finding) | added | _joint(verdict, finding))
+    return rows
 
 
-def _names(verdict: ClaimVerdict, finding: Finding) -> dict[str, str]:
+def _model_and_task(verdict: ClaimVerdict, finding: Finding) -> dict[str, str]:
     return columns_of(verdict.kinds, final=finding.comparison.endpoint.startswith(("final", "averaged")))
 
 
 def _record(finding: Finding) -> dict[str, Any]:
     comparison, measured = finding.comparison, finding.measured
     low, high = finding.interval
-    told = {
+    record = {
         "comparison": comparison.words,
         "endpoint": comparison.endpoint,
         "budget": str(comparison.budget),
@@ -178,21 +171,22 @@ def _record(finding: Finding) -> dict[str, Any]:
         "missing": finding.pairs.missing,
     }
     if measured is None:
-        return told
-    said, spread = measured.evidence, measured.heterogeneity
-    return told | {
+        return record
+    evidence, spread = measured.evidence, measured.heterogeneity
+    shares = {} if finding.width is None else finding.width.parts.shares  # of the interval's variance, by source
+    return record | {
         "about": str(measured.about),
         "method": str(finding.pairs.method),
         "collapsed": "; ".join(collapsed(finding.pairs.accounts)),
         "independent_units": measured.found.n,
         "sd": as_float(measured.found.sd) if measured.found.df else None,
-        "p": as_float(said.holds),
+        "p": as_float(evidence.holds),
         "p_two_sided": finding.p_two_sided,
-        "p_opposite": as_float(said.fails),
-        "p_negligible": as_float(said.negligible),
+        "p_opposite": as_float(evidence.fails),
+        "p_negligible": as_float(evidence.negligible),
         "sd_between_bases": None if spread is None else spread.sd,
         "p_of_equal_bases": None if spread is None else spread.p,
-        **_width(finding),
+        **{f"variance_from_{name}": shares.get(name) for name in ("responses", "problems", "training", "bases")},
     }
 
 
@@ -200,23 +194,18 @@ def _by_base(finding: Finding) -> dict[str, float]:
     return finding.pairs.by_base if finding.pairs.weights else {}
 
 
-def _width(finding: Finding) -> dict[str, float | None]:
-    """Each source's share of the interval's variance, None if unknown."""
-    shares = {} if finding.width is None else finding.width.parts.shares
-    return {f"variance_from_{name}": shares.get(name) for name in ("responses", "problems", "training", "bases")}
-
-
 def as_json(verdicts: Sequence[ClaimVerdict]) -> str:
     """All verdicts with all their numbers, as JSON. Numbers that are not finite become null."""
-    return json.dumps([_plain(_nested(verdict)) for verdict in verdicts], indent=1, ensure_ascii=False) + "\n"
+    return json.dumps([_finite(_nested(verdict)) for verdict in verdicts], indent=1, ensure_ascii=False) + "\n"
 
 
 def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
     claim = {key: value for key, value in asdict(verdict.claim).items() if key not in ("tests", "beside")}
-    units = [{"base": b, "seed": s} for b, s in zip(*_first_units(verdict), strict=True)]
+    pairs = verdict.deciding.pairs
+    units = [{"base": base, "seed": seed} for base, seed in zip(pairs.bases, pairs.seeds, strict=True)]
     return (
         claim
-        | _of_claim(verdict)
+        | _p_and_units_needed(verdict)
         | former_columns(verdict)
         | _for_readers(verdict)
         | _precision(verdict)
@@ -228,8 +217,8 @@ def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
             "commands": [command for command, _ in commands(verdict)],
             "confirms": verdict.confirms,
             "by_value": {
-                axis: {value: str(status) for value, status in found.items()}
-                for axis, found in verdict.by_value.items()
+                axis: {value: str(status) for value, status in statuses.items()}
+                for axis, statuses in verdict.by_value.items()
             },
             "at_other_budgets": {str(budget): str(status) for budget, status in verdict.budgets.items()},
             "with_accuracy_0_after_a_stop": str(verdict.without_carrying or verdict.status),
@@ -238,17 +227,12 @@ def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
             "depends_on": verdict.doubt,
             "sweeps": list(verdict.sweeps),
             "tuned": list(verdict.tuned),
-            **_names(verdict, verdict.deciding),
+            **_model_and_task(verdict, verdict.deciding),
             "units": units,
             "tests": [_with_differences(finding) | _joint(verdict, finding) for finding in verdict.findings],
             "beside": [_with_differences(finding) for finding in verdict.beside],
         }
     )
-
-
-def _first_units(verdict: ClaimVerdict) -> tuple[Sequence[str], Sequence[int]]:
-    pairs = verdict.deciding.pairs
-    return pairs.bases, pairs.seeds
 
 
 def _with_differences(finding: Finding) -> dict[str, Any]:
@@ -263,11 +247,11 @@ def _with_differences(finding: Finding) -> dict[str, Any]:
     return _record(finding) | former_test_columns(finding) | added
 
 
-def _plain(value: Any) -> Any:
+def _finite(value: Any) -> Any:
     if isinstance(value, dict):
-        return {str(key): _plain(each) for key, each in value.items()}
+        return {str(key): _finite(each) for key, each in value.items()}
     if isinstance(value, list | tuple):
-        return [_plain(each) for each in value]
+        return [_finite(each) for each in value]
     return None if isinstance(value, float) and not math.isfinite(value) else value
 
 
@@ -287,10 +271,6 @@ def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Pa
     return paths
 
 
-# --- markdown ---------------------------------------------------------------------------------------------------------
-# Renders the claims table as GitHub-flavoured Markdown, for documents and issues.
-
-
 def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     """The models and tasks of the runs, one row per claim with all of its tests, then what undecided claims show."""
     of = all_of(verdicts)
@@ -298,19 +278,19 @@ def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
     table = TextTable([*head, HEADING.capitalize()], [*map(_row, verdicts)])
     undecided = [
-        f"- Claim {each.claim.id}: {prose(found(each))}" for each in verdicts if each.status is ClaimStatus.undecided
+        f"- Claim {each.claim.id}: {_prose(found(each))}" for each in verdicts if each.status is ClaimStatus.undecided
     ]
     return "\n\n".join(filter(None, [*above, table.markdown(), "\n".join(undecided)])) + "\n"
 
 
-def prose(text: str) -> str:
+def _prose(text: str) -> str:
     """A sentence as Markdown, with commands as code."""
     parts = re.split("(`minrl [^`\n]+`[.,]?)", text)
     return " ".join(filter(None, (part if place % 2 else for_markdown(part) for place, part in enumerate(parts))))
 
 
 def with_commands(text: str) -> Cell:
-    """The same for the cell of a table."""
+    """A sentence for the cell of a table, with commands as code."""
     parts = re.split("`(minrl [^`\n]+)`", text)
     return tuple(Styled(part, "code") if place % 2 else part for place, part in enumerate(parts))
 
@@ -319,8 +299,8 @@ def _row(verdict: ClaimVerdict) -> list[Cell]:
     lines = [_test(finding) for finding in verdict.findings if finding.n]
     lines += [each for each in (verdict.marks, *unusual(verdict)) if lines and each]
     tests: list[str | Styled] = [part for line in lines for part in (BREAK, line)][1:]
-    shown = (Styled(verdict.label, "bold"), f", {done}" if (done := progress(verdict)) else "")
-    return [verdict.claim.id, verdict.claim.statement, shown, tuple(tests) or "-", p_value(verdict.p), cell(verdict)]
+    label = (Styled(verdict.label, "bold"), f", {done}" if (done := progress(verdict)) else "")
+    return [verdict.claim.id, verdict.claim.statement, label, tuple(tests) or "-", p_value(verdict.p), cell(verdict)]
 
 
 def _test(finding: Finding) -> str:

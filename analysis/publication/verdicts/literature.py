@@ -10,46 +10,45 @@ from minrl.analysis.claims.literature import Statement, TestedPaper, disagreemen
 from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import all_of, heading
 from minrl.analysis.publication.verdicts.files import with_commands
-from minrl.analysis.publication.verdicts.page import PAGE_STYLE, STYLE, badge, count_verdicts, prose
+from minrl.analysis.publication.verdicts.page import badge, count_verdicts, document, prose
 from minrl.analysis.runs.tuning import TUNED
 from minrl.core.text_table import Cell, Styled, TextTable
 
 TITLE = "Papers' claims, and these runs"
-OWN_STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size: 12px; }"
+_STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size: 12px; }"
 DISAGREE = "Where papers disagree"
 
 
-def literature_html(judged: Mapping[str, TestedPaper]) -> str:
-    column = _heading(judged)
-    body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_told(judged))}</p>", f"<h2>{DISAGREE}</h2>"]
-    for question, statements in disagreements(judged).items():
+def literature_html(papers: Mapping[str, TestedPaper]) -> str:
+    column = _heading(papers)
+    body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_introduction(papers))}</p>", f"<h2>{DISAGREE}</h2>"]
+    for question, statements in disagreements(papers).items():
         body.append(f"<section><h3>{escape(question)}</h3>{_short_table(statements, column)}</section>")
-    for each in judged.values():
-        body.append(f"<section><h2>{escape(each.catalogue.title)}</h2><p class=faint>{escape(_paper(each))}</p>")
+    for each in papers.values():
+        title, paper = escape(each.catalogue.title), escape(each.catalogue.claims[0].paper)
+        body.append(f"<section><h2>{title}</h2><p class=faint>{paper}</p>")
         commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in _commands(each))
         body.append(f"{_table(each.statements.values(), column)}{commands}</section>")
-    head = f"<meta charset=utf-8><meta name=viewport content='width=device-width'><title>{TITLE}</title>"
-    head += f"<style>{PAGE_STYLE}{STYLE}{OWN_STYLE}</style>"
-    return f"<!doctype html><html lang=en><head>{head}</head><body>{''.join(body)}</body></html>\n"
+    return document(TITLE, body, _STYLE)
 
 
 def literature_markdown(
-    judged: Mapping[str, TestedPaper], difference: Callable[[Statement], str] = attrgetter("said")
+    papers: Mapping[str, TestedPaper], difference: Callable[[Statement], str] = attrgetter("said")
 ) -> str:
     """difference: the text of a claim in the last column."""
-    column = _heading(judged).capitalize()
-    lines = [f"# {TITLE}", "", _told(judged), "", f"## {DISAGREE}"]
-    for question, statements in disagreements(judged).items():
+    column = _heading(papers).capitalize()
+    lines = [f"# {TITLE}", "", _introduction(papers), "", f"## {DISAGREE}"]
+    for question, statements in disagreements(papers).items():
         rows: list[list[Cell]] = [
-            [s.claim.statement, s.claim.paper, f"{s.label}{_progress(s)}{_mark(s)}"] for s in statements
+            [s.claim.statement, s.claim.paper, f"{s.label}{_progress(s)}{_tuned_mark(s)}"] for s in statements
         ]
         lines += ["", f"### {question}", "", TextTable(["Claim", "Paper", column], rows).markdown()]
-    for each in judged.values():
-        lines += ["", f"## {each.catalogue.title}", "", _paper(each), ""]
+    for each in papers.values():
+        lines += ["", f"## {each.catalogue.title}", "", each.catalogue.claims[0].paper, ""]
         rows = [
             [
                 f"{s.claim.statement} ({s.claim.where})",
-                (Styled(s.label, "bold"), _progress(s), _mark(s)),
+                (Styled(s.label, "bold"), _progress(s), _tuned_mark(s)),
                 with_commands(difference(s)),
             ]
             for s in each.statements.values()
@@ -59,40 +58,36 @@ def literature_markdown(
     return "\n".join(lines) + "\n"
 
 
-def _heading(judged: Mapping[str, TestedPaper]) -> str:
-    return heading([verdict for each in judged.values() for verdict in each.verdicts])
+def _heading(papers: Mapping[str, TestedPaper]) -> str:
+    return heading([verdict for each in papers.values() for verdict in each.verdicts])
 
 
-def _told(judged: Mapping[str, TestedPaper]) -> str:
-    verdicts = [verdict for each in judged.values() for verdict in each.verdicts]
+def _introduction(papers: Mapping[str, TestedPaper]) -> str:
+    verdicts = [verdict for each in papers.values() for verdict in each.verdicts]
     counted = f"Of {len(verdicts)} claims: {count_verdicts(verdicts)}."
-    told = f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
+    text = f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
     if tuned := sum(bool(verdict.tuned) for verdict in verdicts):
-        told += f' In the {tuned} marked "tuned", each variant has its own best settings.'
-    return told
+        text += f' In the {tuned} marked "tuned", each variant has its own best settings.'
+    return text
 
 
 def _progress(statement: Statement) -> str:
     return f", {statement.progress}" if statement.progress else ""
 
 
-def _mark(statement: Statement) -> str:
+def _tuned_mark(statement: Statement) -> str:
     return " (tuned)" if statement.is_tuned else ""
 
 
-def _paper(judged: TestedPaper) -> str:
-    return judged.catalogue.claims[0].paper
-
-
-def _commands(judged: TestedPaper) -> list[str]:
+def _commands(paper: TestedPaper) -> list[str]:
     """The commands that reproduce these results: a line for the built-in sweeps, then one for tuned or custom ones."""
-    runs = [f"minrl sweep {sweep}" for sweep in judged.sweeps]
-    lines = [" && ".join([*runs, f"minrl claims {' '.join(judged.sweeps)}"])]
-    others = (verdict for verdict in judged.verdicts if not set(verdict.sweeps) <= set(judged.sweeps))
+    runs = [f"minrl sweep {sweep}" for sweep in paper.sweeps]
+    lines = [" && ".join([*runs, f"minrl claims {' '.join(paper.sweeps)}"])]
+    others = (verdict for verdict in paper.verdicts if not set(verdict.sweeps) <= set(paper.sweeps))
     for sweeps in dict.fromkeys(verdict.sweeps for verdict in others):
         tuned = [sweep for sweep in sweeps if sweep.endswith(TUNED)]
         runs = [f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml" for sweep in tuned]
-        claims = claims_option(judged.catalogue.file, sweeps)
+        claims = claims_option(paper.catalogue.file, sweeps)
         lines.append(" && ".join([*runs, f"minrl claims {' '.join(sweeps)}{claims}"]))
     return lines
 
@@ -100,7 +95,7 @@ def _commands(judged: TestedPaper) -> list[str]:
 def _short_table(statements: Iterable[Statement], column: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(each.claim.statement)}<td>{escape(each.claim.paper)}<td>"
-        f"{badge(each.status, each.label, each.progress)}{_mark(each)}</tr>"
+        f"{badge(each.status, each.label, each.progress)}{_tuned_mark(each)}</tr>"
         for each in statements
     )
     return f"<table><thead><tr><th>claim<th>paper<th class=v>{column}</tr></thead><tbody>{rows}</tbody></table>"
@@ -109,7 +104,7 @@ def _short_table(statements: Iterable[Statement], column: str) -> str:
 def _table(statements: Iterable[Statement], column: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(each.claim.statement)}<br><span class=faint>{escape(each.claim.where)}</span>"
-        f"<td>{badge(each.status, each.label, each.progress)}{_mark(each)}<td>{prose(each.said)}</tr>"
+        f"<td>{badge(each.status, each.label, each.progress)}{_tuned_mark(each)}<td>{prose(each.said)}</tr>"
         for each in statements
     )
     return f"<table><thead><tr><th>claim<th class=v>{column}<th>difference</tr></thead><tbody>{rows}</tbody></table>"

@@ -49,25 +49,25 @@ def page(verdicts: Sequence[ClaimVerdict], title: str) -> str:
         f"<h1>{escape(title)}</h1>",
         f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(of)}.' if of else ''} {count_verdicts(verdicts)}.</p>",
         f"<p class=faint>{escape(PROTOCOL)}</p>",
-        summary(verdicts),
-        *map(section, verdicts),
+        _summary(verdicts),
+        *map(_section, verdicts),
     ]
+    return document(title, body)
+
+
+def document(title: str, body: Sequence[str], style: str = "") -> str:
+    """A complete page. title: plain text. style: CSS in addition to that of verdicts."""
     head = f"<meta charset=utf-8><meta name=viewport content='width=device-width'><title>{escape(title)}</title>"
-    head += f"<style>{PAGE_STYLE}{STYLE}</style>"
+    head += f"<style>{PAGE_STYLE}{STYLE}{style}</style>"
     return f"<!doctype html><html lang=en><head>{head}</head><body>{''.join(body)}</body></html>\n"
 
 
 def fragment(verdicts: Sequence[ClaimVerdict]) -> str:
     """The summary and a section for each tested claim, with their CSS, for use in another page."""
     of = all_of(verdicts)
-    told = f"<p>Runs of {escape(of)}.</p>" if of else ""
-    return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{told}{summary_and_tested(verdicts)}</div>"
-
-
-def summary_and_tested(verdicts: Sequence[ClaimVerdict]) -> str:
-    """The table of all claims, then a section for each tested claim."""
-    tested = [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested]
-    return summary(verdicts) + "".join(map(section, tested))
+    intro = f"<p>Runs of {escape(of)}.</p>" if of else ""
+    sections = "".join(_section(verdict) for verdict in verdicts if verdict.status is not ClaimStatus.not_tested)
+    return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{intro}{_summary(verdicts)}{sections}</div>"
 
 
 def count_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
@@ -85,7 +85,7 @@ PROTOCOL = (
 )
 
 
-def summary(verdicts: Sequence[ClaimVerdict]) -> str:
+def _summary(verdicts: Sequence[ClaimVerdict]) -> str:
     rows = [
         f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a>"
         f"{_shown(v)}</td><td>{badge(v.status, v.label, progress(v))}{_marks(v)}</td>"
@@ -123,7 +123,7 @@ def badge(status: ClaimStatus, label: str, progress: str = "") -> str:
     return f"<span class='badge {status.replace(' ', '-')}{' partly' if progress else ''}'>{text}</span>"
 
 
-def section(verdict: ClaimVerdict) -> str:
+def _section(verdict: ClaimVerdict) -> str:
     claim, result = verdict.claim, badge(verdict.status, verdict.label, progress(verdict))
     about = [claim.where] if claim.where else []
     about += [f"question: {claim.question.replace('_', ' ')}"] if claim.question else []
@@ -163,11 +163,8 @@ def _row(finding: Finding) -> str:
         p_value(finding.p_two_sided) if tested else "-",
     ]
     under = f"<br><span class=faint>{escape('; '.join(remarks))}</span>" if remarks else ""
-    return (
-        f"<tr><td>{words}{under}"
-        + "".join(f"<td class=n>{cell}" for cell in cells)
-        + (f"<td>{finding.status if tested else ''}</tr>")
-    )
+    numbers = "".join(f"<td class=n>{cell}" for cell in cells)
+    return f"<tr><td>{words}{under}{numbers}<td>{finding.status if tested else ''}</tr>"
 
 
 def _plot(finding: Finding) -> str:

@@ -13,7 +13,6 @@ from rich.text import Text
 
 from minrl.analysis.claims import brief, outlook
 from minrl.analysis.claims.budgets import at_other_budgets
-from minrl.analysis.claims.catalogue import Request
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.sentences import (
     cautions,
@@ -57,7 +56,7 @@ NOTE = (
 )
 
 # Headings and widths of the columns after a test. The text before them gets the remaining width.
-_OF_TEST = (("holds if", 14), ("effect", 8), ("95% interval", 19), ("n", 3))
+_TEST_COLUMNS = (("holds if", 14), ("effect", 8), ("95% interval", 19), ("n", 3))
 _P = ("p", 7)
 _NARROWEST = 30  # columns for a statement
 Columns = Sequence[tuple[str, int]]
@@ -67,10 +66,10 @@ def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
     """The answer, a row for each tested claim, and the caveats. Print it with ``soft_wrap=True``."""
     tested = brief.tested(verdicts)
     cells = [[brief.word(each), str(each.claim.id), "", brief.difference(each.deciding)] for each in tested]
-    room = width - max(map(len, aligned(cells, "lrll")), default=0) - 2
+    statement_width = max(width - max(map(len, aligned(cells, "lrll")), default=0) - 2, _NARROWEST)
     rows, styles = [], []
     for verdict, (word, claim, _, difference) in zip(tested, cells, strict=True):
-        first, *others = wrap(brief.statement(verdict), max(room, _NARROWEST), break_on_hyphens=False) or [""]
+        first, *others = wrap(brief.statement(verdict), statement_width, break_on_hyphens=False) or [""]
         rows += [[word, claim, first, difference], *(["", "", line, ""] for line in others)]
         styles += [COLOURS[verdict.status]] * (1 + len(others))
     table = [Text(line) for line in aligned(rows, "lrll")]
@@ -95,8 +94,8 @@ def legend(verdicts: Sequence[ClaimVerdict]) -> str:
 def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
     """All claims with their tests in `width` columns, at least 80. p-values are shown if they fit."""
     wide = width >= WIDE
-    columns, names = _of_claim(verdicts, wide), [Text(name, style="bold") for name, _ in _of_test(wide)]
-    parts = [*_above(verdicts), _head(columns), _line(Text("test", style="bold"), names, _of_test(wide), INDENT)]
+    columns, names = _claim_columns(verdicts, wide), [Text(name, style="bold") for name, _ in _test_columns(wide)]
+    parts = [*_above(verdicts), _head(columns), _line(Text("test", style="bold"), names, _test_columns(wide), INDENT)]
     parts.append(Rule(style="dim"))
     for verdict in verdicts:
         parts += [*_lines(verdict, columns, wide), ""]
@@ -115,19 +114,19 @@ def _head(columns: Columns) -> RenderableType:
 
 
 def _counts(verdicts: Sequence[ClaimVerdict]) -> Text:
-    told = [Text(text, style=COLOURS[status]) for status, text in counted(verdicts)]
-    return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(told))
+    counts = [Text(text, style=COLOURS[status]) for status, text in counted(verdicts)]
+    return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(counts))
 
 
-def _of_claim(verdicts: Sequence[ClaimVerdict], wide: bool) -> Columns:
+def _claim_columns(verdicts: Sequence[ClaimVerdict], wide: bool) -> Columns:
     """Headings and widths of the columns after a claim."""
     name = heading(verdicts)
     results = (name, max(len(text) for text in (name, *map(headline, verdicts))))
     return (results, ("p corr.", _P[1])) if wide else (results,)
 
 
-def _of_test(wide: bool) -> Columns:
-    return (*_OF_TEST, _P) if wide else _OF_TEST
+def _test_columns(wide: bool) -> Columns:
+    return (*_TEST_COLUMNS, _P) if wide else _TEST_COLUMNS
 
 
 def _claim_line(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
@@ -150,13 +149,13 @@ def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[Rend
     yield from (_note(f"{MARKS[each.joint.status]} {each.text}.", "") for each in shown(verdict))
     if tested and verdict.marks:
         yield _note(verdict.marks, "magenta")
-    for note in notes(verdict):
+    for note in _notes(verdict):
         yield _note(note, "magenta")
 
 
 def _test_line(finding: Finding, wide: bool) -> RenderableType:
     comparison = finding.comparison
-    words = ("the picture: " if comparison.picture else "") + _compared(comparison)
+    words = ("the picture: " if comparison.picture else "") + comparison.words.removesuffix(comparison.wanted).strip()
     cells = [
         Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
         Text(number(finding.effect, finding, signed=True)),
@@ -164,7 +163,7 @@ def _test_line(finding: Finding, wide: bool) -> RenderableType:
         Text(str(finding.n)),
         *([Text(p_value(finding.p_two_sided))] if wide else []),
     ]
-    return _line(Text(words, style="dim"), cells, _of_test(wide), INDENT)
+    return _line(Text(words, style="dim"), cells, _test_columns(wide), INDENT)
 
 
 def _line(
@@ -185,23 +184,19 @@ def _note(words: str, style: str) -> RenderableType:
     return Padding(Text(words, style=style), (0, 0, 0, INDENT))
 
 
-def _compared(comparison: Request) -> str:
-    return comparison.words.removesuffix(comparison.wanted).strip()
-
-
 def _by_base(finding: Finding) -> str:
     means = ", ".join(f"{number(mean, finding, True)} on base {base}" for base, mean in finding.pairs.by_base.items())
     return f"the bases differ: {means}"
 
 
-def notes(verdict: ClaimVerdict) -> list[str]:
+def _notes(verdict: ClaimVerdict) -> list[str]:
     """What readers must know about a verdict, one line each."""
     if verdict.status is ClaimStatus.not_tested:
         return []
-    found = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
-    found += cautions(verdict)
-    found += filter(None, [outlook.next_step(verdict), *at_other_budgets(verdict), ended_early(verdict)])
+    lines = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
+    lines += cautions(verdict)
+    lines += filter(None, [outlook.next_step(verdict), *at_other_budgets(verdict), ended_early(verdict)])
     by_endpoint: dict[str, list[str]] = {}
     for finding in verdict.findings:
         by_endpoint.setdefault(finding.comparison.measured.words, []).extend(finding.pairs.notes)
-    return found + merged(by_endpoint)
+    return lines + merged(by_endpoint)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.compare.curves import mean_differences, pairs_of_runs, single_differences
-from minrl.analysis.figures import FIGURES, METRIC_KEYS, figures_against
+from minrl.analysis.figures import FIGURES, METRIC_KEYS, all_figures
 from minrl.analysis.figures.canvas import broken
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.x_axis import XAxis
@@ -69,10 +69,10 @@ def test_fewer_than_three_pairs_are_thin_lines_of_their_own_and_the_caption_says
     assert drawing.data[["low", "high"]].isna().all(axis=None)
     assert set(drawing.data["seed"]) == {0, 9}
     assert all(trace.fill != "toself" for trace in drawing.figure.data)
-    told = " ".join(str(note.text) for note in drawing.figure.layout.annotations)
-    assert "single pairs or runs, where there are fewer than 3" in told.replace("<br>", " ")
-    assert "<b>few</b><br>2 runs" in told
-    assert "band" not in told
+    texts = " ".join(str(note.text) for note in drawing.figure.layout.annotations)
+    assert "single pairs or runs, where there are fewer than 3" in texts.replace("<br>", " ")
+    assert "<b>few</b><br>2 runs" in texts
+    assert "band" not in texts
 
 
 @pytest.mark.parametrize("x", [XAxis.step, XAxis.generated_tokens])
@@ -117,7 +117,7 @@ def test_the_reference_is_the_one_asked_for_else_grpo_else_the_first_of_the_swee
     planned = {"trials": [{"variant": "grpo"}, {"variant": "b"}, {"variant": "a"}]}
     assert reference(Runs("s", others.runs, others.metrics, (), others.points, plan=planned)) == "b"
     with pytest.raises(ConfigError, match=r"sweep 'planted' has no variant 'grp' \(did you mean 'grpo'\?\)"):
-        figures_against("grp")["differences"](runs, XAxis.step)
+        all_figures("grp")["differences"](runs, XAxis.step)
 
 
 def test_the_title_names_the_reference_and_the_caption_what_has_no_pair(empty_store: Store) -> None:
@@ -125,9 +125,9 @@ def test_the_title_names_the_reference_and_the_caption_what_has_no_pair(empty_st
         empty_store.trial("s", variant, 0, flat(0.4), axes={"rollout.n": n}, **{keys.TAG_TRIAL_ID: f"{variant}-{n}"})
     drawing = FIGURES["differences"](load(empty_store.uri, "s"), XAxis.step)
     assert drawing is not None
-    told = [str(note.text).replace("<br>", " ") for note in drawing.figure.layout.annotations]
-    assert any(text.startswith("<b>Difference from GRPO: each run minus the GRPO run") for text in told)
-    caption = " ".join(told)
+    texts = [str(note.text).replace("<br>", " ") for note in drawing.figure.layout.annotations]
+    assert any(text.startswith("<b>Difference from GRPO: each run minus the GRPO run") for text in texts)
+    caption = " ".join(texts)
     assert "Without a run of GRPO to compare with, and so not shown: mine, n = 8." in caption
     assert set(drawing.data["point"]) == {"mine, n=4"}
 

@@ -40,9 +40,9 @@ def study(store, name, levels=LEVELS, axis=AXIS, seeds=3, without=()):
                 "grpo": history(share + 0.02 * (seed - 1), 0.4 + 0.05 * seed),
                 "reinforce": history(share + 0.05, 0.4 + 0.05 * seed + lead + 0.01 * (seed - 1), 0.1 + share),
             }
-            for variant, found in histories.items():
+            for variant, metrics in histories.items():
                 if (variant, value) not in without:
-                    store.trial(name, variant, seed, found, axis and {axis: value}, **_id(variant, value, seed))
+                    store.trial(name, variant, seed, metrics, axis and {axis: value}, **_id(variant, value, seed))
     return load(store.uri, name, METRIC_KEYS)
 
 
@@ -109,9 +109,9 @@ def test_two_seeds_have_no_interval_and_places_without_a_pair_are_named(shared_s
     ],
 )
 def test_an_axis_must_change_the_difficulty(shared_store, name, axis, levels):
-    found = study(shared_store, name, levels, axis, seeds=1)
-    assert SUMMARIES["difficulty"](found) is None
-    assert "no axis" in SUMMARIES["difficulty"].missing(found)
+    runs = study(shared_store, name, levels, axis, seeds=1)
+    assert SUMMARIES["difficulty"](runs) is None
+    assert "no axis" in SUMMARIES["difficulty"].missing(runs)
 
 
 def test_without_axes_the_figure_is_not_reported_as_missing(runs):

@@ -23,7 +23,7 @@ from minrl.core import keys
 from minrl.trainer.config.preset_files import presets
 
 if TYPE_CHECKING:
-    from tests.analysis.conftest import Store
+    from tests.analysis.conftest import Planted, Store
 
 FIGURE_4 = [
     "grpo",
@@ -67,6 +67,37 @@ def test_a_figure_draws_every_row_of_its_table_and_nothing_else(name: str, x: XA
 def test_two_seeds_have_no_interval_and_no_word_of_one(name: str, draw: Draw) -> None:
     drawing = draw(name, XAxis.step)
     assert drawing is None or not re.search(r"\bnan\b", drawing.figure.to_json(), re.IGNORECASE)
+
+
+def bands_and_caption(name: str, runs: Runs) -> tuple[int, str]:
+    """The number of bands in the first panel."""
+    drawing = FIGURES[name](runs, XAxis.step)
+    assert drawing is not None
+    bands = [trace for trace in drawing.grid.data if trace.get("fill") == "toself" and trace["xaxis"] == "x"]
+    return len(bands), drawing.grid.layout["meta"]["caption"]
+
+
+@pytest.mark.parametrize("name", ["learning_curves", "ablation", "paper_figure_1"])
+def test_more_than_four_curves_have_no_bands_and_the_caption_explains_it(name: str, planted: Planted) -> None:
+    variants = ["grpo", "raft", "raftpp", "reinforce", "reinforce_rej"]
+    five = planted({variant: {} for variant in variants}, range(2))
+    bands, text = bands_and_caption(name, five)
+    assert bands == 0
+    assert "no bands: to see them, choose up to 4 variants" in text
+    assert "band: lowest" not in text
+    bands, text = bands_and_caption(name, five.select(variants[:4]))
+    assert bands == 4
+    assert "band: lowest" in text
+    assert "no bands" not in text
+
+
+def test_the_limit_on_bands_is_for_each_panel_and_single_seeds_miss_none(planted: Planted) -> None:
+    five = {variant: {} for variant in ("grpo", "raft", "raftpp", "raftpp_no_clip", "raftpp_clip_higher")}
+    bands, text = bands_and_caption("paper_figure_2", planted(five, range(2)))  # three curves in each panel
+    assert bands == 3
+    assert "band: lowest" in text
+    assert "no bands" not in text
+    assert "band" not in bands_and_caption("learning_curves", planted(five, [0]))[1]
 
 
 def test_the_table_holds_the_means_over_seeds(draw: Draw) -> None:
@@ -114,23 +145,23 @@ def test_shares_of_groups_add_up_to_one(draw: Draw) -> None:
 
 
 def test_every_preset_has_a_name_and_a_look_of_its_own() -> None:
-    found = looks(presets("algorithm"))
-    assert all(look.name != label for label, look in found.items())
-    assert len({(look.colour, look.dash) for look in found.values()}) == len(found)
+    assigned = looks(presets("algorithm"))
+    assert all(look.name != label for label, look in assigned.items())
+    assert len({(look.colour, look.dash) for look in assigned.values()}) == len(assigned)
 
 
 def test_the_seven_variants_of_figure_4_have_seven_colours_and_read_like_the_paper() -> None:
-    found = looks(FIGURE_4)
-    assert len({look.colour for look in found.values()}) == 7
-    assert found["remove_all_wrong"] == looks(["reinforce_remove_all_wrong"])["reinforce_remove_all_wrong"]
-    assert found["remove_all_wrong"].name == "Reinforce + remove all wrong"
+    assigned = looks(FIGURE_4)
+    assert len({look.colour for look in assigned.values()}) == 7
+    assert assigned["remove_all_wrong"] == looks(["reinforce_remove_all_wrong"])["reinforce_remove_all_wrong"]
+    assert assigned["remove_all_wrong"].name == "Reinforce + remove all wrong"
 
 
 def test_labels_of_the_users_own_take_free_looks_in_any_order() -> None:
-    found = looks(["mine", "grpo", "yours"])
-    assert found == looks(["yours", "mine", "grpo"])
-    assert len({look.colour for look in found.values()}) == 3
-    assert found["grpo"] == looks(["grpo"])["grpo"]
+    assigned = looks(["mine", "grpo", "yours"])
+    assert assigned == looks(["yours", "mine", "grpo"])
+    assert len({look.colour for look in assigned.values()}) == 3
+    assert assigned["grpo"] == looks(["grpo"])["grpo"]
 
 
 def test_one_variant_at_several_places_has_a_colour_for_each_and_many_places_run_out_of_nothing() -> None:
@@ -141,10 +172,10 @@ def test_one_variant_at_several_places_has_a_colour_for_each_and_many_places_run
 
 
 def test_with_axes_colour_tells_the_variant_and_dash_the_value() -> None:
-    found = looks(["grpo, n=4", "grpo, n=8", "rloo, n=4"])
-    assert found["grpo, n=8"].name == "GRPO, n = 8"
-    assert found["grpo, n=4"].colour == found["grpo, n=8"].colour
-    assert found["grpo, n=4"].dash == found["rloo, n=4"].dash != found["grpo, n=8"].dash
+    assigned = looks(["grpo, n=4", "grpo, n=8", "rloo, n=4"])
+    assert assigned["grpo, n=8"].name == "GRPO, n = 8"
+    assert assigned["grpo, n=4"].colour == assigned["grpo, n=8"].colour
+    assert assigned["grpo, n=4"].dash == assigned["rloo, n=4"].dash != assigned["grpo, n=8"].dash
 
 
 def test_a_variant_looks_the_same_whoever_is_drawn_beside_it(pair: Runs) -> None:
@@ -170,7 +201,7 @@ def test_the_caption_names_sweep_seeds_band_and_commit(pair: Runs) -> None:
     assert text == "Sweep pair (scale tiny). Mean over seeds 0-1, band: lowest to highest seed. Commit 0123456."
 
 
-def test_the_caption_tells_of_unfinished_trials_and_uncommitted_code(pair: Runs) -> None:
+def test_the_caption_reports_unfinished_trials_and_uncommitted_code(pair: Runs) -> None:
     pair = replace(pair, runs=pair.runs.copy())
     pair.runs.loc[0, "state"] = "running"
     pair.runs.loc[1, "git_dirty"] = True
@@ -179,7 +210,7 @@ def test_the_caption_tells_of_unfinished_trials_and_uncommitted_code(pair: Runs)
     assert text.endswith("Commit 0123456 (dirty).")
 
 
-def test_seeds_are_told_as_ranges() -> None:
+def test_seeds_are_written_as_ranges() -> None:
     assert seed_range([4, 0, 1, 2, 7]) == "0-2, 4, 7"
 
 
@@ -192,7 +223,7 @@ def test_the_overlay_is_left_out_where_it_would_hold_too_many_curves(store: Stor
 
 
 def test_two_spellings_of_one_preset_are_drawn_apart() -> None:
-    found = looks(["reinforce_rej", "reinforce-rej", "grpo"])
-    assert len({look.name for look in found.values()}) == 3
-    assert len({(look.colour, look.dash) for look in found.values()}) == 3
-    assert found["reinforce_rej"] == looks(["reinforce_rej"])["reinforce_rej"]
+    assigned = looks(["reinforce_rej", "reinforce-rej", "grpo"])
+    assert len({look.name for look in assigned.values()}) == 3
+    assert len({(look.colour, look.dash) for look in assigned.values()}) == 3
+    assert assigned["reinforce_rej"] == looks(["reinforce_rej"])["reinforce_rej"]

@@ -11,11 +11,10 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.figures import METRIC_KEYS
-from minrl.analysis.figures.ablation import ablation
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.files import browser, write_drawings
-from minrl.analysis.figures.index import write_index
-from minrl.analysis.figures.page import head_of
+from minrl.analysis.figures.metrics import ablation
+from minrl.analysis.figures.page import head_of, write_index
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.load import load
 

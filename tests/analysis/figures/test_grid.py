@@ -29,9 +29,9 @@ def test_panels_are_placed_and_changed_as_by_plotly(ours: dict[str, Any], theirs
         figure.add_trace(scatter(x=[1], y=[2], error_x={"array": [1]}, marker_size=3), 2, 2)
         figure.update_xaxes(title_text="k", range=[0, 1], col=2)
         figure.update_xaxes(title={"standoff": 4}, range=None, row=2, col=2)
-    found, wanted = (each.layout.to_plotly_json() for each in (go.Figure(grid.spec), expected))
-    assert found.keys() == wanted.keys()
-    for axis in found.keys() - {"template"}:
-        assert found[axis].pop("domain", []) == pytest.approx(wanted[axis].pop("domain", []))
-        assert found[axis] == wanted[axis]
+    actual, wanted = (each.layout.to_plotly_json() for each in (go.Figure(grid.spec), expected))
+    assert actual.keys() == wanted.keys()
+    for axis in actual.keys() - {"template"}:
+        assert actual[axis].pop("domain", []) == pytest.approx(wanted[axis].pop("domain", []))
+        assert actual[axis] == wanted[axis]
     assert go.Figure(grid.spec).data == expected.data

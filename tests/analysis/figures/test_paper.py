@@ -30,8 +30,3 @@ def test_digitised_curves_name_a_variant_each_and_have_every_metric() -> None:
 
 def test_methods_are_presets_of_the_trainer() -> None:
     assert set(VARIANTS.values()) - {"ppo", "dpo"} <= set(presets("algorithm"))
-
-
-def test_a_figure_that_was_not_digitised_is_an_error() -> None:
-    with pytest.raises(ValueError, match="figure 2 was not digitised"):
-        digitised_curves(2)

@@ -9,8 +9,7 @@ import pytest
 
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
 from minrl.analysis.figures.paper import LLAMA, QWEN
-from minrl.analysis.figures.paper_figure_3 import paper_figure_3
-from minrl.analysis.figures.paper_rows import PAPER, RUNS
+from minrl.analysis.figures.paper_figures import PAPER, RUNS, paper_figure_3
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load
@@ -78,8 +77,7 @@ def test_figure_3_has_held_out_accuracy_and_the_papers_two_models(pair: Runs) ->
     assert drawing.figure.layout.xaxis.range[1] < 5 < drawing.figure.layout.xaxis3.range[1]
 
 
-def test_the_papers_curves_can_be_left_out_and_are_against_anything_but_steps(pair: Runs) -> None:
-    assert set(paper_figure_3(pair, XAxis.step, paper=False).data["source"]) == {RUNS}
+def test_the_papers_curves_are_left_out_unless_x_is_the_step(pair: Runs) -> None:
     assert set(paper_figure_3(pair, XAxis.generated_tokens).data["source"]) == {RUNS}
 
 

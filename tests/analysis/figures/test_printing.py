@@ -77,15 +77,17 @@ def faults(pdf: Path, inches: float) -> list[str]:
     boxes = subprocess.check_output(["pdftotext", "-bbox", pdf, "-"], text=True)
     fonts = subprocess.check_output(["pdftohtml", "-xml", "-zoom", "3", "-stdout", "-i", pdf], text=True)
     [(width, height)] = [map(float, each) for each in re.findall(r'<page width="(\S+)" height="(\S+)"', boxes)]
-    found = [f"{width} x {height} pt"] if abs(width - 72 * inches) > 1 or height > 9 * 72 else []
-    found += [f"{int(size) / 3} pt" for size in re.findall(r'<fontspec id="\d+" size="(\d+)"', fonts) if int(size) < 21]
+    problems = [f"{width} x {height} pt"] if abs(width - 72 * inches) > 1 or height > 9 * 72 else []
+    problems += [
+        f"{int(size) / 3} pt" for size in re.findall(r'<fontspec id="\d+" size="(\d+)"', fonts) if int(size) < 21
+    ]
     words = [(*map(float, box), text) for *box, text in WORD.findall(boxes)]
     assert len(words) > 5
-    found += [f"{it[4]} is cut off" for it in words if min(it[:2]) < 0 or it[2] > width or it[3] > height]
+    problems += [f"{it[4]} is cut off" for it in words if min(it[:2]) < 0 or it[2] > width or it[3] > height]
     for one, other in itertools.combinations(words, 2):
         if all(min(one[at + 2], other[at + 2]) - max(one[at], other[at]) > 1 for at in (0, 1)):
-            found.append(f"{one[4]} overlaps {other[4]}")
-    return found
+            problems.append(f"{one[4]} overlaps {other[4]}")
+    return problems
 
 
 @pytest.mark.long

@@ -38,8 +38,10 @@ def test_every_run_is_a_dot_in_the_row_of_its_variant(planted: Planted) -> None:
 
 def test_the_baseline_can_be_chosen(planted: Planted) -> None:
     study = Study([planted(TWO, seeds=range(4))])
-    found = study.compare("grpo", "raftpp")
-    expected = f"{found.effect:+.3f} ({found.low:.3f} to {found.high:.3f})*".replace("-", "\N{MINUS SIGN}")
+    difference = study.compare("grpo", "raftpp")
+    expected = f"{difference.effect:+.3f} ({difference.low:.3f} to {difference.high:.3f})*".replace(
+        "-", "\N{MINUS SIGN}"
+    )
     figure = study.figure("result", against="raftpp")
     assert isinstance(figure, go.Figure)
     assert numbers(figure)[-2:] == ["baseline", expected]
@@ -79,14 +81,14 @@ def test_an_accuracy_of_zero_has_no_negative_ticks() -> None:
 @pytest.mark.parametrize("seeds", [2, 5])
 def test_a_paper_gets_percent_and_the_csv_keeps_shares(planted: Planted, seeds: int) -> None:
     runs = planted(TWO, seeds=range(seeds), noise=0.01)
-    drawing, found = result(runs), Study([runs]).compare("raftpp", "grpo")
+    drawing, difference = result(runs), Study([runs]).compare("raftpp", "grpo")
     [part], _ = printed(drawing, "column")
     [dots] = go.Figure(part).select_traces({"name": "runs"})
     assert list(dots.x) == pytest.approx((100 * drawing.data["value"]).tolist())
     assert drawing.data["value"].max() < 1
-    tested = f" ± {50 * (found.high - found.low):.1f}*"
-    spread = tested if found.is_tested else f"<br>(repeats ± {100 * found.repeat_range:.1f})"
-    assert numbers(go.Figure(part)) == [f"{100 * found.effect:+.1f}{spread}", "baseline"]
+    tested = f" ± {50 * (difference.high - difference.low):.1f}*"
+    spread = tested if difference.is_tested else f"<br>(repeats ± {100 * difference.repeat_range:.1f})"
+    assert numbers(go.Figure(part)) == [f"{100 * difference.effect:+.1f}{spread}", "baseline"]
 
 
 def test_a_narrow_panel_has_two_ticks() -> None:

@@ -20,15 +20,15 @@ THREE = {"grpo": {}, "raftpp": {SCORE: 0.05}, "reinforce": {SCORE: -0.05}}
 
 
 def result(runs: Runs, against: str = "grpo") -> Result:
-    found = result_of(Comparisons([runs], checks=False), against)
-    json.dumps(asdict(found), allow_nan=False)
-    return found
+    content = result_of(Comparisons([runs], checks=False), against)
+    json.dumps(asdict(content), allow_nan=False)
+    return content
 
 
 def test_rows_have_the_numbers_of_compare(planted: Planted) -> None:
     runs = planted(THREE, seeds=range(5))
-    found, column = result(runs), beside(Comparisons([runs]), "grpo")[0]
-    [panel] = found.panels
+    content, column = result(runs), beside(Comparisons([runs]), "grpo")[0]
+    [panel] = content.panels
     assert [(row.name, row.side) for row in panel.rows] == [("RAFT++", "above"), ("GRPO", ""), ("Reinforce", "below")]
     above, baseline, below = panel.rows
     for row, ranked in zip((above, below), column.ranked, strict=True):
@@ -37,16 +37,16 @@ def test_rows_have_the_numbers_of_compare(planted: Planted) -> None:
         assert [dot.seed for dot in row.dots] == [0, 1, 2, 3, 4]
     assert baseline.is_baseline
     assert baseline.mean == pytest.approx(column.level)
-    assert found.finding == difference_from(runs, "grpo")
+    assert content.finding == difference_from(runs, "grpo")
 
 
 def test_failed_runs_are_marked_and_named(planted: Planted) -> None:
-    found = result(planted(THREE, seeds=range(5), stopped={("raftpp", 3): 12}))
-    row = next(row for row in found.panels[0].rows if row.label == "raftpp")
+    content = result(planted(THREE, seeds=range(5), stopped={("raftpp", 3): 12}))
+    row = next(row for row in content.panels[0].rows if row.label == "raftpp")
     assert [dot.seed for dot in row.dots if dot.kind == "failed"] == [3]
     assert row.mark == "1 diverged"
-    assert "raftpp seed 3" in " ".join(found.notes)
-    assert "cross" in found.key
+    assert "raftpp seed 3" in " ".join(content.notes)
+    assert "cross" in content.key
 
 
 def test_collapsed_runs_and_runs_without_a_partner_are_marked() -> None:
@@ -80,7 +80,7 @@ def test_one_variant_has_a_row_for_each_value_of_its_axis(planted: Planted) -> N
 def test_running_runs_have_no_dot_and_allow_no_finding(planted: Planted) -> None:
     runs = planted(THREE, seeds=range(4))
     state = runs.runs["state"].mask(runs.runs["variant"] == "raftpp", "running")
-    found = result(replace(runs, runs=runs.runs.assign(state=state)))
-    last = found.panels[0].rows[-1]
+    content = result(replace(runs, runs=runs.runs.assign(state=state)))
+    last = content.panels[0].rows[-1]
     assert (last.label, last.dots, last.effect, last.mark) == ("raftpp", (), None, "4 not finished")
-    assert found.finding.startswith("8 of 12 runs")
+    assert content.finding.startswith("8 of 12 runs")

@@ -46,8 +46,8 @@ def distance(one: str, other: str, cones: str, dark: bool) -> float:
 
 def studies() -> list[Sequence[str]]:
     """The study on SmolLM2, custom variants, and random choices of presets."""
-    choose, known = random.Random(0), sorted(presets("algorithm"))
-    chosen = [choose.sample(known, size) for size in (2, 3, 5, 7, 10, 15, 25) for _ in range(10)]
+    choose, names = random.Random(0), sorted(presets("algorithm"))
+    chosen = [choose.sample(names, size) for size in (2, 3, 5, 7, 10, 15, 25) for _ in range(10)]
     return [SMOLLM2, *([f"mine{number}" for number in range(size)] for size in (5, 15, 25)), *chosen]
 
 
@@ -70,6 +70,6 @@ def test_every_colour_stands_out_from_the_page(cones: str, dark: bool) -> None:
 
 
 def test_a_preset_keeps_its_look_unless_an_earlier_one_has_its_colour() -> None:
-    found = looks([*SMOLLM2, "raft", "remove_all_correct", "rloo", "mine"])
-    assert all(found[variant] == looks([variant])[variant] for variant in (*SMOLLM2, "raft"))
-    assert found["remove_all_correct"].colour != found["raft"].colour
+    assigned = looks([*SMOLLM2, "raft", "remove_all_correct", "rloo", "mine"])
+    assert all(assigned[variant] == looks([variant])[variant] for variant in (*SMOLLM2, "raft"))
+    assert assigned["remove_all_correct"].colour != assigned["raft"].colour

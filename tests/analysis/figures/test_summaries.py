@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.compare.comparisons import compare
-from minrl.analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, figures_against
+from minrl.analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, all_figures
 from minrl.analysis.figures.divergence import COLLAPSED, DIVERGED, divergence_table
-from minrl.analysis.figures.effects import EFFECTS, effect_table
+from minrl.analysis.figures.effects import EFFECTS, effect_tables, measure_effects
 from minrl.analysis.figures.plane import MEAN, PATH, RUN
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -32,8 +32,8 @@ def history(
 ) -> dict[str, dict[int, float]]:
     """Eight steps at one level each; pass@4 is 0.3 above average@4."""
     flat = {keys.REWARD_ACCURACY: accuracy, keys.ROLLOUT_KL_K3: kl, keys.ROLLOUT_ENTROPY: entropy}
-    found = {key: dict.fromkeys(range(1, 9), value) for key, value in flat.items()}
-    return found | {AVERAGE: {0: 0.1, 8: held_out}, PASS: {0: 0.35, 8: held_out + 0.3}}
+    training = {key: dict.fromkeys(range(1, 9), value) for key, value in flat.items()}
+    return training | {AVERAGE: {0: 0.1, 8: held_out}, PASS: {0: 0.35, 8: held_out + 0.3}}
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +53,7 @@ def filtered(loaded: Runs) -> Runs:
 
 
 def test_an_effect_is_paired_by_seed_and_has_a_paired_t_interval(filtered: Runs) -> None:
-    table, pairs = effect_table(filtered)
+    table, pairs = effect_tables(measure_effects(filtered))
     accuracy = table[table["outcome"] == keys.REWARD_ACCURACY].iloc[0]
     assert (accuracy["switch"], accuracy["point"], accuracy["n"]) == ("Filter", "reinforce_rej", 3)
     assert accuracy["value"] == pytest.approx(0.2)
@@ -68,9 +68,9 @@ def test_figures_and_compare_have_the_same_interval_where_looks_were_planned(fil
     looked = replace(filtered, plan={"looks": [3, 4, 6]})
     expected = compare([looked], "reinforce_rej", "reinforce", "accuracy_late")
     assert expected.high - 0.2 > 1.1 * T_3 * 0.1 / math.sqrt(3)
-    table, _ = effect_table(looked)
+    table, _ = effect_tables(measure_effects(looked))
     effect = table[table["outcome"] == keys.REWARD_ACCURACY].iloc[0]
-    drawing = figures_against("reinforce")["differences"](looked, XAxis.step)
+    drawing = all_figures("reinforce")["differences"](looked, XAxis.step)
     assert drawing is not None
     curve = drawing.data[(drawing.data["key"] == keys.REWARD_ACCURACY) & drawing.data["seeds"].eq(3)].iloc[-1]
     for drawn in (effect, curve):
@@ -79,7 +79,7 @@ def test_figures_and_compare_have_the_same_interval_where_looks_were_planned(fil
 
 def test_pairs_never_cross_bases(filtered: Runs) -> None:
     filtered.runs[BASE_SEED] = [1 if variant == "reinforce" else 0 for variant in filtered.runs["variant"]]
-    table, pairs = effect_table(filtered)
+    table, pairs = effect_tables(measure_effects(filtered))
     assert table["n"].tolist() == [0] * 4
     assert pairs.empty
 
@@ -102,11 +102,11 @@ def test_two_switches_and_all_four_combinations_give_factorial_effects(empty_sto
     for variant, accuracy in cells.items():
         for seed in (0, 1):
             empty_store.trial("s", variant, seed, {keys.REWARD_ACCURACY: {1: accuracy + 0.01 * seed}})
-    table, _ = effect_table(load(empty_store.uri, "s"))
-    found = table[table["switch"] == "Factorial: filter, baseline"].set_index("effect")["value"]
+    table, _ = effect_tables(measure_effects(load(empty_store.uri, "s")))
+    effects = table[table["switch"] == "Factorial: filter, baseline"].set_index("effect")["value"]
     # (0.4 + 0.9)/2 - (0.1 + 0.2)/2; (0.2 + 0.9)/2 - (0.1 + 0.4)/2; ((0.9 - 0.2) - (0.4 - 0.1))/2
     expected = {"remove both": 0.5, "batch mean": 0.3, "remove both x batch mean": 0.2}
-    assert found.to_dict() == pytest.approx(expected)
+    assert effects.to_dict() == pytest.approx(expected)
 
 
 def test_two_variants_of_the_users_own_that_differ_in_one_setting_are_an_effect(empty_store: Store) -> None:
@@ -124,11 +124,13 @@ def test_two_variants_of_the_users_own_that_differ_in_one_setting_are_an_effect(
     assert (accuracy["mean"], accuracy["pairs"]) == (pytest.approx(0.1), 2)
 
 
-def test_a_variant_of_a_presets_name_that_was_told_more_is_no_known_effect(filtered: Runs) -> None:
+def test_a_variant_of_a_presets_name_with_further_settings_is_no_known_effect(filtered: Runs) -> None:
     rates = [1e-3 if variant == "reinforce" else 2e-3 for variant in filtered.runs["variant"]]
     filters = [variant == "reinforce" for variant in filtered.runs["variant"]]
     other_rate = replace(filtered, runs=filtered.runs.assign(**{"optim.lr": rates}))
-    assert set(effect_table(other_rate)[0]["switch"]) == {"optim.lr: 0.001 \N{RIGHTWARDS ARROW} 0.002"}
+    assert set(effect_tables(measure_effects(other_rate))[0]["switch"]) == {
+        "optim.lr: 0.001 \N{RIGHTWARDS ARROW} 0.002"
+    }
     both = replace(other_rate, runs=other_rate.runs.assign(**{"algorithm.keep_all_wrong": filters}))
     assert SUMMARIES["effects"](both) is None
     assert str(SUMMARIES["effects"].missing(both)).endswith(
@@ -139,8 +141,8 @@ def test_a_variant_of_a_presets_name_that_was_told_more_is_no_known_effect(filte
 def test_variants_that_differ_by_no_single_switch_have_no_forest_plot(store: Store) -> None:
     pair = load(store.uri, "pair", METRIC_KEYS)
     assert SUMMARIES["effects"](pair) is None
-    told = "no two variants differ in one setting alone: grpo and raftpp differ in none"
-    assert SUMMARIES["effects"].missing(pair) == told
+    reason = "no two variants differ in one setting alone: grpo and raftpp differ in none"
+    assert SUMMARIES["effects"].missing(pair) == reason
 
 
 def test_the_frontier_has_a_path_every_run_and_their_mean(filtered: Runs) -> None:

@@ -26,9 +26,9 @@ def write(folder, **variants) -> None:
 
 def test_the_files_have_the_texts_of_python_and_leave_the_output_as_it_is(minrl, tmp_path) -> None:
     write(tmp_path, old=OLD, new=NEW, same=OLD[::-1])
-    asked = ("compare", "scores.csv", "--against", "old", "--csv", "all.csv", "--details")
-    done = minrl(*asked, "--table", "paper/main.tex", "--methods", "methods.md", "--summary", "summary.md")
-    assert (done.returncode, done.stdout) == (0, minrl(*asked).stdout + "paper/main.tex\nmethods.md\nsummary.md\n")
+    options = ("compare", "scores.csv", "--against", "old", "--csv", "all.csv", "--details")
+    done = minrl(*options, "--table", "paper/main.tex", "--methods", "methods.md", "--summary", "summary.md")
+    assert (done.returncode, done.stdout) == (0, minrl(*options).stdout + "paper/main.tex\nmethods.md\nsummary.md\n")
     publication = open_study(tmp_path / "scores.csv").publication("old")
     assert (tmp_path / "paper/main.tex").read_text() == publication.table("tex", "main")
     assert (tmp_path / "methods.md").read_text() == publication.methods("md")
@@ -51,8 +51,8 @@ def test_the_files_are_written_although_the_reader_of_the_output_has_gone(minrl,
 
 def test_json_stays_the_only_output(minrl, tmp_path) -> None:
     write(tmp_path, old=OLD, new=NEW)
-    for asked in (GATE, GATE[:2]):
-        assert json.loads(minrl(*asked, "--json", "--summary", "summary.md").stdout)["exit_code"] == 0
+    for options in (GATE, GATE[:2]):
+        assert json.loads(minrl(*options, "--json", "--summary", "summary.md").stdout)["exit_code"] == 0
         assert "new" in (tmp_path / "summary.md").read_text()
         (tmp_path / "summary.md").unlink()
 

@@ -55,8 +55,8 @@ def written(new: np.ndarray, test) -> str:
 def test_ten_paired_seeds_on_six_benchmarks() -> None:
     values = scores({"old": 0, "new": 0.014, "same": 0})
     publication = on_benchmarks(values).publication("old")
-    found = Page(publication.table("md"))
-    assert found.rows[0] == ["Variant", "Seeds", *SETS, "Mean"]
+    table = Page(publication.table("md"))
+    assert table.rows[0] == ["Variant", "Seeds", *SETS, "Mean"]
     values = {name: np.column_stack([rows, rows.mean(axis=1)]) for name, rows in values.items()}
     tests = {
         (name, at): stats.ttest_rel(values[name][:, at], values["old"][:, at])
@@ -68,62 +68,62 @@ def test_ten_paired_seeds_on_six_benchmarks() -> None:
     stars = {cell for cell, p in zip(ordered, holm, strict=True) if p < 0.05}
     assert 0 < len(stars) < sum(test.pvalue < 0.05 for test in tests.values())
     for (name, at), test in tests.items():
-        assert found.cells[name][found.rows[0][2 + at]] == written(values[name][:, at], test) + "*" * (
+        assert table.cells[name][table.rows[0][2 + at]] == written(values[name][:, at], test) + "*" * (
             (name, at) in stars
         )
-    assert {row["Seeds"] for row in found.cells.values()} == {"10"}
-    assert all(words in found.text for words in ("paired t test", "Holm", "14 comparisons", "in percent"))
+    assert {row["Seeds"] for row in table.cells.values()} == {"10"}
+    assert all(words in table.text for words in ("paired t test", "Holm", "14 comparisons", "in percent"))
     body = publication.table("tex").partition(r"\midrule")[2]
     assert body.count("{*}") == len(stars)
-    in_markdown = re.findall(r"\d+\.\d", " ".join(cell for row in found.rows[1:] for cell in row))
+    in_markdown = re.findall(r"\d+\.\d", " ".join(cell for row in table.rows[1:] for cell in row))
     assert sorted(re.findall(r"\d+\.\d", body)) == sorted(in_markdown)
 
 
 def test_unpaired_runs_have_welchs_interval() -> None:
     old, new = np.array([0.5, 0.52, 0.49, 0.51, 0.53]), np.array([0.6, 0.64, 0.61])
-    found = page(accuracies(old=[*old], new=[*new]), unpaired=True)
-    assert found.rows[2][1:] == ["3", written(new, stats.ttest_ind(new, old, equal_var=False)) + "*"]
-    assert "Welch" in found.text
-    assert "paired" not in found.text
+    table = page(accuracies(old=[*old], new=[*new]), unpaired=True)
+    assert table.rows[2][1:] == ["3", written(new, stats.ttest_ind(new, old, equal_var=False)) + "*"]
+    assert "Welch" in table.text
+    assert "paired" not in table.text
 
 
 def test_single_runs_have_no_spread_interval_or_star_and_the_untrained_model_is_first() -> None:
     values = scores({"old": 0, "new": 0.1, "qwen": -0.1}, seeds=1)
-    found = page(on_benchmarks(values, base="qwen", has_seeds=False))
-    assert [row[:2] for row in found.rows] == [["Variant", "Runs"], ["qwen", "1"], ["old", "1"], ["new", "1"]]
+    table = page(on_benchmarks(values, base="qwen", has_seeds=False))
+    assert [row[:2] for row in table.rows] == [["Variant", "Runs"], ["qwen", "1"], ["old", "1"], ["new", "1"]]
     new, old = (100 * values[name].mean() for name in ("new", "old"))
-    assert found.cells["new"]["Mean"] == f"{new:.1f}\n{new - old:+.1f}"
-    assert not any(words in found.text for words in ("*", "±", "Holm", "deviation"))
+    assert table.cells["new"]["Mean"] == f"{new:.1f}\n{new - old:+.1f}"
+    assert not any(words in table.text for words in ("*", "±", "Holm", "deviation"))
 
 
 def test_the_range_of_repeats_is_not_taken_for_a_test() -> None:
     old = [0.5, 0.52, 0.49, 0.51, 0.53]
-    found = page(accuracies(old=old, new=[0.7]))
+    table = page(accuracies(old=old, new=[0.7]))
     half = stats.t.ppf(0.975, 4) * np.std(old, ddof=1) * np.sqrt(1 + 1 / 5)
-    assert found.rows[2][2] == f"70.0\n+19.0 ± {100 * half:.1f}^a"
-    assert "repeated runs" in found.footnote(found.rows[2][2])
-    assert "confidence" not in found.text
+    assert table.rows[2][2] == f"70.0\n+19.0 ± {100 * half:.1f}^a"
+    assert "repeated runs" in table.footnote(table.rows[2][2])
+    assert "confidence" not in table.text
 
 
 def test_a_collapsed_run_is_counted_and_marked() -> None:
-    found = page(accuracies(old=[0.5, 0.52, 0.49, 0.51, 0.5], new=[0.6, 0.61, 0.1, 0.62, 0.6]))
-    assert found.rows[2][2].startswith("50.6 (")
-    assert "1 of 5 collapsed" in found.footnote(found.rows[2][0])
+    table = page(accuracies(old=[0.5, 0.52, 0.49, 0.51, 0.5], new=[0.6, 0.61, 0.1, 0.62, 0.6]))
+    assert table.rows[2][2].startswith("50.6 (")
+    assert "1 of 5 collapsed" in table.footnote(table.rows[2][0])
 
 
 def test_missing_cells_are_dashes_and_change_the_number_of_seeds() -> None:
-    found = page(on_benchmarks(scores({"old": 0, "new": 0.1, "gap": 0}, seeds=1), ("gap", 0, SETS["c"])))
-    assert [name for name, cell in found.cells["gap"].items() if cell == "\N{EN DASH}"] == ["c", "Mean"]
-    found = page(on_benchmarks(scores({"old": 0, "new": 0.1}, seeds=5), ("new", 4, SETS["c"])))
-    assert found.cells["new"]["Seeds"] == "4\N{EN DASH}5"
-    assert "1 without a value" in found.footnote(found.cells["new"]["Variant"])
+    table = page(on_benchmarks(scores({"old": 0, "new": 0.1, "gap": 0}, seeds=1), ("gap", 0, SETS["c"])))
+    assert [name for name, cell in table.cells["gap"].items() if cell == "\N{EN DASH}"] == ["c", "Mean"]
+    table = page(on_benchmarks(scores({"old": 0, "new": 0.1}, seeds=5), ("new", 4, SETS["c"])))
+    assert table.cells["new"]["Seeds"] == "4\N{EN DASH}5"
+    assert "1 without a value" in table.footnote(table.cells["new"]["Variant"])
 
 
 def test_a_difference_that_depends_on_failed_runs_has_a_footnote_and_no_star(planted) -> None:
     runs = planted({"old": {}, "new": {SCORE: 0.05}}, range(5), stopped={("new", 1): 10})
-    found = page(Study([runs]))
-    assert "failed runs" in found.footnote(found.rows[2][2])
-    assert "1 diverged" in found.footnote(found.rows[2][0])
+    table = page(Study([runs]))
+    assert "failed runs" in table.footnote(table.rows[2][2])
+    assert "1 diverged" in table.footnote(table.rows[2][0])
 
 
 def test_scores_in_percent_and_other_units_are_not_multiplied(planted) -> None:
@@ -139,8 +139,8 @@ def test_scores_in_percent_and_other_units_are_not_multiplied(planted) -> None:
 
 
 def test_a_narrow_interval_gets_another_decimal() -> None:
-    found = page(accuracies(old=[0.5, 0.6, 0.7], new=[0.5101, 0.6102, 0.7100]))
-    assert found.rows[2][2].endswith("+1.01 ± 0.02*")
+    table = page(accuracies(old=[0.5, 0.6, 0.7], new=[0.5101, 0.6102, 0.7100]))
+    assert table.rows[2][2].endswith("+1.01 ± 0.02*")
 
 
 def test_another_budget_has_differences_without_levels(planted) -> None:
@@ -149,14 +149,14 @@ def test_another_budget_has_differences_without_levels(planted) -> None:
     tokens = tokens.assign(key=keys.PERF_GENERATED_TOKENS, value=100.0 * tokens["step"])
     study = Study([replace(runs, metrics=pd.concat([runs.metrics, tokens], ignore_index=True))])
     expected = study.compare("new", "old", budget="generated_tokens")
-    found = page(study, budget="generated_tokens")
-    assert found.rows[2][:3] == [
+    table = page(study, budget="generated_tokens")
+    assert table.rows[2][:3] == [
         "new",
         "4",
         f"{100 * expected.effect:+.1f} ± {50 * (expected.high - expected.low):.1f}*",
     ]
-    assert found.rows[1][:3] == ["old", "4", "baseline"]
-    assert "at equal generated tokens" in found.text
+    assert table.rows[1][:3] == ["old", "4", "baseline"]
+    assert "at equal generated tokens" in table.text
     assert "at equal generated tokens" in study.publication("old", budget="generated_tokens").methods()
 
 
@@ -166,9 +166,9 @@ def test_the_spread_is_that_of_seeds_if_results_are_means_over_an_axis(planted) 
     ]
     study = Study(parts)
     late = study.metrics.query("variant == 'old' and key == @SCORE and step == 20").groupby("seed")["value"].mean()
-    found = page(study)
-    assert found.rows[1][1:3] == ["4", f"{100 * late.mean():.1f} ({100 * late.std():.1f})"]
-    assert "means over rollout.n = 2, 8" in found.text
+    table = page(study)
+    assert table.rows[1][1:3] == ["4", f"{100 * late.mean():.1f} ({100 * late.std():.1f})"]
+    assert "means over rollout.n = 2, 8" in table.text
     assert "Only runs with rollout.n = 8" in page(study, at={"rollout.n": 8}).text
 
 
@@ -178,10 +178,10 @@ def test_held_out_sets_of_a_sweep_have_the_stars_of_its_table_of_benchmarks(plan
     noise = np.random.default_rng(0).normal(0, 0.004, len(own))
     sets = [own.assign(key=f"val/{name}/average_at_4", value=own["value"] + k * noise) for k, name in enumerate("ab")]
     study = Study([replace(runs, metrics=pd.concat([runs.metrics, *sets], ignore_index=True))])
-    found = page(study)
-    assert found.rows[0][2:] == ["a", "b", "Mean", "Late held-out accuracy (%)"]
+    table = page(study)
+    assert table.rows[0][2:] == ["a", "b", "Mean", "Late held-out accuracy (%)"]
     for row in study.benchmarks("old").query("point != ''").to_dict("records"):
-        cell = found.cells[row["point"]][row["set"].replace("mean", "Mean")]
+        cell = table.cells[row["point"]][row["set"].replace("mean", "Mean")]
         assert (cell.split()[0], cell.endswith("*")) == (f"{100 * row['mean']:.1f}", row["significant"])
 
 

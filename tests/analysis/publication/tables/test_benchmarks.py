@@ -56,9 +56,9 @@ def test_held_out_sets_are_benchmarks_and_step_0_is_the_base_model() -> None:
     def run(end: float) -> dict:
         return {A: {0: 0.2, 4: end}, B: {0: 0.1, 4: end / 2}, "val/level_1/average_at_1": {0: 0.9, 4: 1.0}}
 
-    found = levels(Study([imported({"grpo": run(0.4), "dapo": run(0.8)})]))
-    assert {name for _, name in found} == {"a", "b", "mean"}
-    assert [found[point, "mean"] for point in ("", "grpo", "dapo")] == pytest.approx([0.15, 0.3, 0.6])
+    by_cell = levels(Study([imported({"grpo": run(0.4), "dapo": run(0.8)})]))
+    assert {name for _, name in by_cell} == {"a", "b", "mean"}
+    assert [by_cell[point, "mean"] for point in ("", "grpo", "dapo")] == pytest.approx([0.15, 0.3, 0.6])
 
 
 def test_the_mean_is_that_of_the_columns_if_they_are_evaluated_at_other_steps() -> None:
@@ -72,9 +72,9 @@ def test_the_mean_is_that_of_the_columns_if_they_are_evaluated_at_other_steps() 
 def test_a_run_without_a_benchmark_has_no_mean_and_is_named() -> None:
     runs = {(name, seed): {A: 0.5 + gain, B: 0.1} for name, gain in (("grpo", 0), ("dapo", 0.2)) for seed in range(4)}
     runs["dapo", 3] = {A: 1.0}
-    found = Comparisons([imported(runs)]).difference("dapo", "grpo", "mean")
-    assert (found.n, found.effect) == (3, pytest.approx(0.1))
-    assert any("dapo seed 3" in line for line in found.notes)
+    difference = Comparisons([imported(runs)]).difference("dapo", "grpo", "mean")
+    assert (difference.n, difference.effect) == (3, pytest.approx(0.1))
+    assert any("dapo seed 3" in line for line in difference.notes)
 
 
 def test_the_mean_and_a_benchmark_can_be_required() -> None:
@@ -82,10 +82,10 @@ def test_the_mean_and_a_benchmark_can_be_required() -> None:
     for seed in range(6):
         runs["old", seed] = scores(run=(50, 20))["run"]
         runs["new", seed] = scores(run=(56 + seed / 10, 18 + seed / 10))["run"]
-    asked = [*map(require.parse, ("mean >= 1", "aime >= -1"))]
-    found = require.judge(Comparisons([imported(runs, benchmarks=PERCENT)]), "new", "old", asked)
-    assert [each.difference.effect for each in found] == pytest.approx([2.25, -1.75])
-    assert [each.answer for each in found] == [require.Answer.shown, require.Answer.opposite]
+    requirements = [*map(require.parse, ("mean >= 1", "aime >= -1"))]
+    outcomes = require.judge(Comparisons([imported(runs, benchmarks=PERCENT)]), "new", "old", requirements)
+    assert [each.difference.effect for each in outcomes] == pytest.approx([2.25, -1.75])
+    assert [each.answer for each in outcomes] == [require.Answer.shown, require.Answer.opposite]
 
 
 def test_a_sweep_keeps_its_headline_and_uses_its_final_evaluation() -> None:

@@ -76,8 +76,8 @@ def test_runs_on_one_base_model_are_not_independent() -> None:
     covers = {"by base": 0, "all runs": 0}
     for _ in range(300):
         values = (0.5 + rng.normal(0, 0.05, 5).repeat(4) + rng.normal(0, 0.01, 20)).tolist()
-        for name, found in {"by base": t_interval(values, bases=on), "all runs": t_interval(values)}.items():
-            covers[name] += found.low <= 0.5 <= found.high
+        for name, interval in {"by base": t_interval(values, bases=on), "all runs": t_interval(values)}.items():
+            covers[name] += interval.low <= 0.5 <= interval.high
     assert covers["by base"] / 300 == pytest.approx(0.95, abs=0.03)
     assert covers["all runs"] / 300 < 0.75
 
@@ -91,8 +91,8 @@ def test_a_table_has_the_units_of_claims(shared_store: Store) -> None:
     runs = pool([load(shared_store.uri, "bases")])
     row = final_table(runs).set_index("point").loc["grpo"]
     assert row["high"] - row["mean"] == pytest.approx(2.776445 * 0.158114 / math.sqrt(5), rel=1e-4)
-    told = "The runs start from 5 base models. The intervals apply to any base model trained the same way."
-    assert told in final_markdown(runs)
+    scope = "The runs start from 5 base models. The intervals apply to any base model trained the same way."
+    assert scope in final_markdown(runs)
 
 
 def test_a_sweep_without_evaluations_says_so(shared_store: Store) -> None:

@@ -43,12 +43,12 @@ def test_a_sweep_is_judged_and_four_files_are_written(store: Store, tmp_path: Pa
     assert "RAFT++ ends close to GRPO." in done.output
     names = ["claims.html", "claims.md", "claims.csv", "claims.json"]
     assert done.output.split()[-4:] == [str(tmp_path / "out" / name) for name in names]
-    found = json.loads((tmp_path / "out" / "claims.json").read_text())
-    assert [claim["id"] for claim in found] == list(range(1, 18))
-    third = found[2]["tests"][0]
+    entries = json.loads((tmp_path / "out" / "claims.json").read_text())
+    assert [claim["id"] for claim in entries] == list(range(1, 18))
+    third = entries[2]["tests"][0]
     # raftpp lies 0.1 below grpo on both seeds; without a spread the sign-flip p, 2^-2, stands in
     assert (third["effect"], third["n"]) == (pytest.approx(-0.1), 2)
-    assert found[2]["verdict"] == "undecided"
+    assert entries[2]["verdict"] == "undecided"
 
 
 def test_the_text_of_a_claim_stays_text_in_every_file(store: Store, tmp_path: Path) -> None:
@@ -136,7 +136,7 @@ def test_json_has_no_value_that_is_not_json(world: list[ClaimVerdict]) -> None:
     def refuse(constant: str) -> None:
         raise AssertionError(constant)
 
-    found = json.loads(as_json(world), parse_constant=refuse)
-    assert found[1]["tests"][0]["units"][0].keys() == {"base", "seed", "difference"}
-    assert found[2]["diverged"]["GRPO"] == {"runs": 5, "diverged": 1}
-    assert found[0]["p_holm"] is None
+    entries = json.loads(as_json(world), parse_constant=refuse)
+    assert entries[1]["tests"][0]["units"][0].keys() == {"base", "seed", "difference"}
+    assert entries[2]["diverged"]["GRPO"] == {"runs": 5, "diverged": 1}
+    assert entries[0]["p_holm"] is None
