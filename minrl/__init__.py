@@ -13,7 +13,10 @@ if TYPE_CHECKING:
     from minrl.analysis.compare.comparisons import PairedDifference
     from minrl.analysis.compare.gate import Gate
     from minrl.analysis.runs.explanation import Explanation
+    from minrl.api.claim_tests import ClaimResults
+    from minrl.api.differences import DifferenceTable
     from minrl.api.explaining import explain
+    from minrl.api.json_files import save_json
     from minrl.api.opening import import_runs, open_study
     from minrl.api.stepping import OpenStep, open_step
     from minrl.api.study import Study
@@ -28,7 +31,9 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AdvantageInputs",
+    "ClaimResults",
     "ConfigError",
+    "DifferenceTable",
     "Evaluation",
     "Explanation",
     "Gate",
@@ -52,6 +57,7 @@ __all__ = [
     "needs_greedy",
     "open_step",
     "open_study",
+    "save_json",
     "sweep",
     "train",
     "tune",
@@ -62,6 +68,9 @@ _MODULES = {
     "api.explaining": ("explain",),
     "analysis.runs.explanation": ("Explanation",),
     "api.study": ("Study",),
+    "api.differences": ("DifferenceTable",),
+    "api.claim_tests": ("ClaimResults",),
+    "api.json_files": ("save_json",),
     "api.training": ("sweep", "tune", "train", "evaluate", "Tuning", "Trial", "Evaluation"),
     "analysis.compare.gate": ("Gate",),
     "analysis.compare.comparisons": ("PairedDifference",),

@@ -48,3 +48,9 @@ def x_axis_named(name: str) -> XAxis:
     if name not in list(XAxis):
         raise ConfigError(f"x={name!r} is none of {', '.join(XAxis)}")
     return XAxis(name)
+
+
+def check_folder(out: Path | None) -> None:
+    """Raises `ConfigError` if an output folder is a file."""
+    if out is not None and out.exists() and not out.is_dir():
+        raise ConfigError(f"{out} is a file: give a folder to write to")

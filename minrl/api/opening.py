@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import re
 import tempfile
@@ -18,15 +17,17 @@ import pyarrow as pa
 from minrl.analysis.imports.opening import (
     PYTHON,
     ReadOptions,
+    Sources,
     as_argument,
-    find_sources,
     lasting_warnings,
     read_files,
     study_name,
 )
-from minrl.analysis.runs import drafts
+from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.archive import BUILT_IN
 from minrl.api.arguments import PathLike, runs_folder, several, tracking_address
+from minrl.api.notes import Notes
+from minrl.api.reading import RunsRequest, note_caveats, note_reading, read_runs
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 
@@ -35,8 +36,6 @@ FRAME = "data_frame"  # the name of a study that is read from one
 _TEMPORARY = "minrl-frames-"
 
 Source = PathLike | pd.DataFrame | pd.Series
-
-log = logging.getLogger(__name__)
 
 
 def open_study(
@@ -56,7 +55,7 @@ def open_study(
     metrics: str | Sequence[str] = (),
     accept_draft: bool = False,
 ) -> Study:
-    """Opens runs like `minrl compare`, and logs how files were read. ``"shipped"`` opens minrl's own runs.
+    """Opens runs like `minrl compare`, and logs the same notes and warnings. ``"shipped"`` opens minrl's own runs.
 
     sweeps: one or several data frames, files, folders, study files, addresses, names of sweeps or imported studies,
     sweep files or archives. A data frame is read like a table in a file; named levels of its index are columns, too.
@@ -72,15 +71,31 @@ def open_study(
         variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, tuple(several(metrics))
     )
     options = replace(options, accept_draft=accept_draft)
+    notes = _CleanedNotes()
     with _as_arguments(sweeps) as given:
-        sources = find_sources(given, runs_folder(runs_dir), tracking_address(tracking_uri), options, PYTHON)
+        sources = RunsRequest(PYTHON, given, runs_folder(runs_dir), tracking_address(tracking_uri), options).find(notes)
     sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
-    found = sources.runs(environments=True)
-    warnings = [*sources.warnings, *lasting_warnings(found)]
-    _log([*_cleaned(drafts.heading(found)), *sources.lines, *warnings])
-    study = Study(found, sources.reading(found), warnings, named=sources)
+    study = read_study(sources, notes, environments=True)
+    note_caveats(study._sources, notes)
     study.runs  # noqa: B018  # raises now if the sources cannot be pooled
     return study
+
+
+def read_study(
+    sources: Sources,
+    notes: Notes,
+    metric_keys: Sequence[str] = ALL_KEYS,
+    *,
+    announces_draft: bool = True,
+    environments: bool = False,
+) -> Study:
+    """Reads the runs, for `open_study` and for commands. announces_draft: as in `note_reading`."""
+    note_reading(sources, notes, announces_draft)
+    sweeps = read_runs(sources, metric_keys, notes, environments)
+    if announces_draft:
+        notes.add_draft(sweeps[: len(sweeps) - len(sources.others)])  # studies that were imported earlier
+    warnings = [*sources.warnings, *lasting_warnings(sweeps)]
+    return Study(sweeps, sources.reading(sweeps), warnings, named=sources, notes=notes)
 
 
 def import_runs(
@@ -116,9 +131,9 @@ def import_runs(
     with _as_arguments(sources) as given:
         name = name or study_name(given, options)
         target = check_name(name, folder, force)
-        found = read_files(given, options, name, "import")
-    _log(_cleaned([*found.lines, *found.warnings]))
-    write(found.study, target, force)
+        reading = read_files(given, options, name, "import")
+    _CleanedNotes().add_paragraph([*reading.lines, *reading.warnings])
+    write(reading.study, target, force)
     return open_study(name, folder)
 
 
@@ -144,6 +159,13 @@ def _as_arguments(sources: Source | Sequence[Source]) -> Iterator[list[str]]:
         except ConfigError as error:
             error.args = _cleaned([str(error)])
             raise
+
+
+class _CleanedNotes(Notes):
+    """Never names the temporary file of a data frame."""
+
+    def add(self, line: str) -> None:
+        super().add(*_cleaned([line]))
 
 
 def _cleaned(lines: Sequence[str]) -> tuple[str, ...]:
@@ -176,8 +198,3 @@ def _fits_parquet(column: pd.Series[Any]) -> bool:
         return not pa.types.is_nested(pa.array(column, from_pandas=True).type)
     except (pa.ArrowException, OverflowError):
         return False
-
-
-def _log(lines: Sequence[str]) -> None:
-    for line in lines:
-        log.warning("%s", line)  # Python hides lower levels by default

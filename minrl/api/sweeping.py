@@ -25,6 +25,7 @@ class SweepRequest:
     runs_dir: Path
     tracking_uri: str | None = None
     offline: bool = False
+    machine: str | None = None
     add_seeds: str | None = None
     confirm: str | None = None
     until_decided: str | None = None
@@ -43,7 +44,7 @@ class SweepRequest:
         """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
         runs_dir = self.runs_dir.resolve()
         spec = self._spec(runs_dir)
-        found = Submission(
+        submission = Submission(
             spec=replace(
                 spec, allowed_code=tuple(with_consent(self.allow_code, spec.code_names, runs_dir, spec.folder))
             ),
@@ -58,12 +59,12 @@ class SweepRequest:
             reuse=tuple(self.reuse),
         )
         if self.confirm is None:
-            return found
+            return submission
         from minrl.sweeps.claims.confirming import confirmation  # only here, because it needs pandas
 
         if self.until_decided is not None:
             raise ConfigError("--confirm tests new seeds once: leave out --until-decided")
-        return confirmation(found, self.confirm, self.claims)
+        return confirmation(submission, self.confirm, self.claims)
 
     def check_consent(self, spec: SweepSpec) -> None:
         """Raises `ConfigError` unless the command of a custom trainer may run."""
@@ -82,6 +83,8 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     """Trains the unfinished trials. Returns the sweep's name and the exit code."""
     from minrl.sweeps.submission import submit  # only here, because a dry run does not need it
 
+    if request.machine is not None:
+        raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
     submission = request.submission()
     request.check_consent(submission.spec)
     if request.until_decided is not None:

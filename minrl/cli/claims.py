@@ -3,36 +3,41 @@
 from __future__ import annotations
 
 import sys
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from minrl.analysis.measures.x_axis import XAxis
-from minrl.cli.notes import Notes
-from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.result_options import AsJson, Budget, OnlySeeds, Unpaired, warn_if_incomplete, with_seeds
-from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
+from minrl.cli.notes import PrintedNotes
+from minrl.cli.option_groups import values_of, with_option_groups
+from minrl.cli.options import Location, out_option
+from minrl.cli.result_options import AsJson, Selection
+from minrl.cli.sources import Reading, Sweeps, runs_request
 from minrl.core.commands import with_commands
-from minrl.core.files import output_path
+from minrl.core.terminal import open_console
 
 if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
+    from minrl.analysis.claims.verdicts import ClaimVerdict
+    from minrl.api.claim_tests import ClaimResults
+
+Out = Annotated[Path | None, out_option("Output folder; default: in claims/ of the runs folder.")]
+Check = Annotated[
+    str | None,
+    typer.Option(
+        metavar="FILE", help="Check this claims file before training: which trials does it need?", show_default=False
+    ),
+]
+Details = Annotated[
+    bool, typer.Option("--details", help="Print every test of each claim, with its notes, and the files.")
+]
 
 
-@with_reading_options
-def claims_command(
-    sweeps: Sweeps = (),  # type: ignore[assignment]  # typer passes a list; checking a file needs no sweeps
-    out: Annotated[
-        Path | None,
-        typer.Option(
-            parser=output_path,
-            metavar="PATH",
-            help="Output folder; default: in claims/ of the runs folder.",
-            show_default=False,
-        ),
-    ] = None,
+@dataclass(frozen=True)
+class ClaimOptions:
+    """Which claims to test."""
+
     claims: Annotated[
         str | None,
         typer.Option(
@@ -40,15 +45,7 @@ def claims_command(
             "arXiv 2504.11343.",
             show_default=False,
         ),
-    ] = None,
-    check: Annotated[
-        str | None,
-        typer.Option(
-            metavar="FILE",
-            help="Check this claims file before training: which trials does it need?",
-            show_default=False,
-        ),
-    ] = None,
+    ] = None
     about: Annotated[
         str | None,
         typer.Option(
@@ -56,9 +53,7 @@ def claims_command(
             "the same way). Default: recipe if there are enough base models.",
             show_default=False,
         ),
-    ] = None,
-    budget: Budget = XAxis.step,
-    only_seeds: OnlySeeds = None,
+    ] = None
     confirm: Annotated[
         str | None,
         typer.Option(
@@ -67,20 +62,21 @@ def claims_command(
             "before you trained these runs.",
             show_default=False,
         ),
-    ] = None,
-    unpaired: Unpaired = False,
-    accept_differences: Annotated[
-        bool,
-        typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
-    ] = False,
-    details: Annotated[
-        bool, typer.Option("--details", help="Print every test of each claim, with its notes, and the files.")
-    ] = False,
-    as_json: AsJson = False,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
+    ] = None
+
+
+@with_option_groups
+def claims_command(
+    sweeps: Sweeps = (),  # type: ignore[assignment]  # typer passes a list; checking a file needs no sweeps
+    out: Out = None,
     *,
-    reading: ReadOptions,
+    claims: ClaimOptions,
+    check: Check = None,
+    selection: Selection,
+    details: Details = False,
+    as_json: AsJson = False,
+    location: Location,
+    reading: Reading,
 ) -> None:
     """Test claims about methods on your runs.
 
@@ -93,66 +89,54 @@ def claims_command(
     Prints yes, no or unclear for each tested claim. --details and the files
     claims.html, .md, .csv and .json have every test, and the full verdicts.
     """
-    from minrl.core import keys
-    from minrl.core.errors import ConfigError
-    from minrl.core.terminal import open_console
+    from minrl.analysis.publication.verdicts.terminal import closing, overview
+    from minrl.api.commands import ClaimsRequest, check_claims, run_claims
+    from minrl.api.json_files import json_text
 
-    if check is not None and as_json:
-        raise ConfigError("--json needs verdicts, and --check makes none: leave one of them out")
-    if check is not None and reading != type(reading)():
-        raise ConfigError("--check reads no runs: leave out the options for reading runs")
+    runs = runs_request("claims", sweeps, location, reading.options())
+    request = ClaimsRequest(runs=runs, out=out, as_json=as_json, **values_of(claims, selection))
     if check is not None:
-        from minrl.sweeps.claims.claimed import print_asked
-
-        print_asked(check, sweeps, runs_dir, open_console())
+        check_claims(check, request)
         return
-    if not sweeps:
-        raise ConfigError("name the sweeps to test, as in `minrl claims demo`")
-    from minrl.analysis.claims.declared import claim_ids
-    from minrl.analysis.claims.judge import scope_named, verdicts_on
-    from minrl.analysis.claims.reading import find_claims, load_claims
-    from minrl.analysis.claims.sensitivity import values_tables
-    from minrl.analysis.measures.endpoints import KEY_PATTERNS
-    from minrl.analysis.measures.spent import SPENT
-    from minrl.analysis.publication.verdicts.files import as_json as verdicts_as_json
-    from minrl.analysis.publication.verdicts.files import write
-    from minrl.analysis.publication.verdicts.terminal import closing, legend, overview, terminal_table
-
-    if out is not None and out.exists() and not out.is_dir():
-        raise ConfigError(f"{out} is a file: give a folder to write to")
-    scope = scope_named(about)
-    given = None if claims is None else load_claims(find_claims(claims))
     is_brief, console = not (as_json or details), open_console()
-    with Notes(are_held=is_brief) as notes:
-        say = notes.add
-        sources = found_sources("claims", sweeps, reading, runs_dir, tracking_uri, as_json, say, announces=False)
-        metrics = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(given.metrics if given else ()))
-        found = read_runs(sources, metrics, echo=say)
-        # The default file depends on the sweep's name, which an archive or a sweep file contains.
-        catalogue = (given or load_claims(find_claims(None, [runs.sweep for runs in found]))).at_budget(budget)
-        ids = None if confirm is None else claim_ids(confirm, "--confirm")
-        chosen = with_seeds(found, only_seeds)
-        verdicts = verdicts_on(chosen, catalogue, accept_differences, scope, ids, unpaired, is_thorough=True)
-        here = [
-            replace(each, more_seeds=each.more_seeds and with_commands(each.more_seeds, runs_dir, tracking_uri))
-            for each in verdicts
-        ]
-        if is_brief:
-            console.print(overview(here, console.width), soft_wrap=True)
-    if as_json:
-        typer.echo(verdicts_as_json(verdicts), nl=False)
-    elif details:
-        console.print(catalogue.title, style="bold")
-        console.print(terminal_table(here, console.width), "", crop=False)
-        for table in values_tables(verdicts, catalogue):
-            console.print(table, "", sep="\n")
-        console.print(legend(verdicts), style="dim")
-    for runs in found:
-        warn_if_incomplete(runs, to_stderr=as_json)
-    if not as_json and (last := closing(here, "More: --details" * is_brief)):
+    with PrintedNotes(are_held=is_brief, to_stderr=as_json) as notes:
+        results, incomplete_lines = run_claims(request, notes)
+        verdicts = _with_location(results.verdicts, location)
+        if as_json:
+            typer.echo(json_text(results), nl=False)
+        elif details:
+            _print_details(results, verdicts)
+        else:
+            console.print(overview(verdicts, console.width), soft_wrap=True)
+        for line in incomplete_lines:
+            notes.add(line)
+    if not as_json and (last := closing(verdicts, "More: --details" * is_brief)):
         console.print(last, soft_wrap=True)
-    first, *others = write(verdicts, catalogue.title, out or runs_dir / "claims" / sources.label)
-    if is_brief and out is None:
-        return
-    short = f"{first} (also {', '.join(path.suffix for path in others)})"  # programs get a line for each file
-    typer.echo(short if sys.stdout.isatty() else "\n".join(map(str, (first, *others))), err=as_json)
+    paths = results.save(out)
+    if not is_brief or out is not None:
+        _print_paths(paths, to_stderr=as_json)
+
+
+def _with_location(verdicts: Sequence[ClaimVerdict], location: Location) -> list[ClaimVerdict]:
+    """The verdicts for the terminal: their suggested commands name the user's runs folder and store."""
+    runs_dir, uri = location.runs_dir, location.tracking_uri
+    return [replace(it, more_seeds=it.more_seeds and with_commands(it.more_seeds, runs_dir, uri)) for it in verdicts]
+
+
+def _print_details(results: ClaimResults, with_location: Sequence[ClaimVerdict]) -> None:
+    from minrl.analysis.claims.sensitivity import values_tables
+    from minrl.analysis.publication.verdicts.terminal import legend, terminal_table
+
+    console = open_console()
+    console.print(results.catalogue.title, style="bold")
+    console.print(terminal_table(with_location, console.width), "", crop=False)
+    for table in values_tables(results.verdicts, results.catalogue):
+        console.print(table, "", sep="\n")
+    console.print(legend(results.verdicts), style="dim")
+
+
+def _print_paths(paths: Sequence[Path], to_stderr: bool) -> None:
+    """One line on a terminal. Programs get a line for each file."""
+    first, *others = paths
+    short = f"{first} (also {', '.join(path.suffix for path in others)})"
+    typer.echo(short if sys.stdout.isatty() else "\n".join(map(str, paths)), err=to_stderr)

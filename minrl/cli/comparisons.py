@@ -7,39 +7,31 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import typer
+
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.cli.result_options import write_figures
 from minrl.core.escapes import for_markdown
-from minrl.core.files import write_atomically
 from minrl.core.text_table import TextTable
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.beside import Column
+    from minrl.analysis.compare.brief import Brief
     from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.ranking import Ranked
 
 WIDEST = 250  # characters; in files and pipes, each row is one line
 
 
-def print_brief(comparisons: Comparisons, columns: Sequence[Column], print_notes: Callable[[], None]) -> None:
+def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
     """The answer and its table, then how the runs were read, and the next step."""
-    from minrl.analysis.compare.brief import brief
     from minrl.core.terminal import open_console
 
     console = open_console()
-    found, say = brief(comparisons, columns), partial(console.print, soft_wrap=not console.is_terminal)
-    say(found.answer, style="bold")
-    say("\n".join(["", *found.table, "", *found.caveats]))
+    print_text = partial(console.print, soft_wrap=not console.is_terminal)
+    print_text(brief.answer, style="bold")
+    print_text("\n".join(["", *brief.table, "", *brief.caveats]))
     print_notes()
-    say(f"Next: {found.next_step} " * bool(found.next_step) + "More: --details")
-
-
-def write_csv(columns: Sequence[Column], path: Path | None) -> None:
-    from minrl.analysis.compare.beside import beside_frame
-    from minrl.core.text_table import to_csv
-
-    if path is not None:
-        write_atomically(path, to_csv(beside_frame(columns)))
+    print_text(f"Next: {brief.next_step} " * bool(brief.next_step) + "More: --details")
 
 
 def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
@@ -62,53 +54,53 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
             console.print(f"{why}; so here is every variant minus one:\n")
         print_all(comparisons, beside(comparisons, reference(comparisons.runs), metrics), markdown, bool(metrics))
         return
-    found, left_out = switched(comparisons)
-    console.print(f"Variants that differ in one setting, by {found[0][1].endpoint}:")
-    table = switches_table(found)
+    pairs, left_out = switched(comparisons)
+    console.print(f"Variants that differ in one setting, by {pairs[0][1].endpoint}:")
+    table = switches_table(pairs)
     if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
-        table = narrow_switches_table(found)
+        table = narrow_switches_table(pairs)
     _print(table, markdown)
-    _say(note([each for _, each in found]), markdown, "dim")
+    _print_lines(note([each for _, each in pairs]), markdown, "dim")
     for line in left_out:
-        _say(line, markdown)
+        _print_lines(line, markdown)
     _print_not_shown(comparisons, headlines(comparisons.runs)[:1], markdown)
 
 
-def print_all(comparisons: Comparisons, found: Sequence[Column], markdown: bool, are_named: bool) -> None:
+def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: bool, are_named: bool) -> None:
     """Every variant minus the baseline, in detail. are_named: the user has chosen the columns."""
     from minrl.analysis.compare.beside import beside_tables, findings, note, run_notes
     from minrl.analysis.compare.dependence import changes
     from minrl.analysis.measures.benchmarks import MEAN
     from minrl.core.terminal import open_console
 
-    differences = [each.difference for each in found[0].ranked]
+    differences = [each.difference for each in columns[0].ranked]
     against, is_plain = differences[0].against, all(len(side) == 1 for each in differences for side in each.sides)
     names = {name: name for name in (against, *comparisons.variants, *(each.of for each in differences))}
     console = open_console()
     width = WIDEST if markdown or not console.is_terminal else console.width
     has_benchmarks = bool(comparisons.benchmarks) and is_plain and not are_named and comparisons.budget is XAxis.step
-    is_first = found[0].endpoint == MEAN
+    is_first = columns[0].endpoint == MEAN
     if has_benchmarks and is_first:
-        _print_benchmarks(comparisons, against, markdown, found)
-    for table in beside_tables(found, names, len(found)) if markdown else _fitting(found, names, width):
+        _print_benchmarks(comparisons, against, markdown, columns)
+    for table in beside_tables(columns, names, len(columns)) if markdown else _fitting(columns, names, width):
         _print(table, markdown)
         console.print()
-    _say("\n".join(findings(found, names)), markdown, "bold")
-    for line in filter(None, (changes(comparisons, against) if is_plain else None, *run_notes(found))):
-        _say(line, markdown)
+    _print_lines("\n".join(findings(columns, names)), markdown, "bold")
+    for line in filter(None, (changes(comparisons, against) if is_plain else None, *run_notes(columns))):
+        _print_lines(line, markdown)
     _print_next_step(
         comparisons,
-        [each for column in found if column.is_headline for each in column.ranked] or found[0].ranked,
+        [each for column in columns if column.is_headline for each in column.ranked] or columns[0].ranked,
         markdown,
     )
-    _say(f"\n{note(found)}", markdown, "dim")
-    shown = [*(column.endpoint for column in found), *(comparisons.benchmarks.values() if has_benchmarks else ())]
+    _print_lines(f"\n{note(columns)}", markdown, "dim")
+    shown = [*(column.endpoint for column in columns), *(comparisons.benchmarks.values() if has_benchmarks else ())]
     _print_not_shown(comparisons, shown, markdown)
     console.print()
     if has_benchmarks and not is_first:
-        _print_benchmarks(comparisons, against, markdown, found)
+        _print_benchmarks(comparisons, against, markdown, columns)
     if is_plain:
-        _by_value(comparisons, against, found[0].endpoint, markdown)
+        _by_value(comparisons, against, columns[0].endpoint, markdown)
         _print_noise(comparisons, [each.of for each in differences if each.is_tested], against)
 
 
@@ -123,8 +115,10 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
     )
     from minrl.core.terminal import open_console
 
-    runs, found = comparisons.runs, benchmark_differences(comparisons, against)
-    text = as_text(benchmark_table(comparisons), runs, found, {point: point for point in runs.points}, intervals=False)
+    runs, differences = comparisons.runs, benchmark_differences(comparisons, against)
+    text = as_text(
+        benchmark_table(comparisons), runs, differences, {point: point for point in runs.points}, intervals=False
+    )
     console = open_console()
     width = console.width - 1 if console.is_terminal and not markdown else 100 * WIDEST if markdown else WIDEST
     for part in _parts([text.head, *text.rows], width):
@@ -132,9 +126,9 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
         _print(TextTable(head, rows, "lr"), markdown)
         console.print()
     is_named = any(column.family > 1 for column in columns)
-    lines = [] if is_named else [line for line in benchmark_notes(found) if line not in run_notes(columns)]
+    lines = [] if is_named else [line for line in benchmark_notes(differences) if line not in run_notes(columns)]
     for line in filter(None, [*lines, text.note]):
-        _say(line, markdown, "dim" if line == text.note else "")
+        _print_lines(line, markdown, "dim" if line == text.note else "")
     if text.note:
         console.print()
 
@@ -164,13 +158,18 @@ def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) ->
 
 
 def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) -> None:
-    """Writes the figure of two variants, if they have curves to subtract."""
+    """Writes the figure of two variants, if they have curves to subtract, and prints the path of each file."""
     from minrl.analysis.figures.differences import differences, no_difference
+    from minrl.analysis.figures.files import NO_BROWSER, browser, write_drawings
 
-    if no_difference(comparisons.runs, against) is None:
-        write_figures(
-            [differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)], folder, png=png
-        )
+    if no_difference(comparisons.runs, against) is not None:
+        return
+    drawing = differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
+    with_png = png and browser() is not None
+    for path in write_drawings([drawing], folder, "", ["png"] if with_png else []):
+        typer.echo(str(path))
+    if png and not with_png:
+        typer.echo(NO_BROWSER)
 
 
 def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: bool) -> None:
@@ -194,7 +193,7 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
         print_all(comparisons, columns, markdown, False)
         return
     of, against = columns[0].ranked[0].difference.of, columns[0].ranked[0].difference.against
-    found = contrast(comparisons, of, against)
+    by_endpoint = contrast(comparisons, of, against)
     keys = differing(studied_settings(comparisons.runs), of, against)
     console = open_console()
     equal = (
@@ -205,25 +204,25 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     if keys:
         _print(settings_table(keys, of, against), markdown)
     else:
-        _say(f"{equal}.", markdown)
+        _print_lines(f"{equal}.", markdown)
     console.print()
-    _print(endpoints_table(found), markdown)
-    _say(f"\n{sentence(found)}", markdown, "bold")
-    for line in filter(None, (changes(comparisons, against), *run_notes(found))):
-        _say(line, markdown)
-    _print_next_step(comparisons, corrected([*found.values()][:1]), markdown)
-    _say(f"\n{note([*found.values()])}", markdown, "dim")
-    _print_not_shown(comparisons, [*found], markdown)
+    _print(endpoints_table(by_endpoint), markdown)
+    _print_lines(f"\n{sentence(by_endpoint)}", markdown, "bold")
+    for line in filter(None, (changes(comparisons, against), *run_notes(by_endpoint))):
+        _print_lines(line, markdown)
+    _print_next_step(comparisons, corrected([*by_endpoint.values()][:1]), markdown)
+    _print_lines(f"\n{note([*by_endpoint.values()])}", markdown, "dim")
+    _print_not_shown(comparisons, [*by_endpoint], markdown)
     console.print()
-    _by_value(comparisons, against, next(iter(found)), markdown)
-    _print_noise(comparisons, [of] if found[next(iter(found))].is_tested else [], against)
+    _by_value(comparisons, against, next(iter(by_endpoint)), markdown)
+    _print_noise(comparisons, [of] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
 
 
 def _print_next_step(comparisons: Comparisons, ranked: Sequence[Ranked], markdown: bool) -> None:
     from minrl.analysis.compare.advice import closing_lines
 
     for line in closing_lines(comparisons, ranked):
-        _say(line, markdown)
+        _print_lines(line, markdown)
 
 
 def _by_value(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
@@ -239,7 +238,7 @@ def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdow
     from minrl.analysis.compare.beside import not_shown
 
     if (line := not_shown(comparisons, [*map(comparisons.endpoint, endpoints)])) is not None:
-        _say(line, markdown, "dim")
+        _print_lines(line, markdown, "dim")
 
 
 def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> None:
@@ -259,7 +258,7 @@ def _print(table: TextTable, markdown: bool) -> None:
         (console if console.is_terminal else open_console(width=WIDEST)).print(table)
 
 
-def _say(text: str, markdown: bool, style: str = "") -> None:
+def _print_lines(text: str, markdown: bool, style: str = "") -> None:
     """Prints lines that contain names."""
     from minrl.core.terminal import open_console
 

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.sources import found_sources, warn_of_imports, with_reading_options
-
-if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
+from minrl.cli.notes import PrintedNotes
+from minrl.cli.option_groups import with_option_groups
+from minrl.cli.options import Location
+from minrl.cli.sources import Reading, found_sources
 
 DEFAULT_PORT = 8800
 
 
-@with_reading_options
+@with_option_groups
 def dashboard_command(
     sweeps: Annotated[
         list[str] | None,
@@ -29,10 +28,9 @@ def dashboard_command(
     port: Annotated[
         int | None, typer.Option(min=1, max=65535, help="Port; default: 8800 or the next free one.")
     ] = None,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
     *,
-    reading: ReadOptions,
+    location: Location,
+    reading: Reading,
 ) -> None:
     """Show sweeps in the browser, during and after training.
 
@@ -45,15 +43,17 @@ def dashboard_command(
     """
     import uvicorn
 
+    from minrl.api.reading import warn_of_imports
     from minrl.core.terminal import open_console
     from minrl.dashboards.documents.session import Session
     from minrl.dashboards.ports import HOST, free_port
     from minrl.dashboards.report import write_page
     from minrl.dashboards.server import application
 
-    sources = found_sources("dashboard", sweeps or [_newest(runs_dir)], reading, runs_dir, tracking_uri)
+    runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
+    sources = found_sources("dashboard", sweeps or [_newest(runs_dir)], reading.options(), runs_dir, tracking_uri)
     shown = Session(sources, runs_dir, tracking_uri)
-    warn_of_imports(shown.fixed)
+    warn_of_imports(shown.fixed, PrintedNotes())
     console = open_console()
     if export is not None:
         write_page(shown, export)

@@ -5,16 +5,14 @@ from __future__ import annotations
 import json
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from minrl.cli.sources import with_reading_options
+from minrl.cli.option_groups import with_option_groups
+from minrl.cli.options import out_option
+from minrl.cli.sources import Reading
 from minrl.core.errors import ConfigError
-from minrl.core.files import output_path
-
-if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
 
 
 class Kind(StrEnum):
@@ -24,24 +22,19 @@ class Kind(StrEnum):
     sweep = "sweep"
 
 
-@with_reading_options
+@with_option_groups
 def describe_command(
     sources: Annotated[
         list[str], typer.Argument(metavar="SOURCE...", help="Files or folders of logged runs.", show_default=False)
     ] = (),  # type: ignore[assignment]  # typer passes a list; a schema needs no sources
-    out: Annotated[
-        Path | None,
-        typer.Option(
-            parser=output_path, metavar="PATH", help="Default: study.yaml next to the files.", show_default=False
-        ),
-    ] = None,
+    out: Annotated[Path | None, out_option("Default: study.yaml next to the files.")] = None,
     force: Annotated[bool, typer.Option("--force", help="Replace the study file.")] = False,
     schema: Annotated[
         Kind | None,
         typer.Option(help="Print the JSON schema of study files or sweep files, for editors.", show_default=False),
     ] = None,
     *,
-    reading: ReadOptions,
+    reading: Reading,
 ) -> None:
     """Save how minrl reads your files as a study file, which you can edit.
 
@@ -61,4 +54,4 @@ def describe_command(
         return
     from minrl.analysis.imports.reading import describe
 
-    typer.echo("\n".join(describe(sources, reading, out, force)[1]))
+    typer.echo("\n".join(describe(sources, reading.options(), out, force)[1]))

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.result_options import warn_if_incomplete
-from minrl.cli.sources import found_sources, read_runs, with_reading_options
+from minrl.cli.notes import PrintedNotes
+from minrl.cli.option_groups import with_option_groups
+from minrl.cli.options import Location
+from minrl.cli.sources import Reading, found_sources
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 
-if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
 
-
-@with_reading_options
+@with_option_groups
 def export_command(
     given: Annotated[
         list[str],
@@ -38,10 +36,9 @@ def export_command(
         bool, typer.Option("--samples", help="Include responses, which makes the archive much larger.")
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace the archive if it exists.")] = False,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
     *,
-    reading: ReadOptions,
+    location: Location,
+    reading: Reading,
 ) -> None:
     """Write sweeps to one archive, to share or keep.
 
@@ -53,6 +50,7 @@ def export_command(
     """
     from minrl.analysis.runs import ALL_KEYS
     from minrl.analysis.runs.archive import ENDING
+    from minrl.api.reading import incomplete_lines, read_runs
     from minrl.api.study import Study, check_archive
 
     *sources, last = given
@@ -62,11 +60,11 @@ def export_command(
         raise ConfigError(f"the archive to write is named last: minrl export {example}")
     check_archive(target, force)  # before the runs are read
     patterns = None if keys is None else [each.strip() for each in keys.split(",") if each.strip()]
-    named = found_sources("export", sources, reading, runs_dir, tracking_uri)
-    found = read_runs(named, ALL_KEYS, environments=True)
-    manifest = Study(found).export(target, keys=patterns, samples=samples, force=force)
-    for runs in found:
-        warn_if_incomplete(runs)
+    named = found_sources("export", sources, reading.options(), location.runs_dir, location.tracking_uri)
+    sweeps = read_runs(named, ALL_KEYS, PrintedNotes(), environments=True)
+    manifest = Study(sweeps).export(target, keys=patterns, samples=samples, force=force)
+    for line in incomplete_lines(sweeps):
+        typer.echo(line)
     for entry in manifest["sweeps"]:
         typer.echo(f"{entry['name']}: {entry['trials']} trials, {entry['points']:,} points")
     typer.echo(f"{target} ({target.stat().st_size / 1e6:.2f} MB)")

@@ -4,71 +4,47 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.result_options import AsJson, At, Baseline, Png, warn_if_incomplete
-from minrl.cli.sources import Sweeps, announce_draft, found_sources, read_runs, with_reading_options
-from minrl.core.errors import ConfigError
-from minrl.core.files import output_path
+from minrl.cli.notes import PrintedNotes
+from minrl.cli.option_groups import values_of, with_option_groups
+from minrl.cli.options import Location, out_option
+from minrl.cli.result_options import AsJson, At, MainResult, Png
+from minrl.cli.sources import Reading, Sweeps, runs_request
 from minrl.core.values import plural
 
-if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
 
-
-class Sharp(StrEnum):
-    """Vector formats."""
-
+class VectorFormat(StrEnum):
     svg = "svg"
     pdf = "pdf"
 
 
-@with_reading_options
-def figures_command(
-    sweeps: Sweeps,
-    out: Annotated[
-        Path | None,
-        typer.Option(
-            parser=output_path,
-            metavar="PATH",
-            help="Output folder; default: figures/ in the sweep's folder.",
-            show_default=False,
-        ),
-    ] = None,
-    x: Annotated[XAxis, typer.Option("--x", help="Horizontal axis.")] = XAxis.step,
+@dataclass(frozen=True)
+class FigureOptions:
+    """What to draw, and the files to write."""
+
+    out: Annotated[Path | None, out_option("Output folder; default: figures/ in the sweep's folder.")] = None
+    x: Annotated[XAxis, typer.Option("--x", help="Horizontal axis.")] = XAxis.step
     variants: Annotated[
         str | None, typer.Option(help="Draw only these variants, e.g. [bold]raftpp,grpo[/].", show_default=False)
-    ] = None,
-    against: Baseline = None,
-    at: At = None,
-    metric: Annotated[
-        list[str] | None,
-        typer.Option(
-            help="Draw this metric, e.g. [bold]actor/grad_norm[/]; repeatable. The first one is the main result.",
-            show_default=False,
-        ),
-    ] = None,
-    pooled: Annotated[bool, typer.Option("--pool", help="Draw several sweeps as one.")] = False,
-    accept_differences: Annotated[
-        bool,
-        typer.Option("--accept-differences", help="Allow runs that differ in more than their variants."),
-    ] = False,
-    png: Png = True,
+    ] = None
+    at: At = None
+    pool: Annotated[bool, typer.Option("--pool", help="Draw several sweeps as one.")] = False
+    png: Png = True
     formats: Annotated[
-        list[Sharp] | None,
+        list[VectorFormat] | None,
         typer.Option(
             "--format",
             help="Also write this format, for a paper: pdf or svg; repeatable.",
             show_default=False,
         ),
-    ] = None,
+    ] = None
     width: Annotated[
         str | None,
         typer.Option(
@@ -77,12 +53,18 @@ def figures_command(
             "default: 2160.",
             show_default=False,
         ),
-    ] = None,
-    as_json: AsJson = False,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
+    ] = None
+
+
+@with_option_groups
+def figures_command(
+    sweeps: Sweeps,
     *,
-    reading: ReadOptions,
+    main_result: MainResult,
+    options: FigureOptions,
+    as_json: AsJson = False,
+    location: Location,
+    reading: Reading,
 ) -> None:
     """Draw the result and the curves of a sweep as HTML, CSV and PNG.
 
@@ -122,48 +104,24 @@ def figures_command(
 
     metrics: those of --metric. late_means, final: tables.
     """
-    from minrl.analysis.figures import METRIC_KEYS
-    from minrl.analysis.figures.printing import check_width
-    from minrl.analysis.runs import ALL_KEYS
-    from minrl.analysis.runs.slices import read_values
-    from minrl.api.study import Study
+    from minrl.api.commands import FiguresRequest, run_figures
 
-    labels = None if variants is None else [label.strip() for label in variants.split(",") if label.strip()]
-    if labels == []:
-        raise ConfigError(f"--variants {variants!r} names none: write it like --variants raftpp,grpo")
-    check_width(size := int(width) if width and width.isdecimal() else width)
-    reading = replace(reading, metrics=tuple(metric or ()))
-    sources = found_sources("figures", sweeps, reading, runs_dir, tracking_uri, to_stderr=as_json)
-    found = read_runs(sources, ALL_KEYS if metric else METRIC_KEYS)
-    announce_draft(found[: len(found) - len(sources.others)], as_json)
-    for runs in found:
-        warn_if_incomplete(runs, to_stderr=as_json)
-    pictures = [*(["png"] if png else []), *map(str, formats or [])]
-    written = Study(found, named=sources).save_figures(
-        out,
-        variants=labels,
-        against=against,
-        x=x,
-        at=read_values(at or []),
-        metrics=metric or (),
-        pool=pooled,
-        accept_differences=accept_differences,
-        formats=pictures,
-        width=size,
-    )
+    runs = runs_request("figures", sweeps, location, reading.options(main_result.metric))
+    request = FiguresRequest(runs=runs, **values_of(main_result, options))
+    folders = run_figures(request, PrintedNotes(to_stderr=as_json))
     if as_json:
-        typer.echo(json.dumps(written, indent=1))
+        typer.echo(json.dumps(folders, indent=1))
         return
-    for each in written:
-        _tell(each, bool(pictures) or isinstance(size, str))
+    for written in folders:
+        _print_folder(written, bool(request.picture_formats) or isinstance(request.size, str))
 
 
-def _tell(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
+def _print_folder(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
     """Prints the results of `Study.save_figures`."""
     from minrl.analysis.figures.files import NO_BROWSER
 
-    if said := next(filter(None, written["findings"].values()), ""):
-        typer.echo(f"{said}.")
+    if finding := next(filter(None, written["findings"].values()), ""):
+        typer.echo(f"{finding}.")
     pictures = " and picture" if written["pictures"] else ""
     tables = sum(file.endswith(".md") for file in written["files"])
     typer.echo(f"{plural(len(written['figures']), 'figure')}, each as page, numbers{pictures}; {tables} tables")

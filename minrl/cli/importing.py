@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from minrl.cli.notes import PrintedNotes
+from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import RunsDir
-from minrl.cli.sources import announce_draft, print_reading, with_reading_options
+from minrl.cli.sources import Reading
 from minrl.core.commands import command
-from minrl.core.terminal import progress_bar
-
-if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
 
 
-@with_reading_options
+@with_option_groups
 def import_command(
     sources: Annotated[
         list[str],
@@ -35,7 +33,7 @@ def import_command(
     force: Annotated[bool, typer.Option("--force", help="Replace a study of this name.")] = False,
     runs_dir: RunsDir = Path("runs"),
     *,
-    reading: ReadOptions,
+    reading: Reading,
 ) -> None:
     """Keep runs of other trainers as a study under a name.
 
@@ -53,19 +51,22 @@ def import_command(
     from minrl.analysis.imports.writing import check_name, write
     from minrl.core.terminal import open_console
 
-    title = name or study_name(sources, reading)
+    options, notes = reading.options(), PrintedNotes()
+    title = name or study_name(sources, options)
     target = check_name(title, runs_dir, force or dry_run)
-    with progress_bar("reading runs") as progress:
-        found = read_files(sources, reading, title, "import", progress)
-    if found.doubts:
-        announce_draft([found.study.runs()])
-    print_reading(found.lines, [*found.warnings, *found.study.plan["imported"]["warnings"]])
+    with notes.progress() as progress:
+        files = read_files(sources, options, title, "import", progress)
+    if files.doubts:
+        notes.add_draft([files.study.runs()])
+    notes.add_paragraph(files.lines)
+    for line in (*files.warnings, *files.study.plan["imported"]["warnings"]):
+        notes.warn(line)
     console = open_console()
-    console.print(cells_table(found.study.cells))
-    for line in metric_lines(found.study):
+    console.print(cells_table(files.study.cells))
+    for line in metric_lines(files.study):
         console.print(line, soft_wrap=True)
     if dry_run:
         console.print("Dry run: nothing was written.")
         return
-    write(found.study, target, force)
+    write(files.study, target, force)
     console.print(f"Imported as {title}. Next: {command(f'compare {shlex.quote(title)}', runs_dir)}", soft_wrap=True)

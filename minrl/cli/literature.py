@@ -3,29 +3,23 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.sources import Sweeps, found_sources, read_runs, with_reading_options
-from minrl.core.files import output_path
-
-if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
+from minrl.cli.notes import PrintedNotes
+from minrl.cli.option_groups import with_option_groups
+from minrl.cli.options import Location, out_option
+from minrl.cli.sources import Reading, Sweeps, found_sources
 
 
-@with_reading_options
+@with_option_groups
 def literature_command(
     sweeps: Sweeps,
-    out: Annotated[
-        Path | None,
-        typer.Option(parser=output_path, metavar="PATH", help="Output folder; default: claims/ in the runs folder."),
-    ] = None,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
+    out: Annotated[Path | None, out_option("Output folder; default: claims/ in the runs folder.")] = None,
     *,
-    reading: ReadOptions,
+    location: Location,
+    reading: Reading,
 ) -> None:
     """Compare claims of eleven papers with your runs, on one page.
 
@@ -42,13 +36,14 @@ def literature_command(
     from minrl.analysis.measures.spent import SPENT
     from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
     from minrl.analysis.runs.drafts import settled
-    from minrl.core.errors import ConfigError
+    from minrl.api.arguments import check_folder
+    from minrl.api.reading import read_runs
     from minrl.core.files import write_atomically
 
-    if out is not None and out.exists() and not out.is_dir():
-        raise ConfigError(f"{out} is a file: give a folder to write to")
-    sources = found_sources("literature", sweeps, reading, runs_dir, tracking_uri, announces=False)
-    judged = judge_literature(settled(read_runs(sources, (*KEY_PATTERNS, *SPENT)), "a verdict"))
+    check_folder(out)
+    runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
+    sources = found_sources("literature", sweeps, reading.options(), runs_dir, tracking_uri, announces_draft=False)
+    judged = judge_literature(settled(read_runs(sources, (*KEY_PATTERNS, *SPENT), PrintedNotes()), "a verdict"))
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)
     for path, text in (

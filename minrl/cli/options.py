@@ -1,14 +1,15 @@
-"""Arguments that several commands share."""
+"""Arguments, options and groups of options that several commands share."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import is_module_name, runs_directory
+from minrl.core.files import is_module_name, output_path, runs_directory
 
 
 def command_group() -> typer.Typer:
@@ -20,6 +21,11 @@ def command_group() -> typer.Typer:
         pretty_exceptions_enable=False,
         context_settings={"help_option_names": ["-h", "--help"]},
     )
+
+
+def out_option(text: str) -> Any:
+    """The option --out, with this help."""
+    return typer.Option(parser=output_path, metavar="PATH", help=text, show_default=False)
 
 
 Overrides = Annotated[
@@ -88,3 +94,48 @@ Notify = Annotated[
         show_default=False,
     ),
 ]
+DryRun = Annotated[
+    bool, typer.Option("--dry-run", help="List the trials, their memory and time, and what this machine lacks.")
+]
+
+
+@dataclass(frozen=True)
+class Location:
+    """Where the runs are."""
+
+    runs_dir: RunsDir = Path("runs")
+    tracking_uri: TrackingUri = None
+
+
+@dataclass(frozen=True)
+class Scheduling:
+    """Where the trials of a sweep run, how many at a time, and which need not run."""
+
+    concurrency: Annotated[int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")] = (
+        None
+    )
+    address: Annotated[
+        str | None,
+        typer.Option(
+            help="Address of a Ray cluster that includes this machine. From other machines, start a sweep with "
+            "`minrl submit`."
+        ),
+    ] = None
+    reuse: Reuse = None
+
+
+@dataclass(frozen=True)
+class Reporting:
+    """Where the results and the end of a sweep are sent."""
+
+    storage: Storage = None
+    offline: Offline = False
+    notify: Notify = None
+
+
+@dataclass(frozen=True)
+class Consent:
+    """What a sweep file may run."""
+
+    allow_code: AllowCode = None
+    allow_command: AllowCommand = False

@@ -2,50 +2,30 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from minrl.cli.options import RunsDir, TrackingUri
-from minrl.cli.result_options import Baseline
-from minrl.cli.sources import Sweeps, announce_draft, found_sources, warn_of_imports, with_reading_options
-from minrl.core.files import output_path
+from minrl.cli.notes import PrintedNotes
+from minrl.cli.option_groups import with_option_groups
+from minrl.cli.options import Location, out_option
+from minrl.cli.result_options import MainResult
+from minrl.cli.sources import Reading, Sweeps, found_sources
 from minrl.core.installation import require_full
 
-if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions
 
-
-@with_reading_options
+@with_option_groups
 def report_command(
     sweeps: Sweeps,
-    out: Annotated[
-        Path | None,
-        typer.Option(
-            parser=output_path,
-            metavar="PATH",
-            help="Output file; default: in reports/ of the runs folder.",
-            show_default=False,
-        ),
-    ] = None,
+    out: Annotated[Path | None, out_option("Output file; default: in reports/ of the runs folder.")] = None,
     log: Annotated[
         bool, typer.Option("--log", help="Also store the page, and the output of `minrl figures`, in MLflow.")
     ] = False,
-    accept_differences: Annotated[
-        bool,
-        typer.Option("--accept-differences", help="Allow runs that differ in more than a claim names."),
-    ] = False,
-    against: Baseline = None,
-    metric: Annotated[
-        list[str] | None,
-        typer.Option(help="Compare this metric; repeatable. The first one is the main result.", show_default=False),
-    ] = None,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
     *,
-    reading: ReadOptions,
+    main_result: MainResult,
+    location: Location,
+    reading: Reading,
 ) -> None:
     """Write the dashboard of one or more sweeps as one HTML file.
 
@@ -55,18 +35,21 @@ def report_command(
 
     Several sources are pooled. The file opens without a network.
     """
+    from minrl.api.reading import warn_of_imports
     from minrl.core.errors import ConfigError
     from minrl.dashboards.documents.session import Session
     from minrl.dashboards.report import report_file, write_page
 
     if log:
         require_full("minrl report --log")
-    sources = found_sources("report", sweeps, replace(reading, metrics=tuple(metric or ())), runs_dir, tracking_uri)
-    shown = Session(sources, runs_dir, tracking_uri, accept_differences, against, metric or ())
+    runs_dir, tracking_uri, metrics = location.runs_dir, location.tracking_uri, main_result.metric or ()
+    sources = found_sources("report", sweeps, reading.options(metrics), runs_dir, tracking_uri)
+    shown = Session(sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics)
     if log and len(shown.stored) < len(sweeps):
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
-    announce_draft(shown.fixed[: len(shown.fixed) - len(sources.others)])
-    warn_of_imports(shown.fixed)
+    notes = PrintedNotes()
+    notes.add_draft(shown.fixed[: len(shown.fixed) - len(sources.others)])
+    warn_of_imports(shown.fixed, notes)
     path = report_file(shown, out)
     write_page(shown, path)
     typer.echo(str(path))

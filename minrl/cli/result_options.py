@@ -1,19 +1,18 @@
-"""Defines arguments and output that the commands on results share."""
+"""The options that select runs and values, which the commands on results share."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from minrl.analysis.measures.x_axis import BUDGETS, XAxis, budget_named
-from minrl.cli.sources import Echo
+from minrl.cli.notes import PrintedNotes
 
 if TYPE_CHECKING:
-    from minrl.analysis.figures.canvas import Drawing
     from minrl.analysis.runs import Runs
 
 At = Annotated[
@@ -56,51 +55,45 @@ Unpaired = Annotated[
 ]
 Png = Annotated[bool, typer.Option("--png/--no-png", help="Also write PNG files; needs Chrome or Chromium.")]
 AsJson = Annotated[bool, typer.Option("--json", help="Print the results as JSON; other output goes to stderr.")]
+Metric = Annotated[
+    list[str] | None,
+    typer.Option(
+        help="Use this metric, by any name that it was logged under, e.g. [bold]actor/grad_norm[/]; repeatable. The "
+        "first one is the main result.",
+        show_default=False,
+    ),
+]
+AcceptDifferences = Annotated[
+    bool,
+    typer.Option(
+        "--accept-differences",
+        help="Allow runs that differ in more than their variants (for claims: more than a claim names), or in how "
+        "they were evaluated.",
+    ),
+]
 
 
-def with_seeds(sources: Sequence[Runs], seeds: str | None) -> list[Runs]:
-    """Keeps only the runs with these seeds (`--only-seeds`). Raises `ConfigError` if there are none."""
-    from minrl.analysis.compare.user_names import only_seeds
+@dataclass(frozen=True)
+class Selection:
+    """Which runs and values a test uses."""
 
-    if seeds is None:
-        return list(sources)
-    found, lost = only_seeds(sources, seeds)
-    if lost:
-        typer.echo(f"warning: --only-seeds {seeds} leaves no run of {', '.join(lost)}", err=True)
-    return found
+    budget: Budget = XAxis.step
+    only_seeds: OnlySeeds = None
+    unpaired: Unpaired = False
+    accept_differences: AcceptDifferences = False
 
 
-def warn_if_incomplete(runs: Runs, to_stderr: bool = False, echo: Echo = typer.echo) -> None:
-    """Prints which trials a sweep still lacks."""
-    from minrl.analysis.measures.outcomes import has_single_runs
-    from minrl.analysis.runs import is_imported
-    from minrl.analysis.runs.completeness import incomplete
+@dataclass(frozen=True)
+class MainResult:
+    """Which differences the figures and pages show."""
 
-    if is_imported(runs) and has_single_runs(runs):  # they have no seeds to name, and each row has its mark
-        return
-    line = incomplete(runs)
-    if line is not None:
-        echo(line, err=to_stderr)
+    against: Baseline = None
+    metric: Metric = None
+    accept_differences: AcceptDifferences = False
 
 
-def warn_of_system_texts(runs: Runs, echo: Echo = typer.echo) -> None:
-    """Warns if the chat templates of the models add different system texts to the same prompts."""
-    from minrl.analysis.runs.frames import SYSTEM_TEXT
+def with_seeds(sweeps: Sequence[Runs], seeds: str | None) -> list[Runs]:
+    """`minrl.api.reading.with_seeds`, with its warning printed."""
+    from minrl.api import reading
 
-    if SYSTEM_TEXT not in runs.runs or runs.runs[SYSTEM_TEXT].nunique() < 2:
-        return
-    variants = runs.runs.groupby(SYSTEM_TEXT)["variant"].unique()
-    told = "; ".join(f"{', '.join(names)}: {text!r}" for text, names in variants.items())
-    line = f"the models' chat templates add different system texts ({told}): a difference may come from there"
-    echo(f"warning: {line}", err=True)
-
-
-def write_figures(drawings: Sequence[Drawing], folder: Path, suffix: str = "", png: bool = True) -> None:
-    """Writes figures and prints the path of each file. Without a browser, prints why there are no PNG files."""
-    from minrl.analysis.figures.files import NO_BROWSER, browser, write_drawings
-
-    with_png = png and browser() is not None
-    for path in write_drawings(drawings, folder, suffix, ["png"] if with_png else []):
-        typer.echo(str(path))
-    if png and not with_png:
-        typer.echo(NO_BROWSER)
+    return reading.with_seeds(sweeps, seeds, PrintedNotes())

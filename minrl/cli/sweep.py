@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from dataclasses import dataclass
+from typing import Annotated
 
 import typer
 
-from minrl.cli import options
-from minrl.cli.options import AllowCode, AllowCommand, Notify, Offline, RunsDir, TrackingUri
+from minrl.cli.option_groups import values_of, with_option_groups
+from minrl.cli.options import Consent, DryRun, Location, Reporting, Scheduling
+from minrl.core.terminal import open_console
 
-if TYPE_CHECKING:
-    pass
+File = Annotated[
+    str | None, typer.Argument(help="Sweep file, or name of a built-in sweep; without it, lists the built-in sweeps.")
+]
+ReuseStale = Annotated[
+    bool, typer.Option("--reuse-stale", hidden=True, help="No effect: finished trials are always kept.")
+]
 
 
-def sweep_command(
-    file: Annotated[
-        str | None,
-        typer.Argument(help="Sweep file, or name of a built-in sweep; without it, lists the built-in sweeps."),
-    ] = None,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="List the trials, their memory and time, and what this machine lacks.")
-    ] = False,
+@dataclass(frozen=True)
+class SweepOptions:
+    """The options that only this command has."""
+
     machine: Annotated[
         str | None,
         typer.Option(
@@ -29,8 +30,8 @@ def sweep_command(
             help="With --dry-run: plan for these GPUs instead of this machine. Two computers: 2x8xH100.",
             show_default=False,
         ),
-    ] = None,
-    add_seeds: Annotated[str | None, typer.Option(help="Add seeds to those of the file, e.g. 5-9 or 5,7.")] = None,
+    ] = None
+    add_seeds: Annotated[str | None, typer.Option(help="Add seeds to those of the file, e.g. 5-9 or 5,7.")] = None
     confirm: Annotated[
         str | None,
         typer.Option(
@@ -38,46 +39,39 @@ def sweep_command(
             help="Train the added seeds as a separate sweep that tests only these claims, e.g. 3,6. "
             "FILE may then be an archive.",
         ),
-    ] = None,
+    ] = None
     until_decided: Annotated[
         str | None,
         typer.Option(
             metavar="CLAIMS",
             help="Add two seeds at a time until these claims are decided, e.g. 4 or 2,4. Needs --max-seeds.",
         ),
-    ] = None,
-    max_seeds: Annotated[int | None, typer.Option(min=2, help="Most seeds for --until-decided.")] = None,
+    ] = None
+    max_seeds: Annotated[int | None, typer.Option(min=2, help="Most seeds for --until-decided.")] = None
     claims: Annotated[
         str | None,
         typer.Option(help="Claims file for --confirm and --until-decided, as in `minrl claims`.", show_default=False),
-    ] = None,
-    concurrency: Annotated[
-        int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")
-    ] = None,
-    address: Annotated[
-        str | None,
-        typer.Option(
-            help="Address of a Ray cluster that includes this machine. From other machines, use `minrl submit`."
-        ),
-    ] = None,
-    storage: options.Storage = None,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
-    offline: Offline = False,
-    reuse_stale: Annotated[
-        bool, typer.Option("--reuse-stale", hidden=True, help="No effect: finished trials are always kept.")
-    ] = False,
+    ] = None
     rerun_changed: Annotated[
         bool,
         typer.Option(
             "--rerun-changed",
             help="Train trials again if an earlier version of minrl computed other results; keeps their records.",
         ),
-    ] = False,
-    notify: Notify = None,
-    allow_code: AllowCode = None,
-    allow_command: AllowCommand = False,
-    reuse: options.Reuse = None,
+    ] = False
+
+
+@with_option_groups
+def sweep_command(
+    file: File = None,
+    dry_run: DryRun = False,
+    *,
+    options: SweepOptions,
+    scheduling: Scheduling,
+    location: Location,
+    reporting: Reporting,
+    consent: Consent,
+    reuse_stale: ReuseStale = False,
 ) -> None:
     """Train every variant of a sweep file with every seed.
 
@@ -94,45 +88,27 @@ def sweep_command(
     Exit codes: 0 success, 1 a trial failed, 2 invalid input, 130 after Ctrl-C,
     143 after SIGTERM.
     """
-    from rich.text import Text
-
     from minrl.api.sweeping import SweepRequest, run_sweep
-    from minrl.core.errors import ConfigError
-    from minrl.core.terminal import open_console
-    from minrl.sweeps.spec import find_spec, shipped_specs, what_for
 
-    console = open_console()
     if file is None:
-        for name in shipped_specs():
-            line = Text.assemble((f"{name:18}", "bold"), " ", what_for(find_spec(name)))
-            console.print(line, soft_wrap=True)
+        _print_built_in_sweeps()
         return
-    request = SweepRequest(
-        file=file,
-        runs_dir=runs_dir,
-        tracking_uri=tracking_uri,
-        offline=offline,
-        add_seeds=add_seeds,
-        confirm=confirm,
-        until_decided=until_decided,
-        max_seeds=max_seeds,
-        claims=claims,
-        concurrency=concurrency,
-        address=address,
-        storage=storage,
-        rerun_changed=rerun_changed,
-        notify=notify,
-        allow_code=allow_code or (),
-        allow_command=allow_command,
-        reuse=reuse or (),
-    )
+    request = SweepRequest(file=file, **values_of(options, scheduling, location, reporting, consent))
     if dry_run:
         from minrl.cli.dry_run import print_plan
 
-        print_plan(request.submission(), console, machine)
+        print_plan(request.submission(), open_console(), request.machine)
         return
-    if machine is not None:
-        raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
     _, code = run_sweep(request)
     if code:
         raise typer.Exit(code)
+
+
+def _print_built_in_sweeps() -> None:
+    from rich.text import Text
+
+    from minrl.sweeps.spec import find_spec, shipped_specs, what_for
+
+    console = open_console()
+    for name in shipped_specs():
+        console.print(Text.assemble((f"{name:18}", "bold"), " ", what_for(find_spec(name))), soft_wrap=True)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from minrl.cli.options import AllowCode, AllowCommand, Reuse, RunsDir, TrackingUri
+from minrl.cli.option_groups import values_of, with_option_groups
+from minrl.cli.options import Consent, DryRun, Location, Scheduling
 
 
+@with_option_groups
 def tune_command(
     file: Annotated[str, typer.Argument(help="Sweep file, or name of a built-in sweep.")],
     over: Annotated[
@@ -22,18 +23,11 @@ def tune_command(
         ),
     ] = None,
     seeds: Annotated[str, typer.Option(help="Seeds for tuning, which the sweep file must not have.")] = "1000-1001",
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="List the trials, their memory and time, and what this machine lacks.")
-    ] = False,
-    concurrency: Annotated[
-        int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")
-    ] = None,
-    address: Annotated[str | None, typer.Option(help="Address of a Ray cluster that includes this machine.")] = None,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
-    allow_code: AllowCode = None,
-    reuse: Reuse = None,
-    allow_command: AllowCommand = False,
+    dry_run: DryRun = False,
+    *,
+    scheduling: Scheduling,
+    location: Location,
+    consent: Consent,
 ) -> None:
     """Find the best learning rate for each variant of a sweep file.
 
@@ -52,16 +46,7 @@ def tune_command(
     from minrl.core.terminal import open_console
     from minrl.sweeps.tuning.grid import read_over
 
-    request = SweepRequest(
-        file=file,
-        runs_dir=runs_dir,
-        tracking_uri=tracking_uri,
-        address=address,
-        concurrency=concurrency,
-        allow_code=allow_code or (),
-        allow_command=allow_command,
-        reuse=reuse or (),
-    )
+    request = SweepRequest(file=file, **values_of(scheduling, location, consent))
     values = read_over(over) if over else None
     if dry_run:
         print_plan(first_tuning(request, values, seeds), open_console())

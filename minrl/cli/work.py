@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from minrl.cli import options
-from minrl.cli.options import AllowCode, AllowCommand, Notify, Offline, RunsDir, TrackingUri
+from minrl.cli.option_groups import values_of, with_option_groups
+from minrl.cli.options import Consent, Location, Reporting
 
 
+@with_option_groups
 def work_command(
     file: Annotated[str, typer.Argument(help="Sweep file, or name of a built-in sweep.")],
-    storage: options.Storage = None,
-    runs_dir: RunsDir = Path("runs"),
-    tracking_uri: TrackingUri = None,
-    offline: Offline = False,
-    notify: Notify = None,
-    allow_code: AllowCode = None,
-    allow_command: AllowCommand = False,
+    location: Location,
+    reporting: Reporting,
+    consent: Consent,
 ) -> None:
     """Train free trials of a sweep, one at a time, next to other workers.
 
@@ -48,16 +44,7 @@ def work_command(
     from minrl.core.terminal import open_console
     from minrl.sweeps.workers.worker import work
 
-    request = SweepRequest(
-        file=file,
-        runs_dir=runs_dir,
-        tracking_uri=tracking_uri,
-        offline=offline,
-        storage=storage,
-        notify=notify,
-        allow_code=allow_code or (),
-        allow_command=allow_command,
-    )
+    request = SweepRequest(file=file, **values_of(location, reporting, consent))
     submission = request.submission()
     request.check_consent(submission.spec)
     code = work(submission, open_console())

@@ -1,0 +1,318 @@
+"""What `minrl compare`, `claims` and `figures` do: check the options, read the runs, and call a method of `Study`.
+
+Unlike `open_study`, they read only the metrics that they need, and find mistakes before they read any run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.contrast import is_described
+from minrl.analysis.compare.gate import Gate
+from minrl.analysis.compare.require import parse
+from minrl.analysis.figures import METRIC_KEYS
+from minrl.analysis.figures.printing import check_width
+from minrl.analysis.imports.opening import ReadOptions, is_baseline_file, stated_baseline
+from minrl.analysis.measures.endpoints import KEY_PATTERNS
+from minrl.analysis.measures.spent import SPENT
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.files import check_files
+from minrl.analysis.runs import ALL_KEYS
+from minrl.analysis.runs.slices import read_values
+from minrl.api.arguments import check_folder
+from minrl.api.claim_tests import ClaimResults
+from minrl.api.differences import DifferenceTable, check_no_contrast
+from minrl.api.notes import Notes
+from minrl.api.opening import read_study
+from minrl.api.reading import RunsRequest, incomplete_lines, note_caveats
+from minrl.api.study import Study
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.escapes import for_file_name
+from minrl.core.files import write_atomically
+from minrl.core.terminal import open_console
+from minrl.core.text_table import to_csv
+
+
+@dataclass(frozen=True, kw_only=True)
+class SelectedRuns:
+    """The runs of a command, and the options that `compare` and `claims` share, by their names."""
+
+    runs: RunsRequest
+    budget: XAxis = XAxis.step
+    only_seeds: str | None = None
+    unpaired: bool = False
+    accept_differences: bool = False
+
+    def select(self, study: Study) -> Study:
+        return study if self.only_seeds is None else study.with_seeds(self.only_seeds)
+
+
+# --- compare ----------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, kw_only=True)
+class CompareRequest(SelectedRuns):
+    """The options of `minrl compare`, by their names."""
+
+    of: Sequence[str] = ()
+    against: Sequence[str] = ()
+    metric: Sequence[str] = ()
+    require: Sequence[str] = ()
+    expect_runs: int | None = None
+    at: Sequence[str] = ()
+    details: bool = False
+    view: str | None = None
+    markdown: bool = False
+    as_json: bool = False
+    csv: Path | None = None
+    out: Path | None = None
+    png: bool = False
+    save_baseline: Path | None = None
+    table: Path | None = None
+    methods: Path | None = None
+    summary: Path | None = None
+
+    @property
+    def files(self) -> dict[str, Path]:
+        """The files of a publication, by the arguments of `Publication.save`."""
+        files = {"table": self.table, "methods": self.methods, "summary": self.summary}
+        return {kind: path for kind, path in files.items() if path is not None}
+
+    @property
+    def is_brief(self) -> bool:
+        return not (self.details or self.markdown or self.as_json or self.save_baseline)
+
+    @property
+    def draws(self) -> bool:
+        return self.png or self.out is not None
+
+    def with_baseline(self) -> CompareRequest:
+        """The baseline is by default that of a study file. A baseline file becomes a source, and its stem the name."""
+        against = self.against
+        if not against and self.save_baseline is None and (self.of or self.require or self.csv):
+            against = [*filter(None, [stated_baseline(self.runs.names)])]
+        files = [name for name in against if is_baseline_file(name)]
+        runs = replace(self.runs, names=[*self.runs.names, *files])
+        return replace(self, runs=runs, against=[Path(name).stem if name in files else name for name in against])
+
+    def check(self) -> None:
+        """Raises `ConfigError` for options that do not fit together, and for files that cannot be written."""
+        self._check_output()
+        self._check_sides()
+        if self.expect_runs is not None and not self.require:
+            raise ConfigError("--expect-runs is for a requirement: add --require, or leave it out")
+        for requirement in self.require:
+            parse(requirement)
+        self._check_files()
+        outputs = self.files, self.save_baseline, self.csv, self.as_json, self.markdown, self.details
+        if self.view is not None and any((self.of, self.against, self.require, *outputs)):
+            raise ConfigError("--view prints one table of all variants: combine it only with --metric and --at")
+
+    def _check_output(self) -> None:
+        is_for_people = self.draws or self.csv or self.markdown
+        if self.save_baseline is not None and (self.against or self.require or is_for_people or self.as_json):
+            raise ConfigError("--save-baseline only stores runs: compare them in a second command")
+        if self.as_json and is_for_people:
+            raise ConfigError(
+                "--json prints no table and draws no figure: leave out --markdown, --csv, --png and --out"
+            )
+
+    def _check_sides(self) -> None:
+        if self.of and not self.against and self.save_baseline is None:
+            raise ConfigError(f"{' and '.join(self.of)} is compared with which variant? name it by --against")
+        if not self.of and self.draws:
+            raise ConfigError("--png and --out are for the figure of two variants: name them by --of and --against")
+        if self.csv is not None and (not self.against or self.of or self.require):
+            raise ConfigError(
+                "--csv writes the table of all variants: add --against VARIANT, and leave out --of and --require"
+            )
+        if self.require and not self.against:
+            raise ConfigError("--require needs a baseline: name it with --against")
+
+    def _check_files(self) -> None:
+        if self.files and self.save_baseline is not None:
+            first = next(iter(self.files))
+            raise ConfigError(f"--save-baseline only stores runs: use --{first} in a second command")
+        if self.require and (others := [kind for kind in self.files if kind != "summary"]):
+            raise ConfigError(f"a gate has only a --summary: for --{others[0]}, leave out --require")
+        check_files(self.files, self.runs.names, "--")
+
+
+@dataclass(frozen=True)
+class TableResult:
+    """figure_folder: for the figure of two variants; None unless the table has two variants with more to show."""
+
+    table: DifferenceTable
+    figure_folder: Path | None
+
+
+def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResult | Comparisons:
+    """Compares, and writes all files except the figure. They come first, because a closed pipe may end the output.
+
+    Returns the text of a view or of a saved baseline, a gate, or a table. Without a baseline, the details are about
+    the pairs of variants that differ in one setting; it then returns their estimator.
+    """
+    request = request.with_baseline()
+    request.check()
+    at = read_values(request.at)
+    study = _read_for_compare(request, notes)
+    if request.view is not None:
+        return "\n\n".join(str(study.view(request.view, name, at)) for name in request.metric or [""])
+    of, against, accept, budget = request.of, request.against, request.accept_differences, request.budget
+    if request.save_baseline is not None:
+        return "\n".join(study.save_baseline(request.save_baseline, of, request.metric, at, accept, budget))
+    if not request.require:
+        return _run_table(request, study, at)
+    gate = study.require(request.require, of, against, at, accept, budget, request.unpaired, request.expect_runs)
+    if request.files:
+        from minrl.analysis.publication.publication import Publication  # only here, so that gates start faster
+
+        Publication(gate).save(**request.files)
+    return gate
+
+
+def _read_for_compare(request: CompareRequest, notes: Notes) -> Study:
+    sources = request.runs.find(notes)
+    metric_keys = ALL_KEYS if request.metric or request.require or request.save_baseline else METRIC_KEYS
+    announces_draft = not (request.is_brief or request.require or request.files or request.save_baseline)
+    study = request.select(read_study(sources, notes, metric_keys, announces_draft=announces_draft))
+    note_caveats(study._sources, notes)
+    return study
+
+
+def _run_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> TableResult | Comparisons:
+    table = study.table(
+        request.against,
+        of=request.of,
+        metrics=request.metric,
+        at=at,
+        accept_differences=request.accept_differences,
+        budget=request.budget,
+        unpaired=request.unpaired,
+    )
+    publication = table.publication() if request.files else None
+    if request.draws:
+        check_no_contrast(table.of, table.against)
+    needs_baseline = (request.as_json or request.files or request.is_brief) and len(table.comparisons.variants) > 1
+    if not request.against and not needs_baseline:
+        return table.comparisons
+    table.columns  # noqa: B018  # raises before a file is written if no variant can be compared
+    if publication is not None:
+        publication.save(**request.files)
+    if request.csv is not None:
+        write_atomically(request.csv, to_csv(table.frame))
+    is_pair = isinstance(table.of, str) and isinstance(table.against, str)
+    if not is_pair or request.metric or not is_described(table.comparisons):
+        return TableResult(table, None)
+    pair = for_file_name(f"{table.of}-{table.against}")
+    return TableResult(table, request.out or request.runs.runs_dir / "compare" / study._named.label / pair)
+
+
+# --- claims -----------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClaimsRequest(SelectedRuns):
+    """The options of `minrl claims`, by their names."""
+
+    claims: str | None = None
+    about: str | None = None
+    confirm: str | None = None
+    out: Path | None = None
+    as_json: bool = False
+
+
+def check_claims(file: str, request: ClaimsRequest) -> None:
+    """Prints which trials a claims file needs."""
+    if request.as_json:
+        raise ConfigError("--json needs verdicts, and --check makes none: leave one of them out")
+    if request.runs.reading != ReadOptions():
+        raise ConfigError("--check reads no runs: leave out the options for reading runs")
+    from minrl.sweeps.claims.claimed import print_asked  # only here, because it takes a second
+
+    print_asked(file, request.runs.names, request.runs.runs_dir, open_console())
+
+
+def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list[str]]:
+    """Returns the verdicts, and a line for each incomplete sweep. Writes nothing."""
+    from minrl.analysis.claims.declared import claim_ids  # only here, so that the other commands start faster
+    from minrl.analysis.claims.judge import scope_named
+    from minrl.analysis.claims.reading import find_claims, load_claims
+
+    if not request.runs.names:
+        raise ConfigError("name the sweeps to test, as in `minrl claims demo`")
+    check_folder(request.out)
+    scope = scope_named(request.about)
+    # The default file depends on the sweep's name, which an archive or a sweep file contains. So it is read later.
+    catalogue = None if request.claims is None else load_claims(find_claims(request.claims))
+    confirmed = None if request.confirm is None else claim_ids(request.confirm, "--confirm")
+    metric_keys = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(catalogue.metrics if catalogue else ()))
+    study = read_study(request.runs.find(notes), notes, metric_keys, announces_draft=False)
+    results = request.select(study).test_claims(
+        catalogue,
+        accept_differences=request.accept_differences,
+        budget=request.budget,
+        about=scope,
+        confirm=confirmed,
+        unpaired=request.unpaired,
+    )
+    return results, incomplete_lines(study._sources)
+
+
+# --- figures ----------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, kw_only=True)
+class FiguresRequest:
+    """The options of `minrl figures`, by their names."""
+
+    runs: RunsRequest
+    against: str | None = None
+    metric: Sequence[str] = ()
+    accept_differences: bool = False
+    x: XAxis = XAxis.step
+    variants: str | None = None
+    at: Sequence[str] = ()
+    pool: bool = False
+    out: Path | None = None
+    png: bool = True
+    formats: Sequence[str] = ()
+    width: str | None = None
+
+    @property
+    def picture_formats(self) -> list[str]:
+        return [*(["png"] if self.png else []), *map(str, self.formats)]
+
+    @property
+    def size(self) -> int | str | None:
+        """A number of pixels, or the name of a width for papers."""
+        return int(self.width) if self.width and self.width.isdecimal() else self.width
+
+
+def run_figures(request: FiguresRequest, notes: Notes) -> list[dict[str, Any]]:
+    """Writes the figures, and returns what `Study.save_figures` returns."""
+    variants = None if request.variants is None else [*filter(None, map(str.strip, request.variants.split(",")))]
+    if variants == []:
+        raise ConfigError(f"--variants {request.variants!r} names none: write it like --variants raftpp,grpo")
+    check_width(request.size)
+    sources = request.runs.find(notes)
+    study = read_study(sources, notes, ALL_KEYS if request.metric else METRIC_KEYS)
+    for line in incomplete_lines(study._sources):
+        notes.add(line)
+    return study.save_figures(
+        request.out,
+        variants=variants,
+        against=request.against,
+        x=request.x,
+        at=read_values(request.at),
+        metrics=request.metric,
+        accept_differences=request.accept_differences,
+        pool=request.pool,
+        formats=request.picture_formats,
+        width=request.size,
+    )

@@ -1,0 +1,38 @@
+"""`Notes`: where the lines go that a reader should see with a result."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from minrl.analysis.runs import Runs
+    from minrl.core.terminal import Progress
+
+log = logging.getLogger(__name__)
+
+
+class Notes:
+    """Logs each line, for Python. Commands have a subclass that prints them."""
+
+    def add(self, line: str) -> None:
+        log.warning("%s", line)  # Python hides lower levels by default
+
+    def warn(self, line: str) -> None:
+        self.add(line)
+
+    def add_paragraph(self, lines: Sequence[str]) -> None:
+        for line in lines:
+            self.add(line)
+
+    def add_draft(self, sources: Sequence[Runs]) -> None:
+        """The open questions, if the files of these runs allow another reading."""
+        from minrl.analysis.runs import drafts  # only here, because it needs pandas
+
+        self.add_paragraph(drafts.heading(sources))
+
+    def progress(self) -> AbstractContextManager[Progress | None]:
+        """A context for reading runs, with a function that shows the progress, or None."""
+        return nullcontext()

@@ -1,0 +1,82 @@
+"""Finds and reads runs, with the same notes and warnings for commands and Python."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from minrl.analysis.compare.user_names import only_seeds
+from minrl.analysis.imports.opening import ReadOptions, Sources, find_sources, lasting_warnings
+from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.completeness import incomplete
+from minrl.analysis.runs.frames import SYSTEM_TEXT
+from minrl.api.notes import Notes
+
+
+@dataclass(frozen=True)
+class RunsRequest:
+    """The sources that a user has named, where minrl's runs are, and how to read files. Advice names `command`."""
+
+    command: str
+    names: Sequence[str]
+    runs_dir: Path
+    tracking_uri: str | None
+    reading: ReadOptions
+
+    def find(self, notes: Notes) -> Sources:
+        """Raises `ConfigError` if a source is not found or cannot be read."""
+        with notes.progress() as progress:
+            return find_sources(self.names, self.runs_dir, self.tracking_uri, self.reading, self.command, progress)
+
+
+def note_reading(sources: Sources, notes: Notes, announces_draft: bool = True) -> None:
+    """Notes how files were read. announces_draft: False if the result itself shows a draft, or rejects it."""
+    if announces_draft:
+        notes.add_draft(sources.others)
+    notes.add_paragraph(sources.lines)
+    for line in sources.warnings:
+        notes.warn(line)
+
+
+def read_runs(sources: Sources, metric_keys: Sequence[str], notes: Notes, environments: bool = False) -> list[Runs]:
+    """The runs of all sources. Notes the warnings that imported runs keep."""
+    with notes.progress() as progress:
+        sweeps = sources.runs(metric_keys, progress, environments)
+    warn_of_imports(sweeps, notes)
+    return sweeps
+
+
+def warn_of_imports(sweeps: Sequence[Runs], notes: Notes) -> None:
+    for line in lasting_warnings(sweeps):
+        notes.warn(line)
+
+
+def with_seeds(sweeps: Sequence[Runs], seeds: str | None, notes: Notes) -> list[Runs]:
+    """Keeps only the runs with these seeds; None keeps all. Raises `ConfigError` if there are none."""
+    if seeds is None:
+        return list(sweeps)
+    selected, lost_variants = only_seeds(sweeps, seeds)
+    if lost_variants:
+        notes.warn(f"--only-seeds {seeds} leaves no run of {', '.join(lost_variants)}")
+    return selected
+
+
+def incomplete_lines(sweeps: Sequence[Runs]) -> list[str]:
+    """A line for each sweep that lacks trials. Single imported runs have no seeds to name; tables mark their rows."""
+    lines = (incomplete(runs) for runs in sweeps if not (is_imported(runs) and has_single_runs(runs)))
+    return [line for line in lines if line is not None]
+
+
+def note_caveats(sweeps: Sequence[Runs], notes: Notes) -> None:
+    """Notes which trials a sweep lacks, and whether chat templates add different system texts to the same prompts."""
+    for runs in sweeps:
+        for line in incomplete_lines([runs]):
+            notes.add(line)
+        if SYSTEM_TEXT in runs.runs and runs.runs[SYSTEM_TEXT].nunique() > 1:
+            variants = runs.runs.groupby(SYSTEM_TEXT)["variant"].unique()
+            texts = "; ".join(f"{', '.join(names)}: {text!r}" for text, names in variants.items())
+            notes.warn(
+                f"the models' chat templates add different system texts ({texts}): a difference may come from there"
+            )

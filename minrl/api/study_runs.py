@@ -1,0 +1,43 @@
+"""`StudyRuns`: the state of a `Study`, which the modules of its methods share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from minrl.analysis.imports.opening import Sources
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.pool import pool
+from minrl.api.arguments import runs_folder
+from minrl.api.notes import Notes
+
+if TYPE_CHECKING:
+    from minrl.analysis.claims.verdicts import ClaimVerdict
+
+
+class StudyRuns:
+    """The runs of a study. Only modules of `minrl.api` use the attributes with an underscore."""
+
+    def __init__(
+        self,
+        sources: Sequence[Runs],
+        reading: Sequence[str] = (),
+        warnings: Sequence[str] = (),
+        *,
+        named: Sources | None = None,
+        notes: Notes | None = None,
+        seeds: str | None = None,
+    ) -> None:
+        """sources: one for each sweep. named: where they come from. notes: receives lines that a reader should see.
+
+        seeds: those that the user has selected, if `named` has more.
+        """
+        self._sources, self.reading, self.warnings = tuple(sources), tuple(reading), tuple(warnings)
+        self._named = named or Sources((), runs_folder(None), baselines=self._sources)
+        self._notes, self._seeds = notes or Notes(), seeds
+        self._last_verdicts: tuple[tuple[Any, ...], list[ClaimVerdict]] | None = None  # with their arguments
+
+    @cached_property
+    def _pooled(self) -> Runs:
+        return pool(self._sources, accept=True)  # different models only cause a warning here; `compare` rejects them

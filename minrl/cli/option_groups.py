@@ -1,0 +1,44 @@
+"""Lets commands declare a group of options once, as a dataclass whose fields are the options."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from dataclasses import fields, is_dataclass
+from functools import wraps
+from typing import Any, get_type_hints
+
+_KIND = inspect.Parameter.POSITIONAL_OR_KEYWORD
+
+
+def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
+    """Shows Typer the fields of each parameter that is a dataclass, and passes their values as that dataclass."""
+    declared = inspect.signature(command, eval_str=True).parameters
+    groups: dict[str, Any] = {name: it.annotation for name, it in declared.items() if is_dataclass(it.annotation)}
+    parameters = []
+    for name, parameter in declared.items():
+        parameters += _parameters(groups[name]) if name in groups else [parameter.replace(kind=_KIND)]
+    signature = inspect.Signature(parameters)
+
+    @wraps(command)
+    def call(*arguments: Any, **options: Any) -> None:
+        values = dict(signature.bind(*arguments, **options).arguments)
+        filled = {
+            name: group(**{field.name: values.pop(field.name, field.default) for field in fields(group)})
+            for name, group in groups.items()
+        }
+        command(**values, **filled)
+
+    call.__signature__ = signature  # type: ignore[attr-defined]
+    call.__annotations__ = {each.name: each.annotation for each in parameters}
+    return call
+
+
+def _parameters(group: Any) -> list[inspect.Parameter]:
+    hints = get_type_hints(group, include_extras=True)
+    return [inspect.Parameter(it.name, _KIND, default=it.default, annotation=hints[it.name]) for it in fields(group)]
+
+
+def values_of(*groups: object) -> dict[str, Any]:
+    """The options of these groups as keyword arguments. Those that are None are left to the callee's defaults."""
+    return {name: value for group in groups for name, value in vars(group).items() if value is not None}
