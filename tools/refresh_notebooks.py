@@ -25,22 +25,28 @@ COLOURS = 128  # of a picture: as many as its curves and bands need, and a quart
 
 def main() -> None:
     os.environ["PLOTLY_RENDERER"] = "png"
-    for file in [*map(Path, sys.argv[1:])] or sorted(FOLDER.glob("*.ipynb")):
-        notebook = nbformat.read(file, as_version=4)
-        with tempfile.TemporaryDirectory() as elsewhere:  # as a reader without runs
-            NotebookClient(notebook, timeout=600, resources={"metadata": {"path": elsewhere}}).execute()
-        for cell in notebook.cells:
-            cell.metadata.pop("execution", None)
-            if cell.cell_type == "code":
-                cell.execution_count = None
-                cell.outputs = [_kept(output) for output in cell.outputs if output.output_type != "stream"]
-        nbformat.write(notebook, file)
-        print(f"{file.name}: {file.stat().st_size / 1e3:.0f} kB")
+    with tempfile.TemporaryDirectory() as folder:  # one for all, so that the toy base model is trained once
+        for file in [*map(Path, sys.argv[1:])] or sorted(FOLDER.glob("*.ipynb")):
+            _refresh(file, folder)
 
 
-def _kept(output: Any) -> Any:
+def _refresh(file: Path, folder: str) -> None:
+    notebook = nbformat.read(file, as_version=4)
+    NotebookClient(notebook, timeout=600, resources={"metadata": {"path": folder}}).execute()
+    for cell in notebook.cells:
+        cell.metadata.pop("execution", None)
+        if cell.cell_type == "code":
+            cell.execution_count = None
+            cell.outputs = [_shrunk(output) for output in cell.outputs if output.output_type != "stream"]
+    nbformat.write(notebook, file)
+    print(f"{file.name}: {file.stat().st_size / 1e3:.0f} kB")
+
+
+def _shrunk(output: Any) -> Any:
     if "execution_count" in output:
         output.execution_count = None
+    if "text/html" in output.data:
+        output.data.pop("text/plain", None)  # it repeats the HTML
     if "image/png" in output.data:
         output.data["image/png"] = _small(output.data["image/png"])
     return output

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ast
+import re
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +15,7 @@ from nbclient import NotebookClient
 
 import minrl.api.opening
 from minrl import Study
+from tests.sweeps.conftest import SECOND_LONG
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -64,12 +67,49 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
 def test_a_notebook_runs_on_other_runs_by_one_changed_cell(notebook_name, text, store: Store, tmp_path: Path) -> None:
     notebook = nbformat.read(FOLDER / f"{notebook_name}.ipynb", as_version=4)
     cell = next(cell for cell in notebook.cells if "SWEEPS = " in cell.source)
-    cell.source = f'SWEEPS = ["pair"]\nRUNS_DIR = "{store.runs_dir}"'
+    cell.source += f'\nSWEEPS = ["pair"]\nRUNS_DIR = "{store.runs_dir}"'
     NotebookClient(notebook, timeout=300, resources={"metadata": {"path": str(tmp_path)}}).execute()
     shown = [output.get("data", {}) for cell in notebook.cells if cell.cell_type == "code" for output in cell.outputs]
     assert text in " ".join(output.get("text/html", "") for output in shown)
     assert any(PLOTLY in output for output in shown)
     assert all(name in {path.stem for path in FOLDER.glob("*.ipynb")} for name in NAMES)
+
+
+def _code_cells(name: str) -> list[Any]:
+    return [cell for cell in nbformat.read(FOLDER / f"{name}.ipynb", as_version=4).cells if cell.cell_type == "code"]
+
+
+def test_notebooks_draw_variants_of_any_name_and_report_what_is_missing(
+    empty_store: Store, history: Callable[[float], Any], capsys: pytest.CaptureFixture[str]
+) -> None:
+    for seed in (0, 1):
+        empty_store.trial("mine", "old", seed, history(0.2 * seed))
+        empty_store.trial("mine", "new", seed, history(0.1 + 0.2 * seed))
+    for name in NAMES:
+        settings, *cells = _code_cells(name)
+        names: dict[str, Any] = {}
+        _run(f'{settings.source}\nSWEEPS = ["mine"]\nRUNS_DIR = "{empty_store.runs_dir}"', names)
+        for cell in cells:
+            shown = _run(cell.source, names)
+            if figure := re.search(r'study.figure\("(\w+)"', cell.source):
+                if figure[1].startswith("paper_") or figure[1] in (
+                    "effects",
+                    "pass_at_k",
+                ):  # these runs lack their data
+                    assert shown.html.startswith(f"No {figure[1]}: ")
+                else:
+                    assert shown.data, cell.source
+        if "VARIANTS" in names:
+            assert f"These runs lack {', '.join(names['VARIANTS'])}\n" in capsys.readouterr().out
+
+
+def test_the_notebook_of_a_sweep_runs_on_finished_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without training and without the report, which the test of the next notebook covers."""
+    study = minrl.api.opening.open_study("hard_word_problems.zip", tmp_path)
+    monkeypatch.setattr(minrl, "sweep", lambda _: study)
+    names: dict[str, Any] = {}
+    shown = [_run(cell.source, names) for cell in _code_cells("06_your_sweep") if "study.report(" not in cell.source]
+    assert [bool(each.data) for each in shown if isinstance(each, go.Figure)] == [True, True]
 
 
 BEFORE = """
@@ -78,17 +118,27 @@ def state():
     return [signal.getsignal(each) for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)]
 before, variables = state(), set(os.environ)
 """
+# With custom code, each trial starts a new process, which takes longer than its training. `explain` runs the loss.
+WITHOUT_CUSTOM_CODE = """
+sweep_file.write_text(sweep_file.read_text().replace("loss=soft_negatives:loss", "clip_ratio_high=0.28"))
+"""
 AFTER = """
 assert state() == before and not psutil.Process().children(recursive=True)
 assert not {"ray", "torch"} & set(sys.modules) and not [name for name in set(os.environ) - variables if "RAY" in name]
-assert study.status()["state"].tolist() == ["done"] * 6 and study.compare("reinforce_rej", "reinforce").n == 3
+assert study.status()["state"].tolist() == ["done"] * 6 and study.compare("soft_negatives", "reinforce").n == 3
 """
 
 
 def test_a_notebook_trains_a_sweep_and_leaves_nothing_in_its_kernel(tmp_path: Path) -> None:
-    notebook = nbformat.read(FOLDER / "06_your_sweep.ipynb", as_version=4)
+    notebook = nbformat.read(FOLDER / "07_your_idea.ipynb", as_version=4)
+    assert sum("image/png" in output.data for cell in notebook.cells for output in cell.get("outputs", ())) == 1
+    settings = next(cell for cell in notebook.cells if cell.source.startswith("SETTINGS = "))
+    settings.source += f"\nSETTINGS = {SECOND_LONG}"  # a smaller model
+    sweep = next(cell for cell in notebook.cells if "minrl.sweep(" in cell.source)
+    sweep.source = WITHOUT_CUSTOM_CODE + sweep.source
     notebook.cells = [nbformat.v4.new_code_cell(BEFORE), *notebook.cells, nbformat.v4.new_code_cell(AFTER)]
     NotebookClient(notebook, timeout=540, resources={"metadata": {"path": str(tmp_path)}}).execute()
     printed = "".join(output.get("text", "") for cell in notebook.cells for output in cell.get("outputs", ()))
     assert "6 trials" in printed
-    assert "reinforce_rej" in (tmp_path / "rejection.html").read_text()
+    assert "soft_negatives" in (tmp_path / "idea.html").read_text()
+    assert "soft_negatives" in (tmp_path / "runs/idea/explain/explanation.json").read_text()
