@@ -175,7 +175,7 @@ def collapses() -> Iterator[str]:
     """How many of the included runs count as collapsed."""
     for archive in ("word_problems.zip", "recipe.zip", "papers.zip", "tuned.zip", "tuning.zip"):
         sources = open_sources([str(BUILT_IN / archive)], Path("runs"), None, ALL_KEYS)
-        found = sum(len(Comparisons([runs], checks=False).collapses.found) for runs in sources)
+        found = sum(len(Comparisons([runs], checks=False).collapses.by_run) for runs in sources)
         yield f"{archive}: {found} of {sum(len(runs.runs) for runs in sources)} runs"
 
 

@@ -46,7 +46,7 @@ def rates(factor: float, studies: int) -> tuple[float, float, float]:
     found = [
         compare([equal_curves(factor, rng)], "dear", "cheap", budget=XAxis.generated_tokens) for _ in range(studies)
     ]
-    plain = [each.found.unchecked.interval() for each in found if each.found is not None]
+    plain = [each.estimate.unchecked.interval() for each in found if each.estimate is not None]
     shares = ([each.is_tested for each in found], [each.p < ALPHA for each in found], [a * b > 0 for a, b in plain])
     tested, starred, excluding = (float(np.mean(each)) for each in shares)
     return tested, starred, excluding

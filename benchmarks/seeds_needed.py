@@ -18,7 +18,7 @@ import pandas as pd
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.archive import read_beside
+from minrl.analysis.runs.archive import read_extra_table
 from minrl.analysis.runs.source import open_source
 from minrl.analysis.statistics.power import power_t, units_needed
 from minrl.core import keys
@@ -37,7 +37,7 @@ def final_evaluations(archive: str) -> pd.DataFrame:
     runs = open_source(archive, Path("runs"))
     if runs.axes:
         raise ConfigError(f"{archive} has the axis {runs.axes[0]}: give a sweep without axes")
-    outcomes = read_beside(runs.source, runs.sweep, "final")
+    outcomes = read_extra_table(runs.source, runs.sweep, "final")
     if outcomes is None:
         raise ConfigError(f"{archive} has no final evaluation")
     problems = outcomes.to_pandas().merge(runs.runs[["run_id", "variant", "seed"]])

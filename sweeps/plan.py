@@ -27,7 +27,7 @@ from minrl.sweeps.spec_values import MOST_TRIALS
 from minrl.trainer.config import ProgramConfig, TrialConfig, is_trained_first
 from minrl.trainer.config.compose import compose_seeds, flatten
 from minrl.trainer.config.effect import refuse_unread, unread_in
-from minrl.trainer.config.names import Names, told
+from minrl.trainer.config.names import Names, description_of
 from minrl.trainer.config.preset_files import GROUPS, precompose
 from minrl.trainer.config.schema import TRUNKS, references
 from minrl.trainer.config.trunks import NO_FORKS, Forks, with_trunks
@@ -255,7 +255,7 @@ def of_what(trials: Sequence[Trial]) -> str:
         kind = repr((config.model, config.task, config.evaluation))
         if kind not in found:
             found[kind] = names_before(config)
-    return told(found.values())
+    return description_of(found.values())
 
 
 # --- plan.json ------------------------------------------------------------------------------------------------------

@@ -1,9 +1,9 @@
 # Changes that no test can notice, by module and reason, as `python -m tools.mutation` prints them.
 analysis/claims/decision.py:
   A continuous p is never equal to its level, and 2^-n is no 0.05 / k:
-  - '_shown: said.negligible <= level -> said.negligible < level'
-  - '_shown: said.fails <= level -> said.fails < level'
-  - '_shown: said.holds <= level -> said.holds < level'
+  - '_shown: p_values.negligible <= level -> p_values.negligible < level'
+  - '_shown: p_values.fails <= level -> p_values.fails < level'
+  - '_shown: p_values.holds <= level -> p_values.holds < level'
 analysis/measures/histories.py:
   A run without a point is put back as missing by reindex:
   - 'Histories.__init__: logged.groupby(''run_id'', observed=True) -> logged.groupby(''run_id'')'
@@ -18,7 +18,7 @@ analysis/measures/endpoints.py:
   Where nothing was logged, nothing is thin:
   - 'thin: logged.max(initial=0) -> logged.max(initial=1)'
   A fit does not end exactly there:
-  - '_fit: found[2] > SEEN * cost[-1] -> found[2] >= SEEN * cost[-1]'
+  - '_fit: best[2] > SEEN * cost[-1] -> best[2] >= SEEN * cost[-1]'
   Another start of the search ends at the same curve:
   - '_fit: quarter = -(-len(cost) // 4) -> quarter = -len(cost) // 4'
   - '_fit: -len(cost) // 4 -> len(cost) // 4'
@@ -50,7 +50,7 @@ analysis/statistics/looks.py:
   - 'module: COUNTED = 400 -> COUNTED = 401'
   - 'Looks.corrected: COUNTED - 1 -> COUNTED + 1'
   - 'Looks.corrected: COUNTED - 1 -> COUNTED - 2'
-  - 'Looks.corrected: given < smallest[COUNTED - 1] -> given <= smallest[COUNTED - 1]'
+  - 'Looks.corrected: raw < smallest[COUNTED - 1] -> raw <= smallest[COUNTED - 1]'
   Other studies of no effect, drawn from the same distribution:
   - 'module: STUDIES = 200000 -> STUDIES = 200001'
   - '_smallest: np.random.default_rng(1977) -> np.random.default_rng(1978)'
@@ -72,7 +72,7 @@ analysis/statistics/power.py:
   Quantiles are fine enough:
   - 'module: QUANTILES = 1000 -> QUANTILES = 1001'
   Without room nothing passes on either side:
-  - 'power_tost: room > 0 -> room >= 0'
+  - 'power_tost: slack > 0 -> slack >= 0'
 trainer/algorithm/advantage.py:
   Where no group passes, every advantage becomes 0:
   - 'assign: [0.0] -> [1.0]'

@@ -22,8 +22,9 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_custom, is_imported
 from minrl.analysis.runs.archive import BUILT_IN, ENDING
 from minrl.analysis.runs.completeness import RunState, completeness
-from minrl.analysis.runs.names import Names, kinds_of, told
+from minrl.analysis.runs.names import kinds_of
 from minrl.analysis.runs.replicates import seed_range
+from minrl.trainer.config.names import Names, description_of
 
 FIRST_SEEDS = 4  # added to runs that are too few for a test
 _UNFINISHED = (RunState.missing, RunState.running, RunState.interrupted)
@@ -207,7 +208,7 @@ def _new_seeds(source: Runs, more: int) -> range:
 
 def _reevaluated(source: Runs, verdicts: Sequence[ClaimVerdict]) -> tuple[int, int | None] | None:
     """The `later_evaluation` of the sweep, if these claims use it."""
-    endpoints = {finding.comparison.endpoint for each in verdicts for finding in each.findings}
+    endpoints = {finding.request.endpoint for each in verdicts for finding in each.findings}
     return later_evaluation(source) if any(name.startswith(("final", "averaged")) for name in endpoints) else None
 
 
@@ -221,5 +222,5 @@ def _command(source: Runs) -> str:
 
 
 def _model_note(source: Runs) -> str:
-    model = told(Names(model=each.model) for each in kinds_of(source))
+    model = description_of(Names(model=each.model) for each in kinds_of(source))
     return f" (of {model})" if model else ""

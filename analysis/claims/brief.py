@@ -47,7 +47,7 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
     runs = f"{counts[0]} to " * (len(counts) > 1) + plural(counts[-1], "seed" if is_seeds else "run")
     runs += " of each variant" * (not is_seeds) + " on the toy task" * all_of(rows).startswith("toy ")
     is_one = counts == [1]
-    points = ["accuracy in points"] * any(each.deciding.comparison.measured.unit == SHARE for each in rows)
+    points = ["accuracy in points"] * any(each.deciding.request.measured.unit == SHARE for each in rows)
     if all(each.has_few_units for each in rows):
         return f"{runs} {'is' if is_one else 'are'} too few to test a claim{''.join(f' ({it})' for it in points)}."
     decided = sum(word(each) != UNCLEAR for each in rows)
@@ -60,7 +60,7 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
 
 def statement(verdict: ClaimVerdict) -> str:
     """The claim's text. Brackets add which of several tests its row shows, and the margin if it matters."""
-    test, tests = verdict.deciding.comparison, [each.comparison for each in verdict.findings]
+    test, tests = verdict.deciding.request, [each.request for each in verdict.findings]
     about = [test.pair] * (len({each.pair for each in tests}) > 1)
     about += [test.measured.words] * (len({each.measured.words for each in tests}) > 1)
     if len({str(each.at) for each in tests}) > 1:
@@ -78,7 +78,7 @@ def difference(finding: Finding, effect: float | None = None) -> str:
 
     effect: formats this value instead of the finding's, without an interval.
     """
-    unit = finding.comparison.measured.unit
+    unit = finding.request.measured.unit
     value, (low, high) = finding.effect if effect is None else effect, finding.interval
     has_interval = effect is None and not isnan(low)
     if unit == LOG_RATIO:

@@ -45,8 +45,8 @@ def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
 def former_test_columns(finding: Finding) -> dict[str, Any]:
     """`former_columns` for a test. smallest_margin: the smallest margin that would show equivalence."""
     margin = math.nan
-    if finding.comparison.test is Kind.equivalence and finding.measured and finding.measured.found.is_shown:
-        margin = max(abs(as_float(end)) for end in finding.measured.found.interval(1 - 2 * ALPHA))
+    if finding.request.test is Kind.equivalence and finding.measured and finding.measured.estimate.is_shown:
+        margin = max(abs(as_float(end)) for end in finding.measured.estimate.interval(1 - 2 * ALPHA))
     return {"smallest_margin": margin, "bases_disagree": finding.bases_differ is not None}
 
 

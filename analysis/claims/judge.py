@@ -37,7 +37,7 @@ from minrl.analysis.runs.comparability import check_comparable, studied
 from minrl.analysis.runs.names import kinds_of
 from minrl.analysis.runs.pool import pool
 from minrl.analysis.runs.slices import averaged_axes
-from minrl.analysis.runs.tuning import refuse_tuning, tuned_settings
+from minrl.analysis.runs.tuning import reject_tuning, tuned_settings
 from minrl.analysis.runs.untrained import with_untrained
 from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
 from minrl.core import keys
@@ -73,8 +73,8 @@ def with_next_steps(
     """
     widths, advice = Widths(sources), Advice(sources, catalogue, options)
     findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
-    for endpoint in dict.fromkeys(finding.comparison.endpoint for finding in findings):
-        widths.read(endpoint, [each.pairs for each in findings if each.comparison.endpoint == endpoint])
+    for endpoint in dict.fromkeys(finding.request.endpoint for finding in findings):
+        widths.read(endpoint, [each.pairs for each in findings if each.request.endpoint == endpoint])
     return with_outlooks([with_needed(with_widths(verdict, widths), advice) for verdict in verdicts], advice)
 
 
@@ -118,7 +118,7 @@ def judge(
     families = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
-    refuse_tuning(pooled)
+    reject_tuning(pooled)
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
     measure_test = partial(measure, looks=looks_of(sources), about=about)
@@ -247,7 +247,7 @@ def _finding(
     if not pairs.n:
         return Finding(test, pairs, ClaimStatus.not_tested)
     measured = measure_test(test, pairs)
-    return Finding(test, pairs, decide([[(test, measured.found)]]).status(0), measured)
+    return Finding(test, pairs, decide([[(test, measured.estimate)]]).status(0), measured)
 
 
 def _opposite(findings: Sequence[Finding], level: float) -> float:

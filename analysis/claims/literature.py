@@ -13,7 +13,7 @@ from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.reading import CLAIMS_FILE, load_claims, of_other_papers
-from minrl.analysis.claims.sentences import found
+from minrl.analysis.claims.sentences import explanation
 from minrl.analysis.claims.shown import progress
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.runs import Runs
@@ -74,13 +74,13 @@ class Statement:
         return "" if self.verdict is None else progress(self.verdict)
 
     @property
-    def said(self) -> str:
+    def explanation_text(self) -> str:
         """The deciding difference, or the command that would test the claim."""
         if self.verdict is None:
             return f"Not run: {self.claim.sweep_commands}."
         if self.untuned in (ClaimStatus.not_tested, self.status):
-            return found(self.verdict)
-        return f'{found(self.verdict)} Without tuning, the verdict is "{label(self.untuned, self.claim)}".'
+            return explanation(self.verdict)
+        return f'{explanation(self.verdict)} Without tuning, the verdict is "{label(self.untuned, self.claim)}".'
 
     @property
     def is_tuned(self) -> bool:

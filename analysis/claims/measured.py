@@ -19,7 +19,7 @@ class Measured:
     without_collapsed: the estimate without the collapsed runs, if there are any. It is never tested.
     """
 
-    found: Estimate
+    estimate: Estimate
     about: About
     evidence: PValues
     heterogeneity: Heterogeneity | None

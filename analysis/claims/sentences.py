@@ -21,11 +21,11 @@ FEW = 5  # with fewer pairs, a verdict mentions that it assumes normally distrib
 def sentence(verdict: ClaimVerdict) -> str:
     """The verdict, the base models that it applies to, and the reasons."""
     if verdict.status is ClaimStatus.not_tested:
-        return found(verdict)
-    return f"{verdict.label.capitalize()} {subject(verdict.deciding)}: {found(verdict)}"
+        return explanation(verdict)
+    return f"{verdict.label.capitalize()} {subject(verdict.deciding)}: {explanation(verdict)}"
 
 
-def found(verdict: ClaimVerdict) -> str:
+def explanation(verdict: ClaimVerdict) -> str:
     """The deciding test with its numbers, or what an undecided claim shows, and what else readers must know."""
     if verdict.status is ClaimStatus.not_tested:
         remedy = verdict.to_run[:1].upper() + verdict.to_run[1:]
@@ -83,7 +83,7 @@ def fact(finding: Finding) -> str:
 
     For example: ``RAFT++ is above GRPO in late training accuracy: +0.0202 (0.0149 to 0.0255; 5 seeds)``.
     """
-    test, words = finding.comparison, finding.comparison.endpoint_words
+    test, words = finding.request, finding.request.endpoint_words
     if test.test is Kind.description:
         return f"{test.pair}: {words} {number(finding.effect, finding)} ({units(finding)})"
     spread = "" if math.isnan(finding.interval[0]) else f"{interval(finding)}; "
@@ -98,7 +98,7 @@ def fact(finding: Finding) -> str:
 def _relation(finding: Finding) -> str:
     """Uses the 95% interval: "above" and "below" only if it excludes 0."""
     low, high = finding.interval
-    relevant = finding.comparison.relevant or 0.0
+    relevant = finding.request.relevant or 0.0
     if -relevant < low and high < relevant:
         return f"within {relevant:g} of"
     return "above" if low > 0 else "below" if high < 0 else "not clearly different from"
@@ -106,7 +106,7 @@ def _relation(finding: Finding) -> str:
 
 def _relevance(finding: Finding) -> str:
     """Whether a clear difference is also large enough to matter."""
-    (low, high), relevant = finding.interval, finding.comparison.relevant or 0.0
+    (low, high), relevant = finding.interval, finding.request.relevant or 0.0
     if _relation(finding) not in ("above", "below"):
         return ""
     size = "more than" if low >= relevant or high <= -relevant else "perhaps by less than"
@@ -137,7 +137,7 @@ def unusual(verdict: ClaimVerdict, write: Callable[[Finding, float], str] = _sig
     for finding in verdict.findings:
         if finding.measured is not None and (without := finding.measured.without_collapsed) is not None:
             sizes = [write(finding, each) for each in (finding.effect, as_float(without.mean))]
-            words = f"{finding.comparison.pair} in {finding.comparison.measured.words}"
+            words = f"{finding.request.pair} in {finding.request.measured.words}"
             sentences.append(f"{words} is {sizes[0]} with the collapsed runs, and {sizes[1]} without.")
     return sentences
 
@@ -145,7 +145,7 @@ def unusual(verdict: ClaimVerdict, write: Callable[[Finding, float], str] = _sig
 def method(verdicts: Sequence[ClaimVerdict]) -> str:
     """``Paired t tests``: the tests behind these verdicts; "" if there are too few runs for any."""
     tested = [each for verdict in verdicts if verdict.status is not ClaimStatus.not_tested for each in verdict.findings]
-    kinds = {each.is_welch for each in tested if each.measured and each.measured.found.is_shown}
+    kinds = {each.is_welch for each in tested if each.measured and each.measured.estimate.is_shown}
     names = [name for is_welch, name in ((False, "Paired"), (True, "Welch's")) if is_welch in kinds]
     return f"{' and '.join(names)} t tests" if names else ""
 
@@ -163,7 +163,7 @@ def cautions(verdict: ClaimVerdict) -> list[str]:
 
 def skewed(verdict: ClaimVerdict) -> list[str]:
     """A sentence if a verdict rests on skewed differences."""
-    endpoints = [each.comparison.measured.words for each in verdict.findings if is_skewed(each.pairs.values)]
+    endpoints = [each.request.measured.words for each in verdict.findings if is_skewed(each.pairs.values)]
     if not endpoints or verdict.status in (ClaimStatus.undecided, ClaimStatus.not_tested):
         return []
     words = " and ".join(dict.fromkeys(endpoints))
@@ -193,7 +193,7 @@ def number(value: float, finding: Finding, signed: bool = False) -> str:
 
 
 def _size(value: float, finding: Finding) -> str:
-    return f"{abs(value):.{1 if finding.comparison.measured.unit == STEPS else 4}f}"
+    return f"{abs(value):.{1 if finding.request.measured.unit == STEPS else 4}f}"
 
 
 def interval(finding: Finding) -> str:

@@ -54,7 +54,7 @@ def headline(verdict: ClaimVerdict) -> str:
 
 
 def _text(finding: Finding, joint: Joint) -> str:
-    test = finding.comparison
+    test = finding.request
     relevant, ends = test.relevant or 0.0, f"{_end(joint.low, test)} to {_end(joint.high, test)}"
     if -relevant < joint.low and joint.high < relevant:
         relation = f"within {relevant:g} of"

@@ -48,10 +48,10 @@ def units_to_plan(findings: Sequence[Finding], level: float, noise: Sequence[Noi
     """
     k, by_test = len(findings), []
     for finding, each in zip(findings, noise, strict=True):
-        measured, relevant = finding.measured, finding.comparison.relevant
-        if measured is None or not measured.found.is_shown or relevant is None:
+        measured, relevant = finding.measured, finding.request.relevant
+        if measured is None or not measured.estimate.is_shown or relevant is None:
             return None
-        sd, df = as_float(measured.found.sd), measured.found.df
+        sd, df = as_float(measured.estimate.sd), measured.estimate.df
         by_test.append(units_expected(relevant, sd, df, level / k, 1 - (1 - POWER) / k, each.variance, each.left))
     return None if None in by_test else max(filter(None, by_test))
 
@@ -67,12 +67,12 @@ def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int
     """
     k, by_test = len(findings), []
     for finding in findings:
-        test, measured = finding.comparison, finding.measured
-        if measured is None or not measured.found.is_shown or test.relevant is None:
+        test, measured = finding.request, finding.measured
+        if measured is None or not measured.estimate.is_shown or test.relevant is None:
             return None
-        sd = as_float(measured.found.sd)
-        spreads = (sd, upper_sd(sd, measured.found.df))
-        nominal = _nominal(measured.found, finding.n, level / k)
+        sd = as_float(measured.estimate.sd)
+        spreads = (sd, upper_sd(sd, measured.estimate.df))
+        nominal = _nominal(measured.estimate, finding.n, level / k)
         by_test.append([units_to_tell(test.relevant, each, nominal, 1 - (1 - POWER) / k) for each in spreads])
     least = max(each[0] or MOST_UNITS + 1 for each in by_test)
     most = max(each[1] or MOST_UNITS for each in by_test)
@@ -86,10 +86,10 @@ def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequen
     """
     k, by_test = len(findings), [0.0]
     for finding, variance in zip(findings, variances, strict=True):
-        measured, relevant = finding.measured, finding.comparison.relevant
+        measured, relevant = finding.measured, finding.request.relevant
         if measured is None or relevant is None:
             continue
-        alpha = _nominal(measured.found, finding.n, level / k)
+        alpha = _nominal(measured.estimate, finding.n, level / k)
         units = units_to_tell(1.0, _WIDE, alpha, 1 - (1 - POWER) / k) or MOST_UNITS
         by_test.append(units * variance / (relevant * _WIDE) ** 2)
     return max(by_test)
@@ -148,7 +148,9 @@ def detectable(verdict: ClaimVerdict, source: Runs, cost: Cost, responses: int, 
     for test, finding in zip(verdict.claim.tests, verdict.findings, strict=True):
         if test.endpoint in REEVALUATED and finding.measured is not None:
             noise = _noise(finding, source, responses, cost.problems)
-            variance = max(0.0, as_float(finding.measured.found.sd) ** 2 - noise.variance) + noise.variance * noise.left
+            variance = (
+                max(0.0, as_float(finding.measured.estimate.sd) ** 2 - noise.variance) + noise.variance * noise.left
+            )
             differences.append(math.sqrt(variance) * _detectable(units, verdict.level / len(verdict.findings)))
     return max(differences)
 
@@ -171,10 +173,10 @@ def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> N
     if responses:
         new = _Size(responses, problems or used.problems)
     else:
-        new = used if finding.comparison.endpoint == "score" else _configured_size(source, used, problems)
+        new = used if finding.request.endpoint == "score" else _configured_size(source, used, problems)
     variance = parts.responses + parts.problems
     left = parts.responses * used.drawn / new.drawn + parts.problems * used.problems / new.problems
-    return Noise(variance * finding.measured.found.n, left / variance if variance else 1.0)
+    return Noise(variance * finding.measured.estimate.n, left / variance if variance else 1.0)
 
 
 @dataclass(frozen=True)
@@ -215,7 +217,7 @@ def with_widths(verdict: ClaimVerdict, widths: Widths) -> ClaimVerdict:
 def _with_width(finding: Finding, widths: Widths) -> Finding:
     if finding.measured is None:
         return finding
-    return replace(finding, width=widths.of(finding.comparison.endpoint, finding.pairs, finding.measured.about))
+    return replace(finding, width=widths.of(finding.request.endpoint, finding.pairs, finding.measured.about))
 
 
 def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int:
@@ -231,7 +233,7 @@ def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int
     for verdict in verdicts:
         pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
         sampled = [
-            widths.sampled(finding.comparison.endpoint, finding.pairs) if test.endpoint in REEVALUATED else None
+            widths.sampled(finding.request.endpoint, finding.pairs) if test.endpoint in REEVALUATED else None
             for test, finding in pairs
         ]
         noise = [0.0 if each is None else each.noise for each in sampled]

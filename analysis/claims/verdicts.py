@@ -17,20 +17,20 @@ from minrl.analysis.compare.selection import no_run_of, place
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs.names import Names, told
 from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Estimate, Heterogeneity, as_float
+from minrl.trainer.config.names import Names, description_of
 
 
 @dataclass(frozen=True)
 class Finding:
     """The result of one test of a claim.
 
-    comparison: the test. pairs: the differences of its units.
+    request: the test. pairs: the differences of its units.
     status: the verdict of this test alone, uncorrected. measured: None without pairs.
     width: the sources of the interval's width, if `with_widths` was used and they are known.
     """
 
-    comparison: Request
+    request: Request
     pairs: Values
     status: ClaimStatus
     measured: Measured | None = None
@@ -48,14 +48,14 @@ class Finding:
     @property
     def effect(self) -> float:
         """The mean difference, in the endpoint's unit; NaN without pairs."""
-        return math.nan if self.measured is None else as_float(self.measured.found.mean)
+        return math.nan if self.measured is None else as_float(self.measured.estimate.mean)
 
     @property
     def interval(self) -> tuple[float, float]:
         """The 95% t interval of the effect; NaN for too few independent units."""
-        if self.measured is None or not self.measured.found.is_shown:
+        if self.measured is None or not self.measured.estimate.is_shown:
             return math.nan, math.nan
-        low, high = self.measured.found.interval(LEVEL)
+        low, high = self.measured.estimate.interval(LEVEL)
         return as_float(low), as_float(high)
 
     @property
@@ -73,7 +73,7 @@ class Finding:
         if self.measured is None:
             return math.nan
         p_values = self.measured.evidence
-        sides = (p_values.holds, p_values.fails) if self.comparison.test is Kind.superiority else (p_values.holds,)
+        sides = (p_values.holds, p_values.fails) if self.request.test is Kind.superiority else (p_values.holds,)
         return min(1.0, 2 * min(map(as_float, sides)))
 
     @property
@@ -183,7 +183,7 @@ class ClaimVerdict:
     @property
     def label(self) -> str:
         """The verdict as shown to readers."""
-        return label(self.status, self.claim, self.deciding.comparison)
+        return label(self.status, self.claim, self.deciding.request)
 
     @property
     def budgets(self) -> dict[XAxis, ClaimStatus]:
@@ -194,7 +194,7 @@ class ClaimVerdict:
         """What one of `findings` shows. The intervals of all tests of a question hold together with 95%."""
         if finding.measured is None or self.status is ClaimStatus.not_tested:
             return Joint()
-        return joint(finding.comparison, finding.measured.found, self.family * len(self.findings))
+        return joint(finding.request, finding.measured.estimate, self.family * len(self.findings))
 
     @property
     def is_open(self) -> bool:
@@ -204,7 +204,7 @@ class ClaimVerdict:
     @property
     def has_few_units(self) -> bool:
         """Whether there are too few units for a test and for an estimate of the spread."""
-        return any(each.measured is not None and not each.measured.found.is_shown for each in self.findings)
+        return any(each.measured is not None and not each.measured.estimate.is_shown for each in self.findings)
 
     @property
     def is_about_recipe(self) -> bool:
@@ -220,7 +220,7 @@ class ClaimVerdict:
     @property
     def is_interim(self) -> bool:
         """Whether the study has planned looks left."""
-        return self.deciding.measured is not None and is_interim(self.deciding.measured.found, self.deciding.n)
+        return self.deciding.measured is not None and is_interim(self.deciding.measured.estimate, self.deciding.n)
 
     @property
     def deciding(self) -> Finding:
@@ -241,7 +241,7 @@ class ClaimVerdict:
         """The runs that the claim lacks: one line per set of variants, with the settings where they are missing."""
         absent: dict[str, dict[str, None]] = {}
         for finding in self.findings:
-            absent.setdefault(place(finding.comparison.at), {}).update(dict.fromkeys(finding.pairs.absent))
+            absent.setdefault(place(finding.request.at), {}).update(dict.fromkeys(finding.pairs.absent))
         places: dict[tuple[str, ...], list[str]] = {}
         for where, labels in absent.items():
             places.setdefault(tuple(labels), []).append(where)
@@ -252,12 +252,12 @@ class ClaimVerdict:
     @property
     def of(self) -> str:
         """A description of the claim's runs, "" if nothing is known about them."""
-        return told(self.kinds)
+        return description_of(self.kinds)
 
 
 def estimates_of(findings: Sequence[Finding]) -> list[tuple[Request, Estimate]]:
     """The tests that have runs, each with its estimate."""
-    return [(each.comparison, each.measured.found) for each in findings if each.measured]
+    return [(each.request, each.measured.estimate) for each in findings if each.measured]
 
 
 def joint(test: Request, estimate: Estimate, several: int) -> Joint:
@@ -290,7 +290,7 @@ def counted(verdicts: Sequence[ClaimVerdict]) -> list[tuple[ClaimStatus, str]]:
 
 def all_of(verdicts: Sequence[ClaimVerdict]) -> str:
     """A description of the runs behind all verdicts."""
-    of = told(kind for verdict in verdicts for kind in verdict.kinds)
+    of = description_of(kind for verdict in verdicts for kind in verdict.kinds)
     if of and all(verdict.tuned for verdict in verdicts):
         return f"{of}; {' and '.join(verdicts[0].tuned)} tuned for each variant"
     return of

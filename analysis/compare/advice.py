@@ -49,7 +49,7 @@ def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
     difference = ranked.difference
     if any(run.condition in (Status.unfinished, Status.missing) for run in difference.accounts):
         return NextStep(Action.finish, f"finish the planned runs of {difference.of} and {difference.against}.")
-    if ranked.is_clear or difference.found is None:
+    if ranked.is_clear or difference.estimate is None:
         return None
     if difference.failure is not None:
         return NextStep(Action.evaluate, f"{difference.failure.remedy}.")
@@ -57,7 +57,7 @@ def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
         return NextStep(Action.inspect, f"find out why runs of {broken} failed or collapsed, before you add seeds.")
     if ranked.is_in_doubt and (doubt := difference.doubt) is not None:
         return NextStep(Action.inspect, f"the difference of {difference.of} depends on {doubt}: {doubt.remedy}.")
-    if difference.is_tested and is_interim(difference.found, difference.n):
+    if difference.is_tested and is_interim(difference.estimate, difference.n):
         return NextStep(Action.finish, "continue the sweep to its next planned look.")
     options = forecast(difference, seconds)
     if not difference.is_tested:
@@ -66,7 +66,7 @@ def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
         return NextStep(Action.inspect, f"check that the seed changes the runs of {difference.of}: they do not vary.")
     if per_point(difference) is not None and 2 * difference.half_width <= options[-1].difference:
         return NextStep(Action.stop, f"report the interval of {difference.of}: it is already narrow.", options)
-    if is_narrower(design(difference.found, options[-1].seeds), difference.found):
+    if is_narrower(design(difference.estimate, options[-1].seeds), difference.estimate):
         trained = dict.fromkeys(name for name in (difference.of, difference.against) if name != UNTRAINED)
         sentence = most_seeds(difference, options, f"new seeds of {' and '.join(trained)}")
         return NextStep(Action.new_seeds, f"{sentence}. {ALONE}", options)

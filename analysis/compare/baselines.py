@@ -113,7 +113,7 @@ def _margin_lines(comparisons: Comparisons, variant: str, endpoint: str, runs: i
     if fallen := [
         str(seed)
         for run, seed in zip(table["run_id"], table["seed"], strict=True)
-        if run in comparisons.collapses.found
+        if run in comparisons.collapses.by_run
     ]:
         lines.append(f"warning: seed {', '.join(fallen)} collapsed. This widens the spread, so losses go unnoticed.")
     if not sd > 0:

@@ -236,7 +236,7 @@ def _collapses(difference: PairedDifference) -> str:
         for name in side
         if (count := accounts.collapse_count(difference.accounts, name))
     ]
-    size = " ".join(filter(None, _size(rest, False)))
+    size = " ".join(filter(None, _size(rest, rest.ratio is not None)))
     name = _name(difference, 0)
     return f"Without collapsed runs ({'; '.join(counts)}), {name} has {size}. The table has the mean of all."
 

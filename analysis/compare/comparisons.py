@@ -40,7 +40,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import studied
 from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.tuning import is_tuning, refuse_tuning
+from minrl.analysis.runs.tuning import is_tuning, reject_tuning
 from minrl.analysis.runs.untrained import UNTRAINED, with_untrained
 from minrl.core.errors import ConfigError, nearest
 
@@ -266,7 +266,7 @@ class Comparisons:
         if both := [name for name in variants_of(of) if name in variants_of(against)]:
             raise ConfigError(f"{both[0]} is compared with itself: name two variants")
         if self._checks:
-            refuse_tuning(self.runs)
+            reject_tuning(self.runs)
         key = (of, against, self.endpoint(endpoint), *(at or {}).items())
         if key not in self._differences:
             request, values = self._values(of, against, endpoint, at)

@@ -177,7 +177,7 @@ def same_measure(runs: Compared) -> Condition:
 # The settings that define a correct response in minrl's trainer, and the built-in values of `task.correct_by`.
 _REWARD, _REWARD_WEIGHTS, _REWARD_PARAMS = "task.reward", "task.reward_weights", "task.reward_params"
 _CORRECT_BY, _CORRECT_FROM = "task.correct_by", "task.correct_from"
-_BY_TASK, _BY_SCORE, _BY_ACC = "task", keys.SCORE, "acc"
+_BY_TASK, _BY_SCORE, _BY_ACC = keys.BY_TASK, keys.SCORE, "acc"
 _ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
 
 

@@ -125,7 +125,7 @@ def _mean_by_row(values: Array, bases: Sequence[str], about: About) -> Array:
 def mean_differences(single: pd.DataFrame, looks: tuple[int, ...] = ()) -> pd.DataFrame:
     """The mean over the pairs of each point at each x, in the columns of `curves`; `seeds` is the number of pairs.
 
-    low and high are the 95% interval at this x alone (`paired_interval`), corrected for the planned `looks`
+    low and high are the 95% interval at this x alone (`paired_intervals`), corrected for the planned `looks`
     (`Runs.looks`).
     """
     parts = {names: _means(part, Looks(looks)) for names, part in single.groupby(["point", "key"], sort=False)}

@@ -87,7 +87,7 @@ class PairedDifference:
     doubt: Doubt | None = None
     worst: float = nan
     accounts: tuple[Account, ...] = ()
-    found: Estimate | None = field(default=None, compare=False)
+    estimate: Estimate | None = field(default=None, compare=False)
     scale: float = 1.0
     method: Method = Method.paired
     counts: tuple[int, int] = (0, 0)
@@ -172,8 +172,8 @@ class PairedDifference:
         """
         if self.n < 2:
             return nan
-        if self.method is Method.welch and self.found is not None and self.found.se:
-            return self.effect / as_float(self.found.sd)
+        if self.method is Method.welch and self.estimate is not None and self.estimate.se:
+            return self.effect / as_float(self.estimate.sd)
         bases = list(self.units["base"])
         spread = as_float(estimate(self.units["difference"], bases, subject(bases)).sd)
         return self.effect / spread if spread else inf * self.effect if self.effect else 0.0
@@ -278,7 +278,7 @@ def paired_difference(
         doubt=doubt,
         worst=as_float(lowered[0].mean) if lowered and more_is_better(endpoint) else nan,
         accounts=values.accounts,
-        found=estimated,
+        estimate=estimated,
         scale=scale,
         method=values.method,
         counts=values.counts,

@@ -102,11 +102,11 @@ def forecast(
     The stated difference is the `margin`. Without one, it is `POINTS` for an accuracy, and otherwise the standard
     deviation of a pair's difference. alpha: the level of the one-sided test.
     """
-    if difference.found is None or not has_spread(difference.found):
+    if difference.estimate is None or not has_spread(difference.estimate):
         return ()
     point = per_point(difference)
-    stated = abs(margin) or (as_float(difference.found.sd) if point is None else POINTS * point)
-    designs = {more: design(difference.found, more, pooled) for more in MORE}
+    stated = abs(margin) or (as_float(difference.estimate.sd) if point is None else POINTS * point)
+    designs = {more: design(difference.estimate, more, pooled) for more in MORE}
     return tuple(
         NewSeeds(more, new.power(stated, alpha), seconds * more if seconds else None, stated, new.half_width())
         for more, new in designs.items()

@@ -9,9 +9,7 @@ from typing import Any
 
 from minrl.analysis.compare.accounts import is_single, listed
 from minrl.analysis.compare.comparisons import Comparisons, Side, variants_of
-from minrl.analysis.compare.difference import PLUS_MINUS as PLUS_MINUS
-from minrl.analysis.compare.difference import PairedDifference, written
-from minrl.analysis.compare.difference import size as size
+from minrl.analysis.compare.difference import PairedDifference, size, written
 from minrl.analysis.compare.methods import collapsed_variants
 from minrl.analysis.measures.headlines import leading
 from minrl.analysis.statistics.holm import holm

@@ -269,7 +269,7 @@ def overall(tested: Sequence[TestedRequirement]) -> Answer:
 
 def decided(requirement: Requirement, difference: PairedDifference, several: int = 1) -> TestedRequirement:
     """The answer for complete runs. several: the number of requirements."""
-    estimate = difference.found
+    estimate = difference.estimate
     assert estimate is not None
     tested, tests = TestedRequirement(requirement, difference, Answer.undecided), _tests(requirement, several)
     if not (difference.is_tested or difference.method is Method.repeats):
@@ -297,7 +297,7 @@ def _tests(requirement: Requirement, several: int) -> dict[Answer, Callable[[Est
 
 def _with_chances(tested: TestedRequirement, several: int, seconds: float | None) -> TestedRequirement:
     """Adds `chances`, with the power to reach a decision on an unchanged trainer. seconds: as in `forecast`."""
-    estimate, requirement = tested.difference.found, tested.requirement
+    estimate, requirement = tested.difference.estimate, tested.requirement
     if estimate is None or tested.answer is not Answer.undecided or tested.doubt or tested.difference.untested:
         return tested
     adds = tested.difference.is_tested and is_interim(estimate, tested.difference.n)
@@ -309,7 +309,7 @@ def _with_chances(tested: TestedRequirement, several: int, seconds: float | None
 
 def fit_of(requirement: Requirement, difference: PairedDifference, sd: float) -> Fit | None:
     """None if the baseline's runs show no spread, or if the requirement asks for a gain."""
-    estimate, allowed = difference.found, -requirement.margin if requirement.at_least else requirement.margin
+    estimate, allowed = difference.estimate, -requirement.margin if requirement.at_least else requirement.margin
     if estimate is None or not estimate.df or not sd > 0 or allowed < 0:
         return None
     se = sd * np.sqrt(sum(1 / count for count in difference.counts))
@@ -396,12 +396,12 @@ def next_step(tested: TestedRequirement) -> NextStep | None:
         return NextStep(Action.inspect, f"the answer depends on {tested.doubt}: {tested.doubt.remedy}.")
     if not difference.is_tested:
         return NextStep(Action.repeat, repeats_needed(difference), tested.chances)
-    if not tested.chances or difference.found is None:
+    if not tested.chances or difference.estimate is None:
         return NextStep(Action.repeat, "the differences are all equal, so a decision needs 5 seeds and a margin.")
     most = tested.chances[-1]
     gives = most_seeds(difference, tested.chances, f"{'more' if tested.adds else 'new'} seeds of both")
     if most.chance < WORTH:
         return NextStep(Action.stop, f"report the interval: {gives}, too wide for this margin.", tested.chances)
-    if not tested.adds and not is_narrower(design(difference.found, most.seeds), difference.found):
+    if not tested.adds and not is_narrower(design(difference.estimate, most.seeds), difference.estimate):
         return NextStep(Action.stop, f"report the interval: {gives}.", tested.chances)
     return NextStep(Action.new_seeds, f"{gives}." if tested.adds else f"{gives}. {ALONE}", tested.chances)

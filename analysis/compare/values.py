@@ -362,7 +362,7 @@ class _Subtraction:
         histories, selection = self.histories, self.selection
         ends, provenances = endings(histories, self.endpoint, not self.at_steps), provenance(histories.runs)
         thin = histories.thin(self.endpoint) if self.at_steps else frozenset()
-        collapses = Collapses(histories).with_those_of(self.endpoint)
+        collapses = Collapses(histories).including(self.endpoint)
         complete = {run for run, each in ends.items() if each.status is Status.complete}
         paired = {run for row in selection.pairs.values() if {*row} <= complete for run in row}
         lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))

@@ -11,9 +11,9 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference
+from minrl.analysis.compare.difference import PairedDifference, size
 from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.ranking import corrected, size
+from minrl.analysis.compare.ranking import corrected
 from minrl.analysis.figures.canvas import Drawing, Heading, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.dots import UNBOUNDED, add_dots, add_single_runs, labels_width, name_rows

@@ -13,8 +13,9 @@ import pandas as pd
 
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.ranking import PLUS_MINUS, SINGLE, main_rankings, ranking, sentences
+from minrl.analysis.compare.ranking import SINGLE, main_rankings, ranking, sentences
 from minrl.analysis.figures.caption import is_single_import
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.headlines import columns, headlines

@@ -33,8 +33,8 @@ _INDEX_STYLE = """
 body { max-width: 1100px; margin: 1.5rem auto; padding: 0 1rem; }
 h2 { font-size: 1.05rem; margin: 2rem 0 .2rem; }
 h2 a { font-weight: normal; font-size: .9rem; margin-left: .6rem; }
-.said { margin: .2rem 0 .6rem; }
-@media (min-width: 760px) { .said { display: none; } }  /* the figure says it itself */
+.finding { margin: .2rem 0 .6rem; }
+@media (min-width: 760px) { .finding { display: none; } }  /* the figure has it, too */
 img, iframe { width: 100%; min-width: 720px; border: 0; }
 iframe { filter: none; }
 """
@@ -117,5 +117,5 @@ def _index_entry(folder: Path, name: str) -> str:
     links = f'<a href="{page}">interactive</a><a href="{escape(name)}.csv">numbers</a>'
     links += f'<a href="{escape(name)}.pdf">PDF</a>' * (folder / f"{name}.pdf").is_file()
     shown = picture if (folder / f"{name}.png").is_file() else frame
-    paragraph = f"<p class=said>{escape(finding)}.</p>" if finding else ""
+    paragraph = f"<p class=finding>{escape(finding)}.</p>" if finding else ""
     return f"<h2>{escape(words)}{links}</h2>{paragraph}<div class=scrolls tabindex=0>{shown}</div>"

@@ -236,7 +236,7 @@ def _dots(
     condition |= {str(run.run_id): run.condition for run in run_accounts}
     unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
     of_accounts = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}
-    collapses = of_accounts if run_accounts else comparisons.collapses.found
+    collapses = of_accounts if run_accounts else comparisons.collapses.by_run
     names, points = _run_names(runs), dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
     by_variant: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
     for variant, dots in by_variant.items():

@@ -45,17 +45,19 @@ def sensitivity(runs: Runs) -> Drawing:
         for number, (variant, look) in enumerate(drawn.items()):
             part = table[(table["axis"] == axis) & (table["variant"] == variant)]
             shift = (number - (len(drawn) - 1) / 2) * apart
-            figure.add_trace(_line(part, [names.index(value) + shift for value in part["value"]], look), row, column)
+            figure.add_trace(
+                _line(variant, part, [names.index(value) + shift for value in part["value"]], look), row, column
+            )
         figure.update_xaxes(title_text=axis, tickvals=[*range(len(names))], ticktext=names, row=row, col=column)
         figure.update_yaxes(title_text=SHARE if column == 1 else None, row=row, col=column)
     add_legend(figure, drawn)
     return Drawing("sensitivity", figure, table)
 
 
-def _line(part: pd.DataFrame, x: list[float], look: Look) -> Spec:
+def _line(variant: str, part: pd.DataFrame, x: list[float], look: Look) -> Spec:
     return point_trace(
         look,
-        None,
+        variant,
         x=x,
         y=part["mean"],
         error_y={"array": part["high"] - part["mean"], "width": 0, "thickness": 1.6},

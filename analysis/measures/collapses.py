@@ -68,21 +68,21 @@ class Collapses:
         return self._histories.cached((Collapses, self._histories.after_stop, name), compute)
 
     @property
-    def found(self) -> dict[str, Collapse]:
+    def by_run(self) -> dict[str, Collapse]:
         """The collapsed runs by run_id. Failed runs are left out, because they are reported as failed."""
         return self._once("found", lambda: self._collapsed(self._scores, self.falls))
 
-    def with_those_of(self, endpoint: Endpoint) -> dict[str, Collapse]:
-        """`found`, and the runs that have collapsed in this endpoint if it is a score at the end of training."""
+    def including(self, endpoint: Endpoint) -> dict[str, Collapse]:
+        """`by_run`, and the runs that have collapsed in this endpoint if it is a score at the end of training."""
         if endpoint.measure is late and direction(endpoint) < 0:
-            return self._once(endpoint, lambda: dict(self._risen(endpoint)) | self.found)
+            return self._once(endpoint, lambda: dict(self._risen(endpoint)) | self.by_run)
         if (
             endpoint.measure is not late
             or not more_is_better(endpoint)
             or endpoint.key in {it.key for it in self._scores}
         ):
-            return self.found
-        return self._once(endpoint, lambda: self._collapsed([endpoint], dict(self._falls(endpoint))) | self.found)
+            return self.by_run
+        return self._once(endpoint, lambda: self._collapsed([endpoint], dict(self._falls(endpoint))) | self.by_run)
 
     def _risen(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         """For a positive metric such as a loss: the complete runs that end at twice their lowest level, or above."""

@@ -65,7 +65,7 @@ def built_in_runs(sweep: str) -> Runs | None:
     return None
 
 
-def read_beside(source: str, sweep: str, kind: str) -> pa.Table | None:
+def read_extra_table(source: str, sweep: str, kind: str) -> pa.Table | None:
     """Another table of a sweep in the archive `source`, such as ``eval`` or ``samples``. None if there is none.
 
     It has the columns that the runs recorded, then step and run_id. Raises `ConfigError` like `read_archive`.

@@ -10,9 +10,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.core import keys
-from minrl.trainer.config.names import Names, names_of, told
-
-__all__ = ["Names", "told"]  # imported from here by other modules
+from minrl.trainer.config.names import Names, description_of, names_of
 
 NAMES = ("model", "task", "heldout")
 _DESCRIBING = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task
@@ -37,12 +35,12 @@ def with_names(table: pd.DataFrame) -> pd.DataFrame:
 
 def described(table: pd.DataFrame) -> str:
     """``toy Qwen2, 0.2 M parameters; arithmetic, 96 held-out problems`` for the runs of a table; "" if unknown."""
-    return told(kinds(table))
+    return description_of(kinds(table))
 
 
 def describe(runs: Runs) -> str:
     """Like `described`, with the number of problems in the final evaluation if that differs."""
-    return told(kinds_of(runs))
+    return description_of(kinds_of(runs))
 
 
 def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[Names]:
@@ -83,8 +81,8 @@ def columns_of(descriptions: Sequence[Names], final: bool = False) -> dict[str, 
     """`name_columns` for runs with these descriptions. final: counts the problems of the final evaluation."""
     counts = sorted({count for names in descriptions if (count := names.final if final else names.heldout) is not None})
     return {
-        "model": told(Names(model=names.model) for names in descriptions),
-        "task": told(Names(task=names.task) for names in descriptions),
+        "model": description_of(Names(model=names.model) for names in descriptions),
+        "task": description_of(Names(task=names.task) for names in descriptions),
         "heldout_problems": " or ".join(map(str, counts)),
     }
 

@@ -17,7 +17,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs import MARK, Runs, is_imported
-from minrl.analysis.runs.archive import ENDING, read_beside
+from minrl.analysis.runs.archive import ENDING, read_extra_table
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores import Store, StoredRun
@@ -180,7 +180,7 @@ def _by_run(columns: pa.Table | None, places: Places, rows: Sequence[Row]) -> It
 @lru_cache(maxsize=4)  # the dashboard requests one variant at a time
 def _of_archive(source: str, _modified_ns: int, sweep: str, folder: str) -> tuple[pa.Table | None, Places]:
     """`_modified_ns` is only part of the cache key, so that a replaced archive is read again."""
-    return _indexed(read_beside(source, sweep, folder))
+    return _indexed(read_extra_table(source, sweep, folder))
 
 
 @lru_cache(maxsize=1)

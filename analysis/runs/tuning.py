@@ -20,7 +20,7 @@ def is_tuning(runs: Runs) -> bool:
     return runs.cached(is_tuning, lambda: SETTING in runs.runs and bool(runs.runs[SETTING].eq(True).any()))
 
 
-def refuse_tuning(runs: Runs) -> None:
+def reject_tuning(runs: Runs) -> None:
     """Raises `ConfigError` if any of the runs was trained to choose settings."""
     if is_tuning(runs):
         chosen = runs.runs.loc[runs.runs[SETTING].eq(True), "sweep"]

@@ -14,8 +14,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.runs import MARK as MARK
-from minrl.analysis.runs import Runs
+from minrl.analysis.runs import MARK, Runs
 from minrl.analysis.runs.frames import point_names
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core import keys

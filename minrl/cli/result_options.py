@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
@@ -10,10 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from minrl.analysis.measures.x_axis import BUDGETS, XAxis, budget_named
-from minrl.cli.notes import PrintedNotes
 
 if TYPE_CHECKING:
-    from minrl.analysis.runs import Runs
+    pass
 
 At = Annotated[
     list[str] | None,
@@ -90,10 +88,3 @@ class MainResult:
     against: Baseline = None
     metric: Metric = None
     accept_differences: AcceptDifferences = False
-
-
-def with_seeds(sweeps: Sequence[Runs], seeds: str | None) -> list[Runs]:
-    """`minrl.api.reading.with_seeds`, with its warning printed."""
-    from minrl.api import reading
-
-    return reading.with_seeds(sweeps, seeds, PrintedNotes())

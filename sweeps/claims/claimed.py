@@ -15,11 +15,11 @@ from minrl.analysis.claims.catalogue import Catalogue, Claim
 from minrl.analysis.claims.judge import selection_of
 from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.compare.selection import place as at_values
-from minrl.analysis.runs import Runs
+from minrl.analysis.runs import MARK, Runs
 from minrl.analysis.runs.comparability import studied
 from minrl.analysis.runs.planned import Planned, planned_runs
 from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.untrained import MARK, with_untrained
+from minrl.analysis.runs.untrained import with_untrained
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.text_table import TextTable
 from minrl.sweeps.estimate.needs import describe_cost

@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.archive import read_archive, read_beside
+from minrl.analysis.runs.archive import read_archive, read_extra_table
 from minrl.analysis.runs.frames import SYSTEM_TEXT, as_written
 from minrl.analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
 from minrl.analysis.runs.source import split_archive
@@ -103,7 +103,7 @@ def restore(found: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: P
             continue
         where = archived.runs.source, archived.runs.sweep
         if where not in tables:
-            tables[where] = {kind: read_beside(*where, kind) for kind in (SOLVED, FINAL, AVERAGED, SAMPLES)}
+            tables[where] = {kind: read_extra_table(*where, kind) for kind in (SOLVED, FINAL, AVERAGED, SAMPLES)}
         half = sweep_dir / f"{HALF_COPIED}.{target.name}"
         shutil.rmtree(half, ignore_errors=True)
         _write(TrialRecord(half), trial, archived, tables[where])

@@ -35,7 +35,7 @@ class Names:
     final: int | None = None
 
     def __str__(self) -> str:
-        return told([self])
+        return description_of([self])
 
 
 def names_of(settings: Mapping[str, Any], heldout: int | None = None) -> Names:
@@ -56,7 +56,7 @@ def _program(command: str) -> str:
     return python[0] if python else re.split(r" -|{", command)[0].strip()
 
 
-def told(all_names: Iterable[Names]) -> str:
+def description_of(all_names: Iterable[Names]) -> str:
     """One text for one or several kinds of runs; empty if nothing is known.
 
     Example: ``toy Qwen2, 0.2 M parameters; math (math500, minerva_math), 772 held-out problems``.

@@ -11,7 +11,8 @@ import pandas as pd
 
 from minrl.analysis.compare.beside import LATE_NOTE, everyone, run_notes_of
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.ranking import PLUS_MINUS, Ranked, corrected, size
+from minrl.analysis.compare.difference import PLUS_MINUS, size
+from minrl.analysis.compare.ranking import Ranked, corrected
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.benchmarks import MEAN, base_variant, mean_name
 from minrl.analysis.measures.numbers import number, scale_of

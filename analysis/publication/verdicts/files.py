@@ -15,7 +15,7 @@ import pandas as pd
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.former import former_columns, former_test_columns, note_former_verdicts
 from minrl.analysis.claims.outlook import HEADING, cell, commands, next_step
-from minrl.analysis.claims.sentences import confirming, found, interval, number, p_value, sentence, unusual
+from minrl.analysis.claims.sentences import confirming, explanation, interval, number, p_value, sentence, unusual
 from minrl.analysis.claims.shown import headline, progress, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint, all_of, heading
 from minrl.analysis.compare.accounts import carried, collapsed, thin
@@ -61,11 +61,11 @@ def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
         "statement": verdict.claim.statement,
         "verdict": str(verdict.status),
         "sentence": sentence(verdict),
-        "comparison": deciding.comparison.words,
+        "comparison": deciding.request.words,
         "effect": deciding.effect,
         "low": low,
         "high": high,
-        "unit": deciding.comparison.measured.unit,
+        "unit": deciding.request.measured.unit,
         "n": deciding.n,
         "about": None if deciding.measured is None else str(deciding.measured.about),
         **_p_and_units_needed(verdict),
@@ -145,11 +145,11 @@ def _records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
 
 
 def _model_and_task(verdict: ClaimVerdict, finding: Finding) -> dict[str, str]:
-    return columns_of(verdict.kinds, final=finding.comparison.endpoint.startswith(("final", "averaged")))
+    return columns_of(verdict.kinds, final=finding.request.endpoint.startswith(("final", "averaged")))
 
 
 def _record(finding: Finding) -> dict[str, Any]:
-    comparison, measured = finding.comparison, finding.measured
+    comparison, measured = finding.request, finding.measured
     low, high = finding.interval
     record = {
         "comparison": comparison.words,
@@ -178,8 +178,8 @@ def _record(finding: Finding) -> dict[str, Any]:
         "about": str(measured.about),
         "method": str(finding.pairs.method),
         "collapsed": "; ".join(collapsed(finding.pairs.accounts)),
-        "independent_units": measured.found.n,
-        "sd": as_float(measured.found.sd) if measured.found.df else None,
+        "independent_units": measured.estimate.n,
+        "sd": as_float(measured.estimate.sd) if measured.estimate.df else None,
         "p": as_float(evidence.holds),
         "p_two_sided": finding.p_two_sided,
         "p_opposite": as_float(evidence.fails),
@@ -278,7 +278,9 @@ def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
     table = TextTable([*head, HEADING.capitalize()], [*map(_row, verdicts)])
     undecided = [
-        f"- Claim {each.claim.id}: {_prose(found(each))}" for each in verdicts if each.status is ClaimStatus.undecided
+        f"- Claim {each.claim.id}: {_prose(explanation(each))}"
+        for each in verdicts
+        if each.status is ClaimStatus.undecided
     ]
     return "\n\n".join(filter(None, [*above, table.markdown(), "\n".join(undecided)])) + "\n"
 
@@ -304,4 +306,4 @@ def _row(verdict: ClaimVerdict) -> list[Cell]:
 
 
 def _test(finding: Finding) -> str:
-    return f"{finding.comparison.words}: {number(finding.effect, finding, signed=True)} ({interval(finding)})"
+    return f"{finding.request.words}: {number(finding.effect, finding, signed=True)} ({interval(finding)})"

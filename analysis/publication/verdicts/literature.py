@@ -104,7 +104,7 @@ def _short_table(statements: Iterable[Statement], column: str) -> str:
 def _table(statements: Iterable[Statement], column: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(each.claim.statement)}<br><span class=faint>{escape(each.claim.where)}</span>"
-        f"<td>{badge(each.status, each.label, each.progress)}{_tuned_mark(each)}<td>{prose(each.said)}</tr>"
+        f"<td>{badge(each.status, each.label, each.progress)}{_tuned_mark(each)}<td>{prose(each.explanation_text)}</tr>"
         for each in statements
     )
     return f"<table><thead><tr><th>claim<th class=v>{column}<th>difference</tr></thead><tbody>{rows}</tbody></table>"

@@ -146,7 +146,7 @@ def _findings(findings: Sequence[Finding]) -> str:
 
 
 def _row(finding: Finding) -> str:
-    comparison = finding.comparison
+    comparison = finding.request
     words = escape(comparison.words) + (" <span class=faint>(the paper's picture)</span>" if comparison.picture else "")
     if not finding.n:
         return f"<tr><td>{words}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
@@ -170,7 +170,7 @@ def _row(finding: Finding) -> str:
 def _plot(finding: Finding) -> str:
     """The interval as SVG on its own scale: zero as a line, the relevant difference as dashes, the effect as a dot."""
     low, high = finding.interval
-    relevant = finding.comparison.relevant
+    relevant = finding.request.relevant
     margins = [] if relevant is None else [-relevant, relevant]
     ends = [low, high, finding.effect, *margins]
     widest = 1.1 * max(abs(end) for end in ends) if all(map(math.isfinite, ends)) else 0.0

@@ -138,7 +138,7 @@ def _claim_line(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
 def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[RenderableType]:
     tested = verdict.status is not ClaimStatus.not_tested
     yield _claim_line(verdict, columns)
-    pictured = [finding for finding in verdict.beside if finding.comparison.picture]
+    pictured = [finding for finding in verdict.beside if finding.request.picture]
     for finding in (*verdict.findings, *pictured):
         if finding.n:
             yield _test_line(finding, wide)
@@ -154,7 +154,7 @@ def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[Rend
 
 
 def _test_line(finding: Finding, wide: bool) -> RenderableType:
-    comparison = finding.comparison
+    comparison = finding.request
     words = ("the picture: " if comparison.picture else "") + comparison.words.removesuffix(comparison.wanted).strip()
     cells = [
         Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
@@ -198,5 +198,5 @@ def _notes(verdict: ClaimVerdict) -> list[str]:
     lines += filter(None, [outlook.next_step(verdict), *at_other_budgets(verdict), ended_early(verdict)])
     by_endpoint: dict[str, list[str]] = {}
     for finding in verdict.findings:
-        by_endpoint.setdefault(finding.comparison.measured.words, []).extend(finding.pairs.notes)
+        by_endpoint.setdefault(finding.request.measured.words, []).extend(finding.pairs.notes)
     return lines + merged(by_endpoint)

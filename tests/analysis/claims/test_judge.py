@@ -88,7 +88,7 @@ def test_both_halves_are_told_where_the_picture_contradicts_the_text(planted: Pl
     world = {"reinforce": {KL: 0.06}, "reinforce_rej": {}, "reinforce_mean_zero": {KL: 0.03}}
     verdict = judged(planted(world), only=13)[13]
     assert verdict.status is ClaimStatus.supported
-    halves = {(f.comparison.endpoint, f.comparison.picture): f.status for f in verdict.beside}
+    halves = {(f.request.endpoint, f.request.picture): f.status for f in verdict.beside}
     assert halves["kl_late", True] is ClaimStatus.supported
     assert halves["kl_late", False] is ClaimStatus.contradicted
 
@@ -138,7 +138,7 @@ def test_the_correction_counts_all_claims_of_a_question_whether_tested_or_not(pl
 
 def test_what_judges_simulations_judges_real_runs(positive: dict[int, ClaimVerdict]) -> None:
     tested = [positive[number] for number in (2, 3, 4, 5, 6, 7, 9)]
-    estimates = [[(f.comparison, estimate(f.pairs.values)) for f in verdict.findings] for verdict in tested]
+    estimates = [[(f.request, estimate(f.pairs.values)) for f in verdict.findings] for verdict in tested]
     decision = decide(estimates, family=9)
     assert [decision.status(row) for row in range(len(tested))] == [verdict.status for verdict in tested]
 
@@ -250,7 +250,7 @@ def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> Non
     wider = (3 / scipy.stats.chi2.ppf(0.2, 3)) ** 0.5
 
     def units(finding: Finding, factor: float) -> int:
-        sd, relevant = factor * finding.pairs.values.std(ddof=1), finding.comparison.relevant or 0.0
+        sd, relevant = factor * finding.pairs.values.std(ddof=1), finding.request.relevant or 0.0
         if not sd:  # steps, of which all runs take the same number
             return next(n for n in count(2) if 0.5**n <= level)
         enough = (min(power_t(relevant, sd, n, level), power_tost(0, sd, relevant, n, level)) for n in count(2))

@@ -32,7 +32,7 @@ def test_every_claims_file_is_there_and_judged_on_its_own_sweeps(judged: Mapping
     assert list(judged) == ["claims", *of_other_papers()]
     assert judged["claims"].statements[11].status is ClaimStatus.supported
     assert all(not each.verdicts for name, each in judged.items() if name != "claims")
-    assert judged["no_ratio"].statements[1].said == "Not run: `minrl sweep no_ratio`."
+    assert judged["no_ratio"].statements[1].explanation_text == "Not run: `minrl sweep no_ratio`."
     assert all(each.catalogue.claims[0].paper.count("arXiv ") == 1 for each in judged.values())
 
 
@@ -50,7 +50,7 @@ def test_both_pages_say_the_same(judged: Mapping[str, TestedPaper]) -> None:
     for each in judged.values():
         for statement in each.statements.values():
             assert f"| {statement.claim.statement} (" in markdown
-            assert f"**{label(statement.status, statement.claim)}** | {statement.said} |" in markdown
+            assert f"**{label(statement.status, statement.claim)}** | {statement.explanation_text} |" in markdown
     assert html.count("<code>minrl sweep no_ratio</code>") == 2, "two claims"
     assert "`" not in html
 
@@ -66,7 +66,7 @@ def test_a_custom_sweep_tests_the_claims_of_all_papers_about_its_variants(plante
     assert judged["claims"].statements[4].status is ClaimStatus.supported
     with_grpo, with_dapo = judged["minimal_recipe"].statements.values()
     assert with_grpo.status is ClaimStatus.contradicted
-    assert with_dapo.said == "Not run: `minrl sweep minimal_recipe`."
+    assert with_dapo.explanation_text == "Not run: `minrl sweep minimal_recipe`."
     assert "`minrl claims mine --claims minimal_recipe`" in literature_markdown(judged)
 
 
@@ -91,10 +91,10 @@ def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted)
         for scale, gain in ((0.333, 0.05), (1.0, -0.05), (3.0, -0.05))
     ]
     statements = judge_literature([clipping, *rates])["claims"].statements
-    assert statements[4].said.endswith("It holds at 2 of 3 values of optim.lr_scale.")
+    assert statements[4].explanation_text.endswith("It holds at 2 of 3 values of optim.lr_scale.")
     assert not statements[5].verdict.by_value
     tuned = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="ranking_tuned"))
-    text = judge_literature([tuned, *rates])["claims"].statements[4].said
+    text = judge_literature([tuned, *rates])["claims"].statements[4].explanation_text
     assert text.endswith("If all variants share one value, it holds at 2 of 3 values of optim.lr_scale.")
 
 
@@ -104,7 +104,7 @@ def test_tuned_runs_take_precedence_and_the_row_says_what_tuning_has_changed(pla
     judged = judge_literature([untuned, tuned])
     with_grpo, with_dapo = judged["minimal_recipe"].statements.values()
     assert (with_grpo.status, with_grpo.is_tuned) == (ClaimStatus.contradicted, True)
-    assert with_grpo.said.endswith('Without tuning, the verdict is "same direction".')
+    assert with_grpo.explanation_text.endswith('Without tuning, the verdict is "same direction".')
     assert (with_dapo.status, with_dapo.is_tuned) == (ClaimStatus.supported, False)
     for page in (literature_markdown(judged), literature_html(judged)):
         assert page.count("(tuned)") == 2, "in its paper's table, and where papers disagree"
@@ -118,7 +118,7 @@ def test_a_claim_prefers_its_own_tuned_sweep_to_the_ranking(planted: Planted) ->
     ]
     statement = judge_literature(sources)["minimal_recipe"].statements[1]
     assert statement.status is ClaimStatus.supported
-    assert "Without tuning" not in statement.said
+    assert "Without tuning" not in statement.explanation_text
 
 
 def test_a_claim_that_needs_two_sweeps_is_tuned_only_if_both_are(planted: Planted) -> None:

@@ -51,7 +51,7 @@ def test_a_function_beside_the_file_is_an_endpoint(tmp_path: Path, planted: Plan
     catalogue = load_claims(written(tmp_path))
     [verdict] = judge([runs], catalogue)
     assert verdict.deciding.effect == pytest.approx(0.2)
-    assert verdict.deciding.comparison.words == "twice the last entropy: grpo \N{MINUS SIGN} reinforce > 0"
+    assert verdict.deciding.request.words == "twice the last entropy: grpo \N{MINUS SIGN} reinforce > 0"
     assert str(verdict.status) == "supported"
     assert catalogue.metrics == ("rollout/entropy",)
 

@@ -106,10 +106,10 @@ def test_new_seeds_lack_the_responses_that_old_ones_got_later(runs: Runs) -> Non
     )
     verdict = decided(later)
     [finding] = verdict.findings
-    assert finding.comparison.endpoint == "final_score"
+    assert finding.request.endpoint == "final_score"
     assert finding.measured is not None
     noise = _noise(finding, later, 0, 0)
-    assert (noise.variance, noise.left) == pytest.approx((0.9 * float(finding.measured.found.sd) ** 2, 4))
+    assert (noise.variance, noise.left) == pytest.approx((0.9 * float(finding.measured.estimate.sd) ** 2, 4))
 
 
 def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:

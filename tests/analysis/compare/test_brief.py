@@ -64,6 +64,14 @@ def test_with_a_collapse_both_means_are_shown():
     assert f"{gains[:5].mean():+.1f}" in brief.caveats[0]
 
 
+def test_a_ratio_without_the_collapsed_run_is_a_ratio_too():
+    kl = {"old": SCORES["a"], "new": np.append(SCORES["c"][:5] * 2, 9)}
+    scores = table({"old": SCORES["a"], "new": np.append(SCORES["c"][:5], 0.02)})
+    scores["rollout/kl_k1"] = table(kl)["accuracy"]
+    ratio = np.exp(np.log(kl["new"] / kl["old"])[:5].mean())
+    assert f"\N{MULTIPLICATION SIGN}{ratio:.2f}" in open_study(scores).brief("old", metrics=["kl_ratio"]).caveats[0]
+
+
 def test_a_contrast_is_a_t_test_of_one_number_for_each_seed(minrl, tmp_path):
     by_seed = (SCORES["c"] + SCORES["d"] - SCORES["a"] - SCORES["b"]) / 2
     difference, expected = open_study(table()).compare(["c", "d"], ["a", "b"]), stats.ttest_1samp(by_seed, 0)

@@ -27,7 +27,7 @@ def study(new, old=OLD, metric="acc"):
 
 
 def collapsed(runs):
-    return sorted(Comparisons([runs]).collapses.found)
+    return sorted(Comparisons([runs]).collapses.by_run)
 
 
 def test_the_row_counts_collapses_and_the_difference_is_also_given_without_them():

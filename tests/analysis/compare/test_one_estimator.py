@@ -43,6 +43,16 @@ def named(sentence: str, names: dict[str, str]) -> dict[str, str]:
     return {name: match[1] for name, match in brackets.items() if match}
 
 
+def in_points(cell: str) -> str:
+    """Rewrites the shares in a cell with one decimal, or with two if they would look like 0."""
+
+    def points(share: re.Match[str]) -> str:
+        value = 100 * float(share[0])
+        return f"{value:.{2 if 0.005 <= value < 0.05 else 1}f}"
+
+    return re.sub(r"\d\.\d+", points, cell)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("sweep", included())
 def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
@@ -74,10 +84,12 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     assert named(finding, variant_names(labels)) == starred
 
     summary = answer(shown, "summary", {})
-    assert [row[3] for row in summary["answer"]["rows"][1:]] == [*cells(3).values()]
-    assert [row[1].strip() for row in summary["beside"]["rows"][1:]] == [*cells(4).values()]
-    legend = dict(zip([against, *rows.index], (row[0] for row in summary["answer"]["rows"]), strict=True))
-    assert named(summary["findings"][0], legend) == effects
+    assert [row[3] for row in summary["answer"]["rows"][1:]] == [*map(in_points, cells(12).values())]
+    pictured = {row["label"]: row for row in summary["result"]["panels"][0]["rows"]}
+    for of, cell in cells(12).items():
+        assert pictured[of]["difference"].replace("\N{MINUS SIGN}", "-") == in_points(cell).partition(" ")[0]
+        assert bool(pictured[of]["side"]) == (of in starred)
+    assert all(pictured[of]["name"] in summary["findings"][0] for of in starred)
 
     for of, row in rows.iterrows():
         alone = study.compare(of, against)

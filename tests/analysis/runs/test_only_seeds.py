@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.cli.result_options import with_seeds
+from minrl.api.reading import with_seeds
+from minrl.cli.notes import PrintedNotes
 from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -16,12 +17,12 @@ if TYPE_CHECKING:
 
 def test_new_seeds_are_a_study_without_the_looks_at_the_first(planted: Planted) -> None:
     runs = replace(planted({"grpo": {}, "raft": {}}, range(10)), plan={"looks": [4, 6]})
-    [new], [both] = with_seeds([runs], "6-9"), with_seeds([runs], "5-9")
+    [new], [both] = with_seeds([runs], "6-9", PrintedNotes()), with_seeds([runs], "5-9", PrintedNotes())
     assert sorted(set(new.runs["seed"])) == sorted(set(new.metrics["seed"])) == [6, 7, 8, 9]
     assert (new.looks, both.looks) == ((), (4, 6))
-    assert with_seeds([runs], None) == [runs]
+    assert with_seeds([runs], None, PrintedNotes()) == [runs]
 
 
 def test_seeds_without_a_run_are_named(planted: Planted) -> None:
     with pytest.raises(ConfigError, match="has no run of seed 20-30: it has 0-4"):
-        with_seeds([planted({"grpo": {}}, range(5))], "20-30")
+        with_seeds([planted({"grpo": {}}, range(5))], "20-30", PrintedNotes())

@@ -9,7 +9,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl.analysis.runs.archive import read_archive, read_beside
+from minrl.analysis.runs.archive import read_archive, read_extra_table
 from minrl.analysis.runs.archiving import write_archive
 from minrl.sweeps.ledger import TrialState, read_ledger
 from minrl.trainer.record.directory import TrialRecord
@@ -46,7 +46,7 @@ def contents(archive, variant):
     (runs,) = read_archive(archive)
     row = runs.runs[runs.runs["variant"] == variant].reset_index(drop=True)
     kinds = ("eval", "final", "averaged", "samples")
-    tables = [read_beside(str(archive), runs.sweep, kind).to_pandas() for kind in kinds]
+    tables = [read_extra_table(str(archive), runs.sweep, kind).to_pandas() for kind in kinds]
     points = runs.metrics.astype({"key": str}).sort_values(["key", "step"])
     return [
         row.drop(columns=["run_id", "started"]),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from minrl.trainer.config.compose import compose, flatten
-from minrl.trainer.config.names import Names, model_name, names_of, told
+from minrl.trainer.config.names import Names, description_of, model_name, names_of
 from minrl.trainer.forecast.shapes import shape_of
 from minrl.trainer.tracking.contents import param_text
 
@@ -81,8 +81,8 @@ def test_what_is_not_known_is_left_out() -> None:
 
 def test_runs_of_several_kinds_are_told_together() -> None:
     kinds = [Names("b", "math", 10), Names("a", "math", 20), Names("b", "math", None)]
-    assert told(kinds) == "a and b; math, 10 or 20 held-out problems"
-    assert told([]) == ""
+    assert description_of(kinds) == "a and b; math, 10 or 20 held-out problems"
+    assert description_of([]) == ""
 
 
 @pytest.mark.parametrize(
