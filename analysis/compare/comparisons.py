@@ -319,8 +319,9 @@ class Comparisons:
     def seconds(self, *variants: str) -> float | None:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
         for name in {*variants} - {*self._seconds}:
-            sources = [each for each in self.sources if name in {*each.runs["variant"]}]
-            self._seconds[name] = cost_of(sources[0], [name], {*self.runs.runs["run_id"]}).training if sources else 0.0
+            sources = [each for each in self.sources if (each.runs["variant"] == name).any()]
+            among = self.runs.runs["run_id"][self.runs.runs["variant"] == name].tolist()
+            self._seconds[name] = cost_of(sources[0], [name], among).training if sources else 0.0
         trained = [name for name in variants if name != UNTRAINED]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 

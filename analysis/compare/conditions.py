@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import cached_property
 
 import numpy as np
 
@@ -78,11 +79,11 @@ class Compared:
     groups: Sequence[Sequence[str]]
     measurements: Mapping[str, Measurement]
 
-    @property
+    @cached_property
     def metrics(self) -> list[str]:
         return [full_key(part.key, self.histories.runs.logged) for part in self.endpoint.each_part]
 
-    @property
+    @cached_property
     def is_held_out(self) -> bool:
         """Whether it is a score, and not known to be one of training."""
         of_training = (Meaning.training_accuracy, Meaning.mean_reward, Meaning.other_accuracy)
@@ -107,9 +108,8 @@ class Compared:
     def differing(self, is_chosen: Callable[[str], bool]) -> str | None:
         """The first of the chosen settings that both sides record, with other values: ``shots (new: 5; old: 0)``."""
         sides = self.provenances(0), self.provenances(1)
-        are_minrls = all(each.is_minrls for side in sides for each in side)
-        for name in filter(is_chosen, dict.fromkeys(name for side in sides for each in side for name in each.settings)):
-            absent = NOT_SET if are_minrls and name.startswith("task.params.") else ""
+        for name in filter(is_chosen, self._varying_settings):
+            absent = NOT_SET if self.are_minrls and name.startswith("task.params.") else ""
             of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
             # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
             is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
@@ -117,6 +117,13 @@ class Compared:
             if of and against and not is_name and {*map(_normalised, of)} != {*map(_normalised, against)}:
                 return f"{name} ({self.both(of, against)})"
         return None
+
+    @cached_property
+    def _varying_settings(self) -> list[str]:
+        """The settings that do not have one value in all runs."""
+        recorded = [each.settings for side in (0, 1) for each in self.provenances(side)]
+        names = dict.fromkeys(name for settings in recorded for name in settings)
+        return [name for name in names if len({settings.get(name) for settings in recorded}) > 1]
 
     def differing_numbers(self, names: Iterable[str]) -> str | None:
         """Like `differing`, for settings that were imported as metrics because their columns hold numbers."""
@@ -126,12 +133,12 @@ class Compared:
                 return f"{name} ({self.both(*([last[run] for run in side if run in last] for side in self.sides))})"
         return None
 
-    @property
+    @cached_property
     def are_planned(self) -> bool:
         """Whether all runs are trials. Their sweep files then vary every setting in which they may differ."""
         return all(each.is_planned for side in (0, 1) for each in self.provenances(side))
 
-    @property
+    @cached_property
     def are_minrls(self) -> bool:
         return all(each.is_minrls for side in (0, 1) for each in self.provenances(side))
 

@@ -39,5 +39,8 @@ def _changes(runs: Compared, side: Sequence[str]) -> Iterator[str]:
 
 
 def _starts(runs: Compared, side: Sequence[str]) -> list[str]:
-    table = runs.histories.runs.runs
-    return sorted({*table.loc[table["run_id"].isin(side), _START].dropna()}) if _START in table else []
+    pool = runs.histories.runs
+    if _START not in pool.runs:
+        return []
+    by_run = pool.cached(_starts, lambda: pool.runs[["run_id", _START]].dropna().set_index("run_id")[_START].to_dict())
+    return sorted({by_run[run] for run in side if run in by_run})

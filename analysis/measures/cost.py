@@ -39,7 +39,8 @@ def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collec
     runs = chosen if len(chosen := runs[runs["run_id"].isin(among)]) else runs
     seeds = runs["seed"].nunique()
     if not sequential:  # imported runs have no timestamps, but may have logged their time
-        logged = by_step(source, keys.PERF_WALL_TIME).max().reindex(runs["run_id"]).astype(float)
+        ends = source.cached(cost_of, lambda: by_step(source, keys.PERF_WALL_TIME).max())
+        logged = ends.reindex(runs["run_id"]).astype(float)
         return Cost(float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0)
     by_point = spans.reindex(runs["run_id"]).groupby(runs["point"].to_numpy()).sum()
     training = float((by_point / runs.groupby("point")["seed"].nunique()).sum()) * busy / sequential
