@@ -3,7 +3,7 @@
     python -m benchmarks.many_runs [--runs 20 200 2000] [--steps 100 1000 10000] [--commands report doctor]
 
 The sweeps are copies of a recorded run (`benchmarks.copies`), so nothing is trained. Each number of runs is measured
-with 50 steps, and each number of steps with 4 runs. Writes the section "Many runs" of docs/studies/benchmarks.md, or
+with 50 steps, and each number of steps with 4 runs. Writes the section "Many runs" of benchmarks/studies/speed.md, or
 prints it if only some commands were chosen. Commands that exceed a limit are stopped.
 """
 
@@ -130,7 +130,7 @@ def main() -> None:
     parser.add_argument("--steps", type=int, nargs="*", default=[100, 1000, 10_000])
     parser.add_argument("--commands", nargs="+", choices=COMMANDS, default=[*COMMANDS])
     parser.add_argument("--limit", type=float, default=300, help="seconds for each command")
-    parser.add_argument("--page", type=Path, default=ROOT / "docs" / "studies" / "benchmarks.md")
+    parser.add_argument("--page", type=Path, default=ROOT / "benchmarks" / "studies" / "speed.md")
     given = parser.parse_args()
     by_runs = {runs: measure(runs, STEPS, given.commands, given.limit) for runs in given.runs}
     by_steps = {steps: measure(RUNS, steps, given.commands, given.limit) for steps in given.steps}
