@@ -63,7 +63,7 @@ class PairedDifference:
     ratio: for KL and for endpoints such as length_ratio: value, low and high. p is then that of the ratio.
     worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
     has_pairs: whether all used runs form pairs. until: the last compared step, if some runs are longer.
-    accounts, by_run, found, unchecked, scale: the records behind `runs`, the value of each run, the estimate, its p
+    accounts, by_run, estimate, unchecked, scale: the records behind `runs`, the value of each run, the estimate, its p
     without `doubt`, and the size of the compared values. These may change between releases.
 
     With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
@@ -105,6 +105,11 @@ class PairedDifference:
     unchecked: float = field(default=1.0, compare=False)
     has_pairs: bool = False
     until: int | None = None
+
+    @property
+    def found(self) -> Estimate | None:
+        """The former name of `estimate`. Raises nothing."""
+        return self.estimate
 
     @property
     def failure(self) -> Condition | None:

@@ -70,7 +70,7 @@ class Collapses:
     @property
     def by_run(self) -> dict[str, Collapse]:
         """The collapsed runs by run_id. Failed runs are left out, because they are reported as failed."""
-        return self._once("found", lambda: self._collapsed(self._scores, self.falls))
+        return self._once("by_run", lambda: self._collapsed(self._scores, self.falls))
 
     def including(self, endpoint: Endpoint) -> dict[str, Collapse]:
         """`by_run`, and the runs that have collapsed in this endpoint if it is a score at the end of training."""

@@ -47,8 +47,8 @@ class LossInputs:
     """B responses of at most T tokens, for `algorithm.loss`: float32 tensors [B, T], 0 after the end of a response.
 
     - logprobs: log-probability of each sampled token under the trained policy; only these have a gradient
-    - old_logprobs: the same before the step's first update
-    - ref_logprobs: the same under the base model
+    - old_logprobs: the same under the policy that sampled the response
+    - ref_logprobs: the same under the base model, or the reference that a step function has set
     - advantages: one per token, equal for all tokens of a response unless a critic sets them
     - mask: 1.0 on the tokens of a response
     """

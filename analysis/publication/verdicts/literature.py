@@ -33,7 +33,7 @@ def literature_html(papers: Mapping[str, TestedPaper]) -> str:
 
 
 def literature_markdown(
-    papers: Mapping[str, TestedPaper], difference: Callable[[Statement], str] = attrgetter("said")
+    papers: Mapping[str, TestedPaper], difference: Callable[[Statement], str] = attrgetter("explanation_text")
 ) -> str:
     """difference: the text of a claim in the last column."""
     column = _heading(papers).capitalize()
