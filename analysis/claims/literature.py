@@ -27,7 +27,7 @@ RANKING = "ranking"  # the built-in sweep that has the methods of several papers
 
 
 @dataclass(frozen=True)
-class TestedPaper:
+class PaperVerdicts:
     """A claims file with its verdicts, which are empty if no sweep for its claims is among the runs.
 
     untuned: by the id of a claim that was tested on tuned variants, its verdict without tuning.
@@ -91,7 +91,7 @@ class Statement:
         return ", ".join(filter(None, (self.claim.paper, self.claim.where)))
 
 
-def judge_literature(sources: Sequence[Runs]) -> dict[str, TestedPaper]:
+def judge_literature(sources: Sequence[Runs]) -> dict[str, PaperVerdicts]:
     """All built-in claims files by name, with each claim tested on the sweeps that it names.
 
     Tuned runs of a claim's variants take precedence: those of its own sweeps, or else those of `RANKING`.
@@ -111,17 +111,17 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, TestedPaper]:
     )
 
 
-def _on_named_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> TestedPaper:
+def _on_named_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> PaperVerdicts:
     untuned, tuned = _verdicts(catalogue, sources), _tuned_verdicts(catalogue, sources)
     both = untuned | tuned
     verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
     replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}
-    return TestedPaper(catalogue, _with_learning_rates(verdicts, catalogue, sources), replaced)
+    return PaperVerdicts(catalogue, _with_learning_rates(verdicts, catalogue, sources), replaced)
 
 
-def _on_any_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> TestedPaper:
+def _on_any_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> PaperVerdicts:
     verdicts = _judged(sources, catalogue)
-    return TestedPaper(catalogue, [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested])
+    return PaperVerdicts(catalogue, [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested])
 
 
 def _judged(sources: Sequence[Runs], catalogue: Catalogue, only: Collection[int] | None = None) -> list[ClaimVerdict]:
@@ -178,7 +178,7 @@ def _with_learning_rates(
     return [replace(verdict, by_value=by_id.get(verdict.claim.id, {})) for verdict in verdicts]
 
 
-def disagreements(papers: Mapping[str, TestedPaper]) -> dict[str, list[Statement]]:
+def disagreements(papers: Mapping[str, PaperVerdicts]) -> dict[str, list[Statement]]:
     """For each question, the claims that answer it differently."""
     return {
         entry["question"]: [papers[name].statements[number] for name, ids in entry["claims"].items() for number in ids]

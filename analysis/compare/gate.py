@@ -12,7 +12,7 @@ from minrl.analysis.compare.conditions import Condition, State, unchecked
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.methods import collapse_lines, method_lines
 from minrl.analysis.compare.record import Record, of_requirements
-from minrl.analysis.compare.require import TestedRequirement, lines, overall
+from minrl.analysis.compare.require import RequirementResult, lines, overall
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
 
@@ -23,7 +23,7 @@ class Gate:
 
     _comparisons: Comparisons
     _against: str
-    _tested: Sequence[TestedRequirement]
+    _tested: Sequence[RequirementResult]
     _warnings: Sequence[str]
 
     @property

@@ -16,7 +16,7 @@ from minrl.analysis.compare.beside import Column
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import Ranked
-from minrl.analysis.compare.require import Answer, TestedRequirement, overall
+from minrl.analysis.compare.require import Answer, RequirementResult, overall
 from minrl.analysis.measures.collapses import Collapses, Fall
 from minrl.analysis.runs import drafts, imported_plan, without_seed
 from minrl.analysis.statistics.falls import highest_rate
@@ -42,7 +42,7 @@ def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequ
 
 
 def of_requirements(
-    comparisons: Comparisons, against: str, tested: Sequence[TestedRequirement], warnings: Sequence[str]
+    comparisons: Comparisons, against: str, tested: Sequence[RequirementResult], warnings: Sequence[str]
 ) -> Record:
     """The record of the gate, with one entry in "comparisons" for each requirement."""
     answer = overall(tested)
@@ -79,7 +79,7 @@ def _verdict(ranked: Ranked) -> str:
     return "undecided" if difference.is_tested else "untested" if difference.n else "not_compared"
 
 
-def _answer(tested: TestedRequirement) -> str:
+def _answer(tested: RequirementResult) -> str:
     if tested.answer is not Answer.opposite:
         return tested.answer.name
     if tested.flaws or tested.collapses:
@@ -87,7 +87,7 @@ def _answer(tested: TestedRequirement) -> str:
     return "not_comparable" if tested.difference.failure else "opposite" if tested.difference.is_tested else "alarm"
 
 
-def _requirement(comparisons: Comparisons, tested: TestedRequirement) -> Record:
+def _requirement(comparisons: Comparisons, tested: RequirementResult) -> Record:
     requirement = tested.requirement
     return {
         **{"verdict": _answer(tested), "metric": tested.difference.metric, "requirement": str(requirement)},

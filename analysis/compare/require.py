@@ -82,7 +82,7 @@ class Fit:
 
 
 @dataclass(frozen=True)
-class TestedRequirement:
+class RequirementResult:
     """A requirement with its result.
 
     chances: what further seeds would give. adds: whether they are added to the runs, because more looks are planned.
@@ -118,7 +118,7 @@ def parse(text: str) -> Requirement:
 
 def judge(
     comparisons: Comparisons, of: str, against: str, requirements: Sequence[Requirement], runs: int | None = None
-) -> list[TestedRequirement]:
+) -> list[RequirementResult]:
     """Tests every requirement on `of` minus `against`.
 
     runs: how many runs `of` must have. By default it must have all that its sweep has planned, or without a plan one
@@ -142,7 +142,7 @@ def judge(
         _check_margin(each, difference)
         others = (it for it in difference.conditions if it.name != ALL_RUNS)
         conditions = (*others, all_runs(is_counted, flaws))
-        tested = TestedRequirement(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
+        tested = RequirementResult(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
         tested = replace(tested, collapses=collapsed(_new_runs(difference)), is_counted=is_counted)
         if not tested.collapses and tested.difference.failure is None:
             tested = decided(each, tested.difference, len(requirements))
@@ -261,17 +261,17 @@ def _without_final(comparisons: Comparisons, difference: PairedDifference, metri
     return {run for run, has in new.items() if is_due and not has}
 
 
-def overall(tested: Sequence[TestedRequirement]) -> Answer:
+def overall(tested: Sequence[RequirementResult]) -> Answer:
     """All requirements must hold. One whose opposite holds is enough to fail."""
     answers = {each.answer for each in tested}
     return next((each for each in (Answer.opposite, Answer.undecided) if each in answers), Answer.shown)
 
 
-def decided(requirement: Requirement, difference: PairedDifference, several: int = 1) -> TestedRequirement:
+def decided(requirement: Requirement, difference: PairedDifference, several: int = 1) -> RequirementResult:
     """The answer for complete runs. several: the number of requirements."""
     estimate = difference.estimate
     assert estimate is not None
-    tested, tests = TestedRequirement(requirement, difference, Answer.undecided), _tests(requirement, several)
+    tested, tests = RequirementResult(requirement, difference, Answer.undecided), _tests(requirement, several)
     if not (difference.is_tested or difference.method is Method.repeats):
         return tested
     if not difference.is_tested:
@@ -295,7 +295,7 @@ def _tests(requirement: Requirement, several: int) -> dict[Answer, Callable[[Est
     }
 
 
-def _with_chances(tested: TestedRequirement, several: int, seconds: float | None) -> TestedRequirement:
+def _with_chances(tested: RequirementResult, several: int, seconds: float | None) -> RequirementResult:
     """Adds `chances`, with the power to reach a decision on an unchanged trainer. seconds: as in `forecast`."""
     estimate, requirement = tested.difference.estimate, tested.requirement
     if estimate is None or tested.answer is not Answer.undecided or tested.doubt or tested.difference.untested:
@@ -324,7 +324,7 @@ def fit_for(allowed: float, sd: float, se: float, df: float) -> Fit:
     return Fit(sd, power_at(allowed / se, df), enough, allowed + enough)
 
 
-def lines(tested: TestedRequirement) -> list[str]:
+def lines(tested: RequirementResult) -> list[str]:
     """The answer, then its limits and what to do."""
     difference, margin = tested.difference, tested.requirement.margin
     of, against, heading = difference.of, difference.against, f"{tested.requirement}{difference.budget.at_equal}"
@@ -353,7 +353,7 @@ def lines(tested: TestedRequirement) -> list[str]:
     return [*texts, *(f"  warning: {line}" for line in warnings(tested))]
 
 
-def _answer(tested: TestedRequirement) -> str:
+def _answer(tested: RequirementResult) -> str:
     if tested.alarm is not None:
         return "alarm" if tested.answer is Answer.opposite else "undecided, no alarm"
     if tested.doubt is not None:
@@ -361,7 +361,7 @@ def _answer(tested: TestedRequirement) -> str:
     return "the opposite is shown" if tested.answer is Answer.opposite else tested.answer.name
 
 
-def warnings(tested: TestedRequirement) -> list[str]:
+def warnings(tested: RequirementResult) -> list[str]:
     """Whether the margin is too small for the spread of the baseline, and whether a run may be missing."""
     difference, fit, texts = tested.difference, tested.fit, [*tested.cautions]
     of, against = difference.of, difference.against
@@ -380,7 +380,7 @@ def warnings(tested: TestedRequirement) -> list[str]:
     return texts
 
 
-def next_step(tested: TestedRequirement) -> NextStep | None:
+def next_step(tested: RequirementResult) -> NextStep | None:
     """None if a test has decided the requirement."""
     difference = tested.difference
     if tested.flaws:

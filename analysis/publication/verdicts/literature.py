@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from html import escape
-from operator import attrgetter
 
-from minrl.analysis.claims.literature import Statement, TestedPaper, disagreements
+from minrl.analysis.claims.literature import PaperVerdicts, Statement, disagreements
 from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import all_of, heading
 from minrl.analysis.publication.verdicts.files import with_commands
@@ -19,7 +18,7 @@ _STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size:
 DISAGREE = "Where papers disagree"
 
 
-def literature_html(papers: Mapping[str, TestedPaper]) -> str:
+def literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
     column = _heading(papers)
     body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_introduction(papers))}</p>", f"<h2>{DISAGREE}</h2>"]
     for question, statements in disagreements(papers).items():
@@ -32,10 +31,7 @@ def literature_html(papers: Mapping[str, TestedPaper]) -> str:
     return document(TITLE, body, _STYLE)
 
 
-def literature_markdown(
-    papers: Mapping[str, TestedPaper], difference: Callable[[Statement], str] = attrgetter("explanation_text")
-) -> str:
-    """difference: the text of a claim in the last column."""
+def literature_markdown(papers: Mapping[str, PaperVerdicts]) -> str:
     column = _heading(papers).capitalize()
     lines = [f"# {TITLE}", "", _introduction(papers), "", f"## {DISAGREE}"]
     for question, statements in disagreements(papers).items():
@@ -49,7 +45,7 @@ def literature_markdown(
             [
                 f"{s.claim.statement} ({s.claim.where})",
                 (Styled(s.label, "bold"), _progress(s), _tuned_mark(s)),
-                with_commands(difference(s)),
+                with_commands(s.explanation_text),
             ]
             for s in each.statements.values()
         ]
@@ -58,11 +54,11 @@ def literature_markdown(
     return "\n".join(lines) + "\n"
 
 
-def _heading(papers: Mapping[str, TestedPaper]) -> str:
+def _heading(papers: Mapping[str, PaperVerdicts]) -> str:
     return heading([verdict for each in papers.values() for verdict in each.verdicts])
 
 
-def _introduction(papers: Mapping[str, TestedPaper]) -> str:
+def _introduction(papers: Mapping[str, PaperVerdicts]) -> str:
     verdicts = [verdict for each in papers.values() for verdict in each.verdicts]
     counted = f"Of {len(verdicts)} claims: {count_verdicts(verdicts)}."
     text = f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
@@ -79,7 +75,7 @@ def _tuned_mark(statement: Statement) -> str:
     return " (tuned)" if statement.is_tuned else ""
 
 
-def _commands(paper: TestedPaper) -> list[str]:
+def _commands(paper: PaperVerdicts) -> list[str]:
     """The commands that reproduce these results: a line for the built-in sweeps, then one for tuned or custom ones."""
     runs = [f"minrl sweep {sweep}" for sweep in paper.sweeps]
     lines = [" && ".join([*runs, f"minrl claims {' '.join(paper.sweeps)}"])]

@@ -9,7 +9,7 @@ import pytest
 
 from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.literature import TestedPaper, disagreements, judge_literature
+from minrl.analysis.claims.literature import PaperVerdicts, disagreements, judge_literature
 from minrl.analysis.claims.reading import of_other_papers
 from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
 from minrl.analysis.runs.source import open_sources
@@ -23,12 +23,12 @@ SHIPPED = Path(__file__).parents[3] / "analysis" / "shipped"
 
 
 @pytest.fixture(scope="module")
-def judged() -> Mapping[str, TestedPaper]:
+def judged() -> Mapping[str, PaperVerdicts]:
     sweeps = [f"{SHIPPED / 'tiny.zip'}:{name}" for name in ("paper_ablation", "positive_only")]
     return judge_literature(open_sources(sweeps, SHIPPED))
 
 
-def test_every_claims_file_is_there_and_judged_on_its_own_sweeps(judged: Mapping[str, TestedPaper]) -> None:
+def test_every_claims_file_is_there_and_judged_on_its_own_sweeps(judged: Mapping[str, PaperVerdicts]) -> None:
     assert list(judged) == ["claims", *of_other_papers()]
     assert judged["claims"].statements[11].status is ClaimStatus.supported
     assert all(not each.verdicts for name, each in judged.items() if name != "claims")
@@ -36,7 +36,7 @@ def test_every_claims_file_is_there_and_judged_on_its_own_sweeps(judged: Mapping
     assert all(each.catalogue.claims[0].paper.count("arXiv ") == 1 for each in judged.values())
 
 
-def test_claims_that_contradict_one_another_stand_side_by_side(judged: Mapping[str, TestedPaper]) -> None:
+def test_claims_that_contradict_one_another_stand_side_by_side(judged: Mapping[str, PaperVerdicts]) -> None:
     sides = disagreements(judged)["Are larger groups better?"]
     assert [each.source for each in sides] == [
         '"It takes two: your GRPO is secretly DPO" (2-GRPO, arXiv 2510.00977), abstract',
@@ -45,7 +45,7 @@ def test_claims_that_contradict_one_another_stand_side_by_side(judged: Mapping[s
     assert all(len({each.claim.paper for each in statements}) > 1 for statements in disagreements(judged).values())
 
 
-def test_both_pages_say_the_same(judged: Mapping[str, TestedPaper]) -> None:
+def test_both_pages_say_the_same(judged: Mapping[str, PaperVerdicts]) -> None:
     html, markdown = literature_html(judged), literature_markdown(judged)
     for each in judged.values():
         for statement in each.statements.values():

@@ -45,7 +45,7 @@ def with_final(runs: Runs, shift: dict[str, float]) -> Runs:
     return replace(runs, runs=runs.runs.assign(**{"evaluation.final_k": 8}), metrics=metrics)
 
 
-def gate(runs: Runs, requirement: str = "accuracy >= -0.02", expected: int | None = None) -> require.TestedRequirement:
+def gate(runs: Runs, requirement: str = "accuracy >= -0.02", expected: int | None = None) -> require.RequirementResult:
     [tested] = require.judge(Comparisons([runs], ["new", "old"]), "new", "old", [require.parse(requirement)], expected)
     return tested
 
