@@ -60,6 +60,7 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
     assert opened == [([source], "runs")]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("notebook_name", "text"),
     [("01_positive_only", "pair: 4 done"), ("04_clipping", "No paper_figure_2: it needs 3 of")],
@@ -129,6 +130,7 @@ assert study.status()["state"].tolist() == ["done"] * 6 and study.compare("soft_
 """
 
 
+@pytest.mark.thorough
 def test_a_notebook_trains_a_sweep_and_leaves_nothing_in_its_kernel(tmp_path: Path) -> None:
     notebook = nbformat.read(FOLDER / "07_your_idea.ipynb", as_version=4)
     assert sum("image/png" in output.data for cell in notebook.cells for output in cell.get("outputs", ())) == 1

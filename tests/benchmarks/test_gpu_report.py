@@ -56,6 +56,7 @@ def in_process(monkeypatch: pytest.MonkeyPatch, run_module: RunModule, capsys: p
     monkeypatch.setattr(report, "run", light)
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.usefixtures("in_process")
 def test_the_parts_run_and_keep_what_they_measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -74,6 +75,7 @@ def test_the_sweep_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
     assert "| the sweep of 2 trials of 1 steps |" in page
 
 
+@pytest.mark.thorough
 @pytest.mark.deepspeed
 @pytest.mark.usefixtures("in_process")
 def test_the_engines_that_are_installed_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -26,6 +26,7 @@ QUANTITIES = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.parametrize("name", [name for name, part in PARTS.items() if not part.peer])
 def test_a_part_writes_what_the_page_reads(

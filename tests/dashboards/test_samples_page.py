@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.thorough
 def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, browser: Browser, serve: Serve) -> None:
     sweep = write_sweep(tmp_path, runs=2, steps=5).stem
     fill_store(tmp_path / "runs", sweep)

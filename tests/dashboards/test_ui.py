@@ -80,6 +80,7 @@ def _served(runs: Path, ending: signal.Signals) -> Iterator[str]:
     assert [number for number in server if is_alive(number)] == []
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_it_serves_the_store_and_leaves_nothing_behind_when_ended(initialised_database: Path, tmp_path: Path) -> None:
     runs = tmp_path / "which? 100%20"

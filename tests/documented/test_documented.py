@@ -13,8 +13,19 @@ from tools.documented import commands, settings
 from tools.documented.__main__ import DOCS, ROOT, reference_pages, result_pages, with_references, with_results
 
 
-@pytest.mark.parametrize("page", reference_pages(), ids=lambda page: page.stem)
+def is_study(page: Path) -> bool:
+    return page.parent.name == "studies"
+
+
+@pytest.mark.parametrize("page", [page for page in reference_pages() if not is_study(page)], ids=lambda page: page.stem)
 def test_references_are_up_to_date(page: Path) -> None:
+    assert with_references(page.read_text()) == page.read_text(), "run `make docs`"
+
+
+@pytest.mark.long
+@pytest.mark.thorough
+@pytest.mark.parametrize("page", [*filter(is_study, reference_pages())], ids=lambda page: page.stem)
+def test_generated_tables_of_studies_are_up_to_date(page: Path) -> None:
     assert with_references(page.read_text()) == page.read_text(), "run `make docs`"
 
 

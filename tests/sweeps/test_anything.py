@@ -257,6 +257,7 @@ def check_recorded(trial: Trial) -> None:
     assert trial_id(recorded) == trial_id(trial.config) == trial.identity.trial_id
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @settings(
     max_examples=CASES,

@@ -40,6 +40,7 @@ Minrl = Callable[..., tuple[int, str]]
 Start = Callable[..., Started]
 
 
+@pytest.mark.thorough
 def test_a_sweep_that_was_stopped_and_killed_ends_like_an_undisturbed_one(
     tmp_path: Path,
     initialised_database: Path,
@@ -88,6 +89,7 @@ def test_a_sweep_that_was_stopped_and_killed_ends_like_an_undisturbed_one(
     assert_mirror_is_whole(tmp_path / "undisturbed")
 
 
+@pytest.mark.thorough
 def test_a_step_that_outlasts_the_grace_is_left_to_the_last_checkpoint(
     tmp_path: Path, write_spec: Callable[..., Path], base_for: Callable[[str], None], start: Start
 ) -> None:

@@ -44,6 +44,7 @@ def trial(folder, variant, seed):
     return next(it for it in records if (it.identity().variant, it.identity().seed) == (variant, seed))
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("store_of_runs")
@@ -64,6 +65,7 @@ def test_a_stateful_method_has_the_same_bytes_alone_in_a_sweep_and_after_a_kill(
     assert numbers(found[0]) == numbers(found[1]) == numbers(found[2])
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_comparisons_report_other_samples_updates_problems_and_forks(tmp_path, trained_here, write_spec, minrl):
     (tmp_path / "methods.py").write_text(METHODS.format(marker=tmp_path / "kill"))

@@ -58,6 +58,7 @@ def wait(until: Callable[[], bool], sweep: subprocess.Popen[str]) -> None:
         time.sleep(0.2)
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
 def test_a_stopped_sweep_goes_on_from_a_folder_that_has_never_seen_it(

@@ -75,6 +75,7 @@ def test_averaged_weights_in_object_storage_are_fetched_and_their_results_sent(t
     assert (there / "averaged" / "step_3.parquet").read_text() == "2"
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
 def test_a_reward_is_found_where_the_sweep_found_it_and_must_not_have_changed(

@@ -20,6 +20,7 @@ pytestmark = [
 ]
 
 
+@pytest.mark.thorough
 def test_trials_in_one_process_each_have_their_own_engine(
     tmp_path: Path,
     write_spec: Callable[..., Path],

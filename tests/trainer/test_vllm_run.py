@@ -89,6 +89,7 @@ def test_a_run_learns_as_with_the_reference_generator(learned: Mapping[str, Tria
     assert late["vllm"] == pytest.approx(late["transformers"], abs=SPREAD)
 
 
+@pytest.mark.thorough
 @pytest.mark.deepspeed
 def test_a_run_with_vllm_and_deepspeed_begins_as_with_the_reference_engine(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
@@ -114,6 +115,7 @@ def test_every_step_says_how_far_the_two_sides_are_apart(learned: Mapping[str, T
     assert all(keys.SYNC_LOGPROB_DIFF_MEAN not in metrics for _, metrics in numbers(learned["transformers"]))
 
 
+@pytest.mark.thorough
 def test_an_interrupted_trial_goes_on_to_the_same_numbers(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
@@ -132,6 +134,7 @@ def test_an_interrupted_trial_goes_on_to_the_same_numbers(
     assert len(set(solved)) == 2, "vLLM got the averaged weights"
 
 
+@pytest.mark.thorough
 def test_importance_weights_of_two_equal_sides_change_next_to_nothing(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
@@ -144,6 +147,7 @@ def test_importance_weights_of_two_equal_sides_change_next_to_nothing(
         assert corrected[key] == pytest.approx(expected[key], rel=1e-3)
 
 
+@pytest.mark.thorough
 def test_a_trial_whose_weights_do_not_arrive_fails_with_one_line_and_goes_on_once_they_do(
     undisturbed: TrialRecord,
     tmp_path: Path,

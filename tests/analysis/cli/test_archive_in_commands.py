@@ -17,6 +17,7 @@ from minrl.sweeps.progress.imported import archived_rows
 from tests.conftest import Minrl
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "written", "expected"),
@@ -32,6 +33,7 @@ def test_the_included_study_opens(command: str, written: str, expected: str, min
     assert expected in (tmp_path / written).read_text()
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_the_report_of_the_included_study_has_responses(minrl: Minrl, tmp_path: Path) -> None:
     assert minrl("report", "word_problems.zip", "--out", "page.html").returncode == 0

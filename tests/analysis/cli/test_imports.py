@@ -18,6 +18,7 @@ HEAVY |= {"scipy.optimize", "scipy.interpolate"}
 FOR_DRAWING = {"plotly.basedatatypes", "kaleido", "starlette"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "unused"),
     [

@@ -62,6 +62,7 @@ def places(content: Any, so_far: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
     return [so_far, *(way for key, value in inside for way in places(value, (*so_far, key)))]
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_any_value_of_a_manifest_may_be_odd(members: dict[str, bytes], tmp_path: Path) -> None:
     manifest = json.loads(members[MANIFEST])

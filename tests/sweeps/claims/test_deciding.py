@@ -56,6 +56,7 @@ def evaluations(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
     return done
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.usefixtures("recorded_here", "store_of_runs")
 @pytest.mark.parametrize("options", [(), ("--offline",)])

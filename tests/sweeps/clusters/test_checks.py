@@ -60,6 +60,7 @@ def test_where_nobody_answers_ray_is_not_asked(
         assert f"no cluster answers at --address {address}" in refused(minrl, tmp_path, "--address", address)
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_a_port_of_something_else_is_no_cluster(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
@@ -73,6 +74,7 @@ def test_a_port_of_something_else_is_no_cluster(
         )
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_another_token_is_named_as_the_cause(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
@@ -84,6 +86,7 @@ def test_another_token_is_named_as_the_cause(
     assert "rejects this machine's token: set RAY_AUTH_MODE" in refused(minrl, tmp_path, "--address", address)
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_a_node_without_keys_to_the_storage_is_named(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
@@ -97,6 +100,7 @@ def test_a_node_without_keys_to_the_storage_is_named(
         assert store.names() == [], "nothing is left there either"
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_a_node_with_other_code_is_named(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch

@@ -55,6 +55,7 @@ def wait(until: Callable[[], bool]) -> None:
         time.sleep(0.2)
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_a_sweep_goes_on_without_the_machine_that_sent_it(
     tmp_path: Path,
@@ -115,6 +116,7 @@ def test_a_sweep_goes_on_without_the_machine_that_sent_it(
     assert "done at step" in asked("logs")
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_a_sweep_that_nobody_sent_is_told_with_those_there_are(
     tmp_path: Path, server: str, monkeypatch: pytest.MonkeyPatch

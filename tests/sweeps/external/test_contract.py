@@ -428,6 +428,7 @@ def test_an_interrupted_evaluation_does_not_train_again(tmp_path):
     assert (sweep.run().state, final_metrics(sweep.record)) == (State.done, {"final/all/average_at_1": 0.5})
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_process):
     script = "log([1, 2], 0.9 - abs(float(sys.argv[3]) - float(sys.argv[4])))"
@@ -442,6 +443,7 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
     assert minrl_process("compare", "s_tuning", "--against", "a")[1].count("have chosen settings")
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_a_trial_resumes_from_object_storage(tmp_path, minrl_process):
     script = """

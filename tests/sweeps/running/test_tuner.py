@@ -82,6 +82,7 @@ def test_ray_starts_and_ends_in_a_bare_container() -> None:
     assert float(done.stdout.split()[-1]) < 60
 
 
+@pytest.mark.thorough
 def test_ray_starts_after_one_that_had_another_token() -> None:
     """As in a notebook that has used Ray before."""
     earlier = """
@@ -100,6 +101,7 @@ del os.environ["RAY_AUTH_TOKEN"]
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.thorough
 def test_ray_starts_again_if_its_agent_was_too_slow(tmp_path: Path, environment: dict[str, str]) -> None:
     """The first agent never reports its ports. Nothing of the first attempt may stay."""
     (tmp_path / "sitecustomize.py").write_text(f"""

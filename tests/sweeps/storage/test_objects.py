@@ -191,6 +191,7 @@ def test_files_of_its_own_stay_where_they_are(storage: Storage, tmp_path: Path) 
     assert storage.listed("t").keys() == {"y"}
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_a_server_that_comes_back_has_lost_nobody(
     store: Store, in_store: Storage, monkeypatch: pytest.MonkeyPatch

@@ -69,6 +69,7 @@ def made_up(rng: random.Random, depth: int) -> str:
     return rng.choice(forms)()
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_no_formula_is_read_otherwise() -> None:
     rng = random.Random(0)

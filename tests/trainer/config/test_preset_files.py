@@ -45,6 +45,7 @@ def by_us(*overrides: str) -> str:
     return json.dumps(to_dict(compose(overrides)))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.long] * (name != "quickstart")) for name in shipped_specs()]
 )
@@ -100,6 +101,7 @@ def test_what_a_configuration_holds_is_not_shared_with_the_next_one() -> None:
     assert first.task.params
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 def test_algorithms_that_were_composed_together_are_what_each_is_alone(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("minrl.trainer.config.preset_files._foreseen", {})

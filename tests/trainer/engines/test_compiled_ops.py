@@ -38,6 +38,7 @@ def test_a_lock_that_nobody_holds_is_removed_and_one_that_somebody_holds_stays(t
     remove_leftover(lock)
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.skipif(shutil.which("g++") is None, reason="there is no compiler")
 def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Path) -> None:

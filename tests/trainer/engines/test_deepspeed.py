@@ -143,8 +143,14 @@ def trained(base: Path) -> Trained:
     return metrics, weights(engine), engine.score(ROLLOUTS)
 
 
-@pytest.mark.parametrize("ranks", [1, 2])
-@pytest.mark.parametrize("stage", [0, 1, 2, 3])
+@pytest.mark.parametrize(
+    ("stage", "ranks"),
+    [
+        pytest.param(stage, ranks, marks=[] if (stage, ranks) in ((2, 1), (3, 2)) else pytest.mark.thorough)
+        for stage in range(4)
+        for ranks in (1, 2)
+    ],
+)
 def test_an_engine_does_what_the_torch_engine_does(
     base: Path, trained: Trained, stage: int, ranks: int, tmp_path: Path
 ) -> None:
@@ -320,6 +326,7 @@ def updates_with_all_samples(
     return sparing, scores, updates, weights(expected)
 
 
+@pytest.mark.thorough
 def test_a_run_goes_on_with_other_ranks_and_another_stage(base: Path, tmp_path: Path) -> None:
     """From every stage, to every stage, with more ranks and with fewer. Scores are new in every third update."""
     expected = plain(base)
@@ -350,6 +357,7 @@ def wide(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[dict[str,
     return base, train(expected, CHUNKED_UPDATES), weights(expected)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("overrides", [(), ("engine.gradient_checkpointing=true",)], ids=["", "checkpointing"])
 def test_a_head_in_shards_is_called_equally_often_by_all_ranks(
     overrides: tuple[str, ...], wide: tuple[Path, list[dict[str, float]], dict[str, Tensor]]
@@ -362,6 +370,7 @@ def test_a_head_in_shards_is_called_equally_often_by_all_ranks(
         assert_close(weights(engine), expected)
 
 
+@pytest.mark.thorough
 def test_the_last_ranks_shard_is_padded_and_its_padding_is_not_looked_at() -> None:
     whole = torch.arange(5.0)
     shards = [padded_shard(whole, 3, rank) for rank in (0, 1)]
@@ -372,6 +381,7 @@ def test_the_last_ranks_shard_is_padded_and_its_padding_is_not_looked_at() -> No
     assert without_padding(torch.full((3,), math.nan), 5, 2).tolist() == []
 
 
+@pytest.mark.thorough
 def test_states_are_those_of_the_torch_engine_in_both_directions(base: Path, trained: Trained) -> None:
     torch_engine = plain(base)
     train(torch_engine, range(3))
@@ -385,6 +395,7 @@ def test_states_are_those_of_the_torch_engine_in_both_directions(base: Path, tra
     assert_close(weights(torch_engine), trained[1])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("stage", "ranks"), [(0, 1), (2, 2), (3, 1)])
 def test_the_same_ranks_and_stage_go_on_to_the_same_bits(base: Path, stage: int, ranks: int, tmp_path: Path) -> None:
     with closing(deepspeed(base, stage, ranks)) as engine:
@@ -398,6 +409,7 @@ def test_the_same_ranks_and_stage_go_on_to_the_same_bits(base: Path, stage: int,
         assert_close(weights(engine), expected, atol=0.0)
 
 
+@pytest.mark.thorough
 def test_a_rank_that_dies_ends_the_run_with_its_name(base: Path, trained: Trained, tmp_path: Path) -> None:
     """It is a program, as it is outside of tests."""
     launcher = LocalLauncher()
@@ -417,6 +429,7 @@ def test_a_rank_that_dies_ends_the_run_with_its_name(base: Path, trained: Traine
     assert "LOCAL_RANK" not in os.environ
 
 
+@pytest.mark.thorough
 def test_a_rank_that_cannot_start_is_not_waited_for(base: Path) -> None:
     class Stillborn(LocalLauncher):
         def start(self, seats: Sequence[Seat]) -> None:
@@ -428,6 +441,7 @@ def test_a_rank_that_cannot_start_is_not_waited_for(base: Path) -> None:
         deepspeed(base, 0, 2, launcher=Stillborn())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("stage", [1, 2, 3])
 def test_bfloat16_weights_have_float32_masters(base: Path, stage: int) -> None:
     """A rate too small for bfloat16 to show in one update adds up in the masters."""
@@ -444,6 +458,7 @@ def test_bfloat16_weights_have_float32_masters(base: Path, stage: int) -> None:
     assert all(math.isfinite(value) for step in metrics for value in step.values())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("stage", "offload"), [(2, "optimizer"), (3, "all")])
 def test_what_is_offloaded_trains_alike(base: Path, trained: Trained, stage: int, offload: str) -> None:
     with closing(deepspeed(base, stage, 1, f"engine.offload={offload}")) as engine:
@@ -451,6 +466,7 @@ def test_what_is_offloaded_trains_alike(base: Path, trained: Trained, stage: int
         assert_close(weights(engine), trained[1])
 
 
+@pytest.mark.thorough
 def test_another_default_process_group_is_back_afterwards(base: Path) -> None:
     """As an inference engine in the same process leaves one."""
     store = dist.HashStore()

@@ -124,6 +124,7 @@ def pair(base: Path, shared: VllmGenerator) -> Pair:
 # --- samples ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.thorough
 def test_responses_end_with_one_of_the_models_ends_or_at_the_maximal_length(pair: Pair, base: Path) -> None:
     """All ends but one are ordinary characters, which nothing but the model's generation settings makes ends."""
     ends, rollouts = ends_in(base), [r for seed in range(8) for r in pair.sampled(seed)]
@@ -139,6 +140,7 @@ def test_responses_end_with_one_of_the_models_ends_or_at_the_maximal_length(pair
             assert len(rollout.response_ids) == ROLLOUT.max_response_length
 
 
+@pytest.mark.thorough
 def test_vllm_the_embedded_generator_and_transformers_itself_stop_at_the_same_tokens(pair: Pair, base: Path) -> None:
     """With logits a thousand times as large there is but one response to draw, and all three say it."""
     policy = load_policy(base, torch.float32)
@@ -170,6 +172,7 @@ def test_the_same_seed_draws_the_same_samples_and_another_seed_others(pair: Pair
     assert pair.sampled(5) != pair.sampled(6)
 
 
+@pytest.mark.thorough
 def test_what_is_drawn_for_a_problem_does_not_depend_on_the_batch(pair: Pair) -> None:
     whole = pair.generator.sample(PROBLEMS, 4, seed=9)
     alone = pair.generator.sample([PROBLEMS[11], PROBLEMS[3]], 2, seed=9)
@@ -202,6 +205,7 @@ def assert_says_the_same(pair: Pair, groups: Sequence[Sequence[Rollout]]) -> Non
         assert rollout.logprobs == pytest.approx(logprobs.tolist(), abs=1e-4)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("number", "length"), [(128, 46), (32, 200), (1, 4500), (3, 5000)])
 def test_more_prompt_tokens_may_wait_than_a_step_takes_in(pair: Pair, number: int, length: int) -> None:
     """A prompt taken in by parts would fail: a seed's generator cannot take a draw back on the CPU."""
@@ -212,6 +216,7 @@ def test_more_prompt_tokens_may_wait_than_a_step_takes_in(pair: Pair, number: in
     assert_says_the_same(pair, groups)
 
 
+@pytest.mark.thorough
 def test_responses_that_outgrow_the_cache_are_drawn_all_the_same(pair: Pair) -> None:
     """Each begins with one block and goes on in a second: of 200, some must give theirs back and begin again."""
     problems = texts(200, PROMPT_TOKENS)
@@ -221,6 +226,7 @@ def test_responses_that_outgrow_the_cache_are_drawn_all_the_same(pair: Pair) -> 
     assert alone == [group[0].response_ids for group in groups[::40]]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("tokens", "usual", "longest", "blocks"),
     [
@@ -253,6 +259,7 @@ def test_after_each_of_twenty_hand_overs_both_say_the_same(pair: Pair) -> None:
     assert progress.sync_floor < 1e-5
 
 
+@pytest.mark.thorough
 def test_adapters_are_handed_over_merged(shared: VllmGenerator, base: Path) -> None:
     pytest.importorskip("peft")
     policy, progress = load_policy(base, torch.float32), TrialProgress()
@@ -279,6 +286,7 @@ def test_the_canary_fires_where_weights_are_not_handed_over(pair: Pair) -> None:
     pair.compared(progress)
 
 
+@pytest.mark.thorough
 def test_the_canary_fires_where_a_tied_head_is_left_out(pair: Pair) -> None:
     progress = TrialProgress()
     pair.compared(progress)
@@ -309,6 +317,7 @@ def test_a_prompt_that_is_too_long_is_named(pair: Pair) -> None:
 # --- what it refuses --------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.thorough
 def test_what_is_foreseen_of_vllm_is_what_vllm_says() -> None:
     from vllm.v1.attention.backends.cpu_attn import CPUAttentionBackend
 

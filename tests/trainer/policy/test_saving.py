@@ -116,6 +116,7 @@ assert find_spec("deepspeed")
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed")
 def test_saving_a_model_loads_no_deepspeed_and_leaves_it_to_be_found(tmp_path: Path) -> None:

@@ -95,6 +95,7 @@ def test_a_resumed_trial_has_the_same_bytes(settings, module, tiny_config, bases
     assert policy(whole) != policy(run(tiny_config(*LONGER), tmp_path / "plain", bases_dir))
 
 
+@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.deepspeed
 def test_a_stateful_method_with_a_teacher_runs_on_two_ranks_and_resumes(
@@ -120,6 +121,7 @@ def test_a_stateful_method_with_a_teacher_runs_on_two_ranks_and_resumes(
         assert dict(numbers(whole))[step][key] == pytest.approx(alone[step][key], rel=1e-2)
 
 
+@pytest.mark.thorough
 @pytest.mark.vllm
 def test_a_stateful_method_with_a_teacher_runs_with_vllm_and_resumes(module, tiny_config, bases_dir, tmp_path):
     pytest.importorskip("vllm")

@@ -113,6 +113,7 @@ def bulk_requests(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
     return requests
 
 
+@pytest.mark.thorough
 def test_a_server_gives_the_frames_of_its_database_one_request_a_metric(
     server: str, store: Store, bulk_requests: list[tuple[str, int]]
 ) -> None:

@@ -107,6 +107,7 @@ def test_a_form_that_cannot_hold_the_answers_is_refused() -> None:
         task.heldout()
 
 
+@pytest.mark.thorough
 def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) -> None:
     """Two data sets that iterate over sets of texts."""
     said = []

@@ -58,6 +58,7 @@ REFUSED = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("name", "why"), REFUSED, ids=[name.partition(":")[2] for name, _ in REFUSED])
 def test_what_is_no_task_of_one_reply_is_refused_by_name(name: str, why: str) -> None:
     assert why in said(name)
