@@ -42,7 +42,7 @@ _LONGEST = 5_000  # bytes of a line that are searched
 def propose(reading: Reading, folder: Path) -> Keys:
     """The content of a study file in `folder` for the files with the main result. Empty if they are on a server."""
     family, metric, key = _headline(reading)
-    main = main_keys(reading)
+    main = _all_benchmarks(reading) or [key]
     placed = _main_pieces(family, metric, key, main)
     if not placed:
         return {}
@@ -67,7 +67,12 @@ def propose(reading: Reading, folder: Path) -> Keys:
 
 def main_keys(reading: Reading) -> list[str]:
     """The metric that a proposal describes, or that of each benchmark."""
-    return headline_keys(reading.study) if "benchmarks" in reading.study.plan["imported"] else [_headline(reading)[2]]
+    return _all_benchmarks(reading) or [_headline(reading)[2]]
+
+
+def _all_benchmarks(reading: Reading) -> list[str]:
+    """The main metric of each benchmark; empty if the study has none."""
+    return headline_keys(reading.study) if "benchmarks" in reading.study.plan["imported"] else []
 
 
 def _of_files(
