@@ -184,7 +184,7 @@ def same_measure(runs: Compared) -> Condition:
 # The settings that define a correct response in minrl's trainer, and the built-in values of `task.correct_by`.
 _REWARD, _REWARD_WEIGHTS, _REWARD_PARAMS = "task.reward", "task.reward_weights", "task.reward_params"
 _CORRECT_BY, _CORRECT_FROM = "task.correct_by", "task.correct_from"
-_BY_TASK, _BY_SCORE, _BY_ACC = keys.BY_TASK, keys.SCORE, "acc"
+_BY_SCORE, _BY_ACC = keys.SCORE, "acc"
 _ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
 
 
@@ -216,19 +216,19 @@ def _same_correctness(runs: Compared) -> Condition:
 def _correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
     """The value of `task.correct_by` that a run has in effect."""
     if settings.get(_REWARD, NOT_SET) == NOT_SET:
-        return _BY_TASK
+        return keys.BY_TASK
     named = settings.get(_CORRECT_BY, NOT_SET)
     return named if named != NOT_SET else _BY_ACC if logs_acc else _BY_SCORE
 
 
 def _defining(correct_by: str) -> tuple[str, ...]:
     """The prefixes of the settings that change which responses are correct."""
-    return {_BY_TASK: (), _BY_SCORE: (_CORRECT_FROM, _REWARD)}.get(correct_by, (_CORRECT_FROM,))
+    return {keys.BY_TASK: (), _BY_SCORE: (_CORRECT_FROM, _REWARD)}.get(correct_by, (_CORRECT_FROM,))
 
 
 def _perhaps_defining(correct_by: str) -> tuple[str, ...]:
     """The prefixes of settings that may belong to the deciding reward function, or only to another one."""
-    if correct_by in (_BY_TASK, _BY_SCORE):
+    if correct_by in (keys.BY_TASK, _BY_SCORE):
         return ()
     return (_REWARD_PARAMS,) if ":" in correct_by else (_REWARD_PARAMS, _REWARD)
 
