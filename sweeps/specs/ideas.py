@@ -3,7 +3,7 @@
 They show each paper's main idea, and leave out its other details.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from statistics import fmean, pstdev
 
@@ -72,9 +72,23 @@ def sample_more(step: Step, rounds: int = 3) -> None:
 
 def hint(step: Step, text: str = HINT) -> None:
     """Hints (arXiv 2509.25666): if all responses to a problem are wrong, ask again with a hint."""
+    ask_again(step, lambda problem: rewritten(problem, text))
+
+
+def first_addition(step: Step) -> None:
+    """A hint that the toy model can use: the prompt `12+7+5=` is followed by the solution's beginning, `12+7=19`."""
+
+    def begun(problem: Problem) -> Problem:
+        first, second, *_ = map(int, problem.prompt.removesuffix("=").split("+"))
+        return replace(problem, prompt=f"{problem.prompt}{first}+{second}={first + second}")
+
+    ask_again(step, begun)
+
+
+def ask_again(step: Step, with_hint: Callable[[Problem], Problem]) -> None:
     groups = step.sample()
     stuck = [group for group in groups if not any(response.correct for response in group)]
-    hinted = step.sample([rewritten(group[0].problem, text) for group in stuck])
+    hinted = step.sample([with_hint(group[0].problem) for group in stuck])
     for group, again in zip(stuck, hinted, strict=True):
         group[:] = again
     step.log(hinted=len(stuck), helped=sum(any(response.correct for response in group) for group in hinted))

@@ -13,6 +13,7 @@ from minrl.core import keys
 from minrl.sweeps.spec import SPECS_DIR, load_spec
 from minrl.sweeps.specs import ideas
 from minrl.trainer.config.trunks import with_trunks
+from minrl.trainer.tasks.arithmetic import response_of
 from tests.trainer.step.conftest import flat, plain_logprobs, plain_model
 from tests.trainer.test_run import numbers, policy, run, start
 
@@ -118,6 +119,17 @@ def test_only_problems_without_a_correct_response_get_more_and_all_tokens_count(
         assert [each.advantage for each in group] == grpo(group)
     assert done.metrics[keys.PERF_GENERATED_TOKENS] == sum(len(each.tokens) for each in flat(groups))
     assert done.metrics[keys.BATCH_EXTRA_RESPONSES] == len(flat(groups)) - 32
+
+
+def test_the_toy_hint_is_the_first_addition_of_the_solution(opened):
+    done = taken(opened(), ideas.first_addition)
+    first, [groups] = done.sampled[0], done.trained
+    assert any(map(is_stuck, first))
+    for before, group in zip(first, groups, strict=True):
+        prompt = before[0].problem.prompt
+        solution = response_of([int(number) for number in prompt[:-1].split("+")])
+        addition = solution.split("#")[0].split(",")[0]
+        assert group[0].problem.prompt == prompt + (addition if is_stuck(before) else "")
 
 
 def test_a_hint_is_trained_on_and_does_not_raise_the_training_accuracy(opened):
