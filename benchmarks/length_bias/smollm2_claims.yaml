@@ -7,6 +7,23 @@
 #
 # The base model is fine-tuned for ten steps, and its weights depend on the processor. If they differ from those of the
 # confirmation, each sweep is subtracted within itself, and claim 1 compares these differences seed by seed.
+#
+# What `minrl explain` predicts, also written before the first trial. It ran on 768 responses of the base model, with the
+# two variants of the confirmation added to the sweep file. These are its pushes, in % per step, with 95% intervals:
+#
+#                              length      entropy
+#   reinforce                  +1.4 ± 2.5  +0.5 ± 3.6
+#   others minus reinforce:
+#   reinforce_remove_all_wrong -1.3 ± 2.1  -3.4 ± 3.6
+#   keep_token_mean            -1.4 ± 0.9  -1.8 ± 1.4
+#   drop_token_mean            -1.6 ± 2.1  -3.9 ± 4.1
+#
+# A prediction holds if the mean difference in the last quarter of the steps has its sign. Only 1 and 2 are confident.
+#   1. keep_token_mean has shorter responses than reinforce.
+#   2. keep_token_mean has less entropy than reinforce.
+#   3. All-wrong groups add less length under the token mean (push +0.2) than with the division (+1.3). This is claim 1.
+#   4. They still add entropy under the token mean (push +2.1).
+# It predicts neither KL nor accuracy.
 title: Do all-wrong groups harm Reinforce on SmolLM2 without the division by length?
 
 relevant:
