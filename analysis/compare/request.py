@@ -76,6 +76,12 @@ class Request:
         return replace(endpoint, words=endpoint.words + self.budget.at_equal)
 
     @property
+    def compared_at(self) -> XAxis:
+        """What the runs have spent equally: the `budget`, unless the endpoint has its own."""
+        measured = self.measured
+        return measured.budget if isinstance(measured, PairEndpoint) else self.budget
+
+    @property
     def of_one_run(self) -> Endpoint:
         """The endpoint of single runs behind it. It has no description, so that equal ones are measured once."""
         measured = self.measured

@@ -279,8 +279,7 @@ class _Subtraction:
         self, of: Sequence[Sequence[str]], against: Sequence[Sequence[str]]
     ) -> tuple[float, Condition | None]:
         """The part of the difference that interpolation causes, and a failed condition if evaluations are too rare."""
-        measured = self.request.measured
-        x, window = (measured.budget, AT_THE_END) if isinstance(measured, PairEndpoint) else (self.request.budget, None)
+        x, window = self.request.compared_at, AT_THE_END if isinstance(self.request.measured, PairEndpoint) else None
         if x is XAxis.step:
             return 0.0, None
         budget = Budget(self.histories, x)
@@ -407,12 +406,12 @@ class _Subtraction:
         until = self._until(trained)
         if runs.is_held_out and self.at_steps and self.endpoint.measure is late:
             values = replace(values, alternatives=(*values.alternatives, *self._at_last_step(values, sides, measured)))
-        of_steps = self._steps_remark(trained, at_steps, until) if self.request.budget is XAxis.step else ()
+        of_steps = self._steps_remark(trained, at_steps, until) if self.request.compared_at is XAxis.step else ()
         return replace(
             values,
             conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
             until=until,
-            remarks=(*of_steps, *departures(runs, self.request.budget)),
+            remarks=(*of_steps, *departures(runs, self.request.compared_at)),
             by_run=full_length | {run: each.value for run, each in measured.items() if self.at_steps},
         )
 
