@@ -38,7 +38,8 @@ def tune_command(
     the best value is at an end of the grid, up to two more are added there. The
     accuracy is measured on training problems that are left out of training.
 
-    Writes my_ablation_tuned.yaml with the best settings of each variant. Run the
+    Writes my_ablation_tuned.yaml with the best settings of each variant. For a
+    built-in sweep, it also copies the Python modules that the sweep names. Run the
     same command again to resume. Exit codes are those of `minrl sweep`.
     """
     from minrl.api.sweeping import SweepRequest, first_tuning, run_tuning

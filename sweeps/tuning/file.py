@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 
 import yaml
@@ -19,13 +20,28 @@ from minrl.trainer.config.compose import key_of
 def place(spec: SweepSpec) -> Path:
     """NAME_tuned.yaml next to the sweep file, because it may use modules there, or here for a built-in sweep.
 
-    Raises `ConfigError` if there is a file that `minrl tune` has not written.
+    Raises `ConfigError` if it, or a module that it needs, would replace a file that `minrl tune` has not written.
     """
     folder = Path() if spec.folder == SPECS_DIR else spec.folder
     file = folder / f"{Path(spec.source).stem}{TUNED}.yaml"
     if file.exists() and "tuned" not in (read_yaml(file) or {}):
         raise ConfigError(f"{file} was not written by `minrl tune`, which would overwrite it: rename it")
+    for module in _built_in_modules(spec):
+        if (copy := folder / module.name).exists() and copy.read_bytes() != module.read_bytes():
+            raise ConfigError(
+                f"{copy} differs from the module of the built-in sweep {spec.name}, and {file} would run it: "
+                f"tune in another folder, or copy {spec.source} here and tune the copy"
+            )
     return file
+
+
+def _built_in_modules(spec: SweepSpec) -> list[Path]:
+    """The modules next to a built-in sweep that it names. The tuned file is elsewhere, so it needs copies."""
+    if spec.folder != SPECS_DIR:
+        return []
+    values = (str(each).partition("=")[2] for each in chain(spec.overrides, *spec.variants.values()))
+    named = {value.partition(":")[0] for value in values if ":" in value}
+    return sorted(module for module in SPECS_DIR.glob("*.py") if module.stem in named)
 
 
 def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]], tuned: Tuned) -> None:
@@ -39,6 +55,8 @@ def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]]
     content["tuned"] = tuned.plain()
     about = f"# {spec.about}\n" if spec.about else ""
     text = yaml.safe_dump(content, sort_keys=False, allow_unicode=True, width=120, default_flow_style=None)
+    for module in _built_in_modules(spec):
+        write_atomically(file.with_name(module.name), module.read_bytes())
     write_atomically(
         file, f"{about}# Each variant has its best {' and '.join(tuned.over)}, chosen by `minrl tune`.\n{text}"
     )

@@ -66,6 +66,23 @@ def test_a_built_in_sweep_is_tuned_in_the_current_folder_over_its_own_axis(
     assert load_spec(place(spec)).axes == {}
 
 
+def test_a_tuned_built_in_sweep_has_its_modules_next_to_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    spec = load_spec(find_spec("remedies"))
+    write_tuned(spec, place(spec), {label: ["optim.lr_scale=3.0"] for label in spec.variants}, TUNED)
+    assert {file.name for file in tmp_path.iterdir()} == {"remedies_tuned.yaml", "ideas.py"}
+    assert Path("ideas.py").read_bytes() == (spec.folder / "ideas.py").read_bytes()
+    assert place(spec) == Path("remedies_tuned.yaml")  # may be written again
+
+
+def test_an_edited_module_is_not_taken_for_the_built_in_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("ideas.py").write_text("def replay(step): ...")
+    with pytest.raises(ConfigError, match=r"ideas\.py differs"):
+        place(load_spec(find_spec("remedies")))
+    assert place(load_spec(find_spec("learning_rate"))) == Path("learning_rate_tuned.yaml")  # it names no module
+
+
 def test_the_search_is_a_sweep_with_other_seeds_and_other_problems(file: Path) -> None:
     spec, grid = load_spec(file), grid_of(LEARNING_RATE, {})
     trials = expand(tuning_sweep(spec, grid, [1000, 1001]))
