@@ -1,12 +1,13 @@
-"""Prints the tables of the study of all-wrong groups on the toy task, from its archive.
+"""Prints the tables of the study of all-wrong groups, from its archives.
 
     python -m benchmarks.all_wrong
 
-It uses pandas and SciPy, but no code of minrl, so it also checks `minrl claims`. The plan is in length_bias/.
+It uses pandas and SciPy, but no code of minrl, so it also checks `minrl claims`. The plans are in length_bias/.
 """
 
 from __future__ import annotations
 
+import json
 import zipfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,12 +17,16 @@ import pandas as pd
 from scipy import stats
 
 ROOT = Path(__file__).parents[1]
-ARCHIVE = ROOT / "benchmarks" / "measured" / "all_wrong_toy.zip"
-SMOLLM2 = [ROOT / "analysis" / "shipped" / f"{name}.zip" for name in ("word_problems", "hard_word_problems")]
+MEASURED = ROOT / "benchmarks" / "measured"
+ARCHIVE, SMOLLM2, REMEDIES = (MEASURED / f"all_wrong_{name}.zip" for name in ("toy", "smollm2", "remedies"))
+TUNING = MEASURED / "all_wrong_remedies_tuning.zip"
+CONFIRMATION = MEASURED / "hard_word_problems_confirm.zip"
+EARLIER = [ROOT / "analysis" / "shipped" / f"{name}.zip" for name in ("word_problems", "hard_word_problems")]
 AVERAGES = {"per_response": "per response", "token_mean": "token mean", "constant": "constant"}
 ACCURACY, PASS_AT_8, HELD_OUT = "averaged/all/average_at_32", "final/all/pass_at_8", "val/all/average_at_4"
-LENGTH, KL = "response_length/mean", "rollout/kl_k1"
-GRAD_CLIP = 1.0  # optim.grad_clip of all three studies
+ACCURACY_OF_8 = "averaged/all/average_at_8"  # SmolLM2 and the remedies end with 8 responses to each problem
+LENGTH, KL, ENTROPY, TOKENS = "response_length/mean", "rollout/kl_k1", "rollout/entropy", "perf/generated_tokens"
+GRAD_CLIP = 1.0  # optim.grad_clip of all these studies
 
 
 def read(archive: Path) -> tuple[pd.DataFrame, pd.DataFrame]:
@@ -32,9 +37,17 @@ def read(archive: Path) -> tuple[pd.DataFrame, pd.DataFrame]:
     return runs, metrics.merge(runs[["run_id", "variant", "seed"]], on="run_id")
 
 
+def smollm2() -> pd.DataFrame:
+    """The metrics of both sweeps on SmolLM2, with the names of the toy task's variants."""
+    names = {"reinforce": "keep_per_response", "reinforce_remove_all_wrong": "drop_per_response"}
+    both = pd.concat([read(archive)[1] for archive in (CONFIRMATION, SMOLLM2)], ignore_index=True)
+    return both.assign(variant=both["variant"].astype(str).replace(names))
+
+
 def late(metrics: pd.DataFrame, key: str) -> pd.DataFrame:
     """The mean over the last quarter of the steps [seeds, variants]. Final evaluations have only the last step."""
-    rows = metrics[(metrics["key"] == key) & (metrics["step"] > 0.75 * metrics["step"].max())]
+    last = metrics.groupby("run_id")["step"].transform("max")
+    rows = metrics[(metrics["key"] == key) & (metrics["step"] > 0.75 * last)]
     means: pd.DataFrame = rows.pivot_table(index="seed", columns="variant", values="value")
     return means
 
@@ -42,6 +55,19 @@ def late(metrics: pd.DataFrame, key: str) -> pd.DataFrame:
 def effect(values: pd.DataFrame, average: str) -> pd.Series[float]:
     """With all-wrong groups minus without them, for each seed."""
     return values[f"keep_{average}"] - values[f"drop_{average}"]
+
+
+def at_equal_tokens(metrics: pd.DataFrame, variant: str) -> pd.Series[float]:
+    """Held-out accuracy minus that of drop, for each seed, at the most tokens that both runs have generated."""
+    curves = metrics.pivot_table(index=["variant", "seed", "step"], columns="key", values="value")
+    curves = curves.dropna(subset=[HELD_OUT, TOKENS])
+    differences = {}
+    for seed in metrics["seed"].unique():
+        pair = [curves.loc[name].loc[seed] for name in (variant, "drop")]
+        tokens = min(curve[TOKENS].max() for curve in pair)
+        own, baseline = (np.interp(tokens, curve[TOKENS], curve[HELD_OUT]) for curve in pair)
+        differences[seed] = own - baseline
+    return pd.Series(differences)
 
 
 def interval(differences: pd.Series[float]) -> tuple[float, float, float]:
@@ -76,8 +102,8 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
 
 
-def effects_table(metrics: pd.DataFrame) -> str:
-    accuracy, passed, length, kl = (late(metrics, key) for key in (ACCURACY, PASS_AT_8, LENGTH, KL))
+def effects_table(metrics: pd.DataFrame, accuracy_key: str = ACCURACY) -> str:
+    accuracy, passed, length, kl = (late(metrics, key) for key in (accuracy_key, PASS_AT_8, LENGTH, KL))
     rows = [
         [
             label,
@@ -85,6 +111,7 @@ def effects_table(metrics: pd.DataFrame) -> str:
             *(factor(effect(values.apply(np.log), average)) for values in (length, kl)),
         ]
         for average, label in AVERAGES.items()
+        if f"keep_{average}" in accuracy
     ]
     return table(["Loss average", "Accuracy, points", "pass@8, points", "Response length", "KL to the base"], rows)
 
@@ -109,7 +136,82 @@ def variants_table(metrics: pd.DataFrame) -> str:
     return table([*head, "Accuracy at steps 0, 10, 50"], rows)
 
 
-def main() -> None:
+def smollm2_table(metrics: pd.DataFrame) -> str:
+    formats = {ACCURACY_OF_8: ".1%", PASS_AT_8: ".1%", LENGTH: ".1f", KL: ".2f", ENTROPY: ".2f"}
+    means = {key: late(metrics, key).mean() for key in formats}
+    rows = [
+        [
+            f"`{variant}`",
+            *(format(means[key][variant], spec) for key, spec in formats.items()),
+            f"{own.loc[own['key'] == 'group/all_wrong_frac', 'value'].mean():.0%}",
+            f"{clipped(own):.0%}",
+        ]
+        for variant, own in metrics.groupby("variant")
+    ]
+    return table(
+        ["Variant", "Accuracy", "pass@8", "Length", "KL", "Entropy", "Groups all wrong", "Steps clipped"], rows
+    )
+
+
+def interaction(values: pd.DataFrame) -> pd.Series[float]:
+    """The effect of all-wrong groups with the division by length, minus their effect under the token mean."""
+    return effect(values, "per_response") - effect(values, "token_mean")
+
+
+def predictions_table(metrics: pd.DataFrame) -> str:
+    """The four predictions in length_bias/smollm2_claims.yaml, each as a log ratio that should be above 0."""
+    length, entropy = (late(metrics, key).apply(np.log) for key in (LENGTH, ENTROPY))
+    predictions = {
+        "With all groups, the division gives longer responses": length["keep_per_response"] - length["keep_token_mean"],
+        "With all groups, the division gives more entropy": entropy["keep_per_response"] - entropy["keep_token_mean"],
+        "All-wrong groups add more length with the division": interaction(length),
+        "Under the token mean, they still add entropy": effect(entropy, "token_mean"),
+    }
+    rows = [[text, factor(logs), f"{(logs > 0).sum()} of {len(logs)}"] for text, logs in predictions.items()]
+    return table(["Prediction", "Measured", "Seeds that agree"], rows)
+
+
+def remedies_table(metrics: pd.DataFrame) -> str:
+    passed = late(metrics, PASS_AT_8)
+    rows = [
+        [f"`{variant}`", points(at_equal_tokens(metrics, variant)), points(passed[variant] - passed["drop"])]
+        for variant in ("sample_more", "hint", "replay", "curriculum")
+    ]
+    return table(["Minus `drop`, points", "Accuracy at equal generated tokens", "pass@8 at the end"], rows)
+
+
+def costs_table(runs: pd.DataFrame, metrics: pd.DataFrame) -> str:
+    """What the remedies spent and reached. Their last steps differ, and their tokens are only about equal."""
+    accuracy = late(metrics, ACCURACY_OF_8).mean()
+    far = late(metrics, "averaged/out_of_reach/average_at_8").mean()
+    rows = []
+    for variant, own in metrics.groupby("variant"):
+        settings = runs[runs["variant"] == variant].iloc[0]
+        rows.append(
+            [
+                f"`{variant}`",
+                f"{float(settings['optim.lr']):.0e}",
+                f"{own['step'].max()}",
+                f"{own[own['key'] == TOKENS].groupby('seed')['value'].max().mean():,.0f}",
+                f"{own.loc[own['key'] == 'group/all_wrong_frac', 'value'].mean():.0%}",
+                f"{accuracy[variant]:.1%}",
+                f"{far[variant]:.1%}",
+            ]
+        )
+    head = ["Variant", "Learning rate", "Steps", "Generated tokens", "Groups all wrong", "Accuracy"]
+    return table([*head, "Accuracy out of reach"], rows)
+
+
+def tuning_table(runs: pd.DataFrame, metrics: pd.DataFrame) -> str:
+    """The accuracy by which `minrl tune` chose each learning rate."""
+    rates = runs[["run_id"]].assign(rate=[json.loads(axes)["optim.lr"] for axes in runs["axes"]])
+    ends = metrics[metrics["key"] == ACCURACY_OF_8].merge(rates, on="run_id")
+    means = ends.pivot_table(index="variant", columns="rate", values="value")
+    rows = [[f"`{variant}`", *(f"{value:.1%}" for value in row)] for variant, row in means.iterrows()]
+    return table(["Learning rate", *(f"{rate:.0e}" for rate in means.columns)], rows)
+
+
+def print_toy() -> None:
     _, metrics = read(ARCHIVE)
     total, rest = (effect(late(metrics, ACCURACY), average) for average in ("per_response", "token_mean"))
     print(effects_table(metrics), variants_table(metrics), sep="\n\n", end="\n\n")
@@ -117,8 +219,29 @@ def main() -> None:
     print("Its share of the effect per response: {:.0%} ({:.0%} to {:.0%}).".format(*share(total - rest, total)))
     wrong = metrics[metrics["key"] == "group/all_wrong_frac"].groupby("variant")["value"].mean()
     print(f"All-wrong groups, by variant: {wrong.min():.0%} to {wrong.max():.0%}.")
-    for archive in SMOLLM2:
+
+
+def print_smollm2() -> None:
+    metrics = smollm2()
+    print(effects_table(metrics, ACCURACY_OF_8), smollm2_table(metrics), predictions_table(metrics), "", sep="\n\n")
+    length, kl = (factor(interaction(late(metrics, key).apply(np.log))) for key in (LENGTH, KL))
+    accuracy = points(interaction(late(metrics, ACCURACY_OF_8)))
+    print(f"Effect per response, compared with the token mean: length {length}, KL {kl}, accuracy {accuracy} points.")
+    for archive in EARLIER:
         print(f"Steps clipped in {archive.name}: {clipped(read(archive)[1]):.0%}.")
+
+
+def print_remedies() -> None:
+    runs, metrics = read(REMEDIES)
+    print(remedies_table(metrics), costs_table(runs, metrics), tuning_table(*read(TUNING)), "", sep="\n\n")
+    for name, mean in metrics[metrics["key"].str.startswith("method/")].groupby("key")["value"].mean().items():
+        print(f"Groups {str(name).removeprefix('method/')} in a step: {mean:.1f}.")
+
+
+def main() -> None:
+    for title, show in (("Toy task", print_toy), ("SmolLM2", print_smollm2), ("Remedies", print_remedies)):
+        print(f"\n## {title}\n")
+        show()
 
 
 if __name__ == "__main__":

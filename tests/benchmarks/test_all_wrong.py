@@ -9,13 +9,14 @@ import pandas as pd
 import pytest
 
 from benchmarks import all_wrong
-from benchmarks.all_wrong import ACCURACY, ARCHIVE, KL, LENGTH, ROOT, effect, interval, late, share
+from benchmarks.all_wrong import ACCURACY, ARCHIVE, KL, LENGTH, REMEDIES, ROOT, effect, interval, late, share
 from minrl import open_study
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.spec import SPECS_DIR, load_spec
 
 Archive = tuple[pd.DataFrame, pd.DataFrame]
 PLAN = ROOT / "benchmarks" / "length_bias"
-COMMIT_OF_THE_PLAN = "d5fd36abfd579a606a22748fed3d61ff94753c7f"
+FINDINGS = (ROOT / "docs" / "studies" / "findings.md").read_text()
+METHODS = (ROOT / "benchmarks" / "studies" / "all_wrong.md").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -23,12 +24,20 @@ def archive() -> Archive:
     return all_wrong.read(ARCHIVE)
 
 
-def test_each_planned_trial_ran_once_at_the_commit_of_the_plan(archive: Archive) -> None:
-    spec, (runs, _) = load_spec(PLAN / "toy.yaml"), archive
+@pytest.mark.parametrize(
+    ("sweep", "file", "commit", "bases"),
+    [
+        (PLAN / "toy.yaml", ARCHIVE, "d5fd36ab", 10),
+        (SPECS_DIR / "remedies.yaml", REMEDIES, "39bd5080", 1),
+    ],
+)
+def test_each_planned_trial_ran_once_at_the_commit_of_the_plan(sweep, file, commit, bases) -> None:
+    spec, (runs, _) = load_spec(sweep), all_wrong.read(file)
     assert sorted(zip(runs["variant"], runs["seed"], strict=True)) == sorted(product(spec.variants, spec.seeds))
-    assert set(zip(runs["state"], runs["git_commit"], strict=True)) == {("done", COMMIT_OF_THE_PLAN)}
+    assert set(zip(runs["state"], runs["git_commit"].str[:8], strict=True)) == {("done", commit)}
     assert {str(dirty).lower() for dirty in runs["git_dirty"]} == {"false"}
-    assert runs["model.base_weights"].nunique() == len(runs.groupby(["seed", "model.base_weights"])) == len(spec.seeds)
+    assert runs["model.base_weights"].nunique() == bases
+    assert set(runs.groupby("seed")["model.base_weights"].nunique()) == {1}
 
 
 def test_minrl_and_pandas_agree_on_the_planned_tests(archive: Archive) -> None:
@@ -58,12 +67,37 @@ def test_minrl_and_pandas_agree_on_the_planned_tests(archive: Archive) -> None:
 
 def test_the_pages_have_the_numbers_of_the_archive(archive: Archive) -> None:
     _, metrics = archive
-    findings = (ROOT / "docs" / "studies" / "findings.md").read_text()
-    assert all_wrong.effects_table(metrics) in findings
-    assert all_wrong.variants_table(metrics) in (ROOT / "benchmarks" / "studies" / "all_wrong.md").read_text()
+    assert all_wrong.effects_table(metrics) in FINDINGS
+    assert all_wrong.variants_table(metrics) in METHODS
     total, rest = (effect(late(metrics, ACCURACY), average) for average in ("per_response", "token_mean"))
-    assert f"{all_wrong.points(rest - total).removeprefix('+')} points more" in findings
-    assert "{:.0%} of their cost ({:.0%} to {:.0%})".format(*share(total - rest, total)) in findings
+    assert f"{all_wrong.points(rest - total).removeprefix('+')} points more" in FINDINGS
+    assert "{:.0%} of their cost ({:.0%} to {:.0%})".format(*share(total - rest, total)) in FINDINGS
+
+
+@pytest.fixture(scope="module")
+def remedies():
+    """The planned test of each remedy."""
+    verdicts = open_study(REMEDIES).test_claims(PLAN / "remedies_claims.yaml").verdicts
+    variants = ("sample_more", "hint", "replay", "curriculum")
+    return {variant: verdict.findings[0] for variant, verdict in zip(variants, verdicts, strict=True)}
+
+
+def test_minrl_pandas_and_the_pages_agree_on_the_remedies(remedies) -> None:
+    runs, metrics = all_wrong.read(REMEDIES)
+    for variant, found in remedies.items():
+        assert (found.effect, *found.interval) == pytest.approx(interval(all_wrong.at_equal_tokens(metrics, variant)))
+    assert all_wrong.remedies_table(metrics) in FINDINGS
+    assert all_wrong.costs_table(runs, metrics) in METHODS
+    assert all_wrong.tuning_table(*all_wrong.read(all_wrong.TUNING)) in METHODS
+
+
+def test_only_a_comparison_at_steps_has_remarks_on_unequal_steps(remedies) -> None:
+    at_steps = " ".join(open_study(REMEDIES).compare("sample_more", "drop", "steady_score").notes)
+    at_tokens = " ".join(remedies["sample_more"].pairs.notes)
+    for remark in ("--budget", "numbers of steps"):
+        assert remark in at_steps
+        assert remark not in at_tokens
+    assert "more responses per step" in at_tokens
 
 
 def test_a_share_of_a_constant_total_has_the_t_interval_of_the_part() -> None:
