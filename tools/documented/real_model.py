@@ -1,4 +1,4 @@
-"""The tables on SmolLM2 in docs/studies/findings.md and benchmarks/studies/noise.md."""
+"""The tables on SmolLM2 in benchmarks/studies/smollm2.md and noise.md."""
 
 from __future__ import annotations
 
