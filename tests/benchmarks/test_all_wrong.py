@@ -28,6 +28,7 @@ def archive() -> Archive:
     ("sweep", "file", "commit", "bases"),
     [
         (PLAN / "toy.yaml", ARCHIVE, "d5fd36ab", 10),
+        (PLAN / "smollm2.yaml", all_wrong.SMOLLM2, "35225a29", 1),
         (SPECS_DIR / "remedies.yaml", REMEDIES, "39bd5080", 1),
     ],
 )
@@ -72,6 +73,32 @@ def test_the_pages_have_the_numbers_of_the_archive(archive: Archive) -> None:
     total, rest = (effect(late(metrics, ACCURACY), average) for average in ("per_response", "token_mean"))
     assert f"{all_wrong.points(rest - total).removeprefix('+')} points more" in FINDINGS
     assert "{:.0%} of their cost ({:.0%} to {:.0%})".format(*share(total - rest, total)) in FINDINGS
+
+
+def test_minrl_pandas_and_the_pages_agree_on_smollm2() -> None:
+    metrics = all_wrong.smollm2()
+    length, accuracy = late(metrics, LENGTH).apply(np.log), late(metrics, all_wrong.ACCURACY_OF_8)
+    values = {"steady_score": accuracy, "length_ratio": length, "kl_ratio": late(metrics, KL).apply(np.log)}
+    sweeps = {
+        "per_response": (open_study(all_wrong.CONFIRMATION), "reinforce", "reinforce_remove_all_wrong"),
+        "token_mean": (open_study(all_wrong.SMOLLM2), "keep_token_mean", "drop_token_mean"),
+    }
+    for (average, (study, keep, drop)), endpoint in product(sweeps.items(), values):
+        found = study.compare(keep, drop, endpoint)
+        assert (found.effect, found.low, found.high) == pytest.approx(interval(effect(values[endpoint], average)))
+    assert all_wrong.effects_table(metrics, all_wrong.ACCURACY_OF_8) in FINDINGS
+    assert all_wrong.factor(all_wrong.interaction(length)) in FINDINGS
+    assert all_wrong.points(all_wrong.interaction(accuracy)) in FINDINGS
+    assert all_wrong.smollm2_table(metrics) in METHODS
+    assert all_wrong.predictions_table(metrics) in METHODS
+
+
+def test_the_page_counts_the_seeds_on_which_both_sweeps_begin_alike() -> None:
+    """Their base models come from two processors, and the study pairs them by seed."""
+    metrics = all_wrong.smollm2()
+    first = metrics[(metrics["step"] == 1) & metrics["key"].isin([LENGTH, "reward/accuracy"])]
+    is_equal = first.groupby(["key", "seed"], observed=True)["value"].nunique().groupby("seed").max() == 1
+    assert f"equal for {is_equal.sum()} of the {len(is_equal)} seeds" in METHODS
 
 
 @pytest.fixture(scope="module")
