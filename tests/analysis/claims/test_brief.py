@@ -91,5 +91,9 @@ def test_new_columns_come_last(planted: Planted) -> None:
 
 
 def test_claims_files_with_contrasts_and_ratios_load() -> None:
-    files = [*(Path(__file__).parents[3] / "benchmarks" / "length_bias").glob("*_claims.yaml")]
-    assert [len(load_claims(each).claims[0].tests[0].of) for each in files] == [2, 2]
+    files = (Path(__file__).parents[3] / "benchmarks" / "length_bias").glob("*_claims.yaml")
+    assert {each.name: load_claims(each).claims[0].tests[0].of for each in files} == {
+        "toy_claims.yaml": ("keep_per_response", "drop_token_mean"),
+        "smollm2_claims.yaml": ("reinforce", "drop_token_mean"),
+        "remedies_claims.yaml": ("sample_more",),
+    }
