@@ -1,4 +1,4 @@
-"""The short form of a comparison: the answer, one table of the main result, its caveats, and the next step."""
+"""The short form of a comparison: the answer, tables of the main result and named metrics, caveats, the next step."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _SIDES = (("higher", True), ("lower", False))
 
 @dataclass(frozen=True, repr=False)
 class Brief:
-    """answer: one sentence. table: the lines of the main result. caveats: only those that these runs cause."""
+    """answer: one sentence. table: the lines of all tables. caveats: only those that these runs cause."""
 
     answer: str
     table: Sequence[str]
@@ -43,24 +43,34 @@ class Brief:
 
 
 def brief(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
-    """columns: from `beside`. Only headlines get a table. Clear differences in other columns get one line."""
+    """columns: from `beside`. Headlines and named metrics get a table. Clear differences in others get one line."""
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [each for column in main for each in column.ranked]
+    named = [column for column in columns if column.is_named and column not in main]
     if drafts.questions(comparisons.sources):
-        return _draft(comparisons, main[0])
+        return _draft(comparisons, [main[0], *named])
+    shown = [*main, *named]
     answer = _answer(main) if columns[0].is_headline else NO_HEADLINE
     names = {variant: variant for variant in comparisons.variants}
     is_plain = all(len(side) == 1 for each in ranked for side in each.difference.sides)
     at_tokens = caveat(comparisons, ranked[0].difference.against, names) if is_plain else None
-    caveats = [*_caveats(main, answer), at_tokens, _other_metrics([it for it in columns if it not in main])]
+    caveats = [*_caveats(main, answer)]
+    caveats += [line for column in named for line in _own_caveats(column, caveats)]
+    remarks = [*caveats, at_tokens, _other_metrics([it for it in columns if it not in shown])]
     step = most_useful(comparisons, ranked)
-    table = [line for column in main for line in ("", *_table(column))][1:]
-    return Brief(answer, table, [*dict.fromkeys(filter(None, caveats))], step.text if step else None)
+    table = [line for column in shown for line in ("", *_table(column))][1:]
+    return Brief(answer, table, [*dict.fromkeys(filter(None, remarks))], step.text if step else None)
 
 
-def _draft(comparisons: Comparisons, column: Column) -> Brief:
+def _draft(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
     """For files that allow several readings: the open questions, the assumed reading, and untested differences."""
-    differences, sources = [each.difference for each in column.ranked], comparisons.sources
+    sources = comparisons.sources
+    table = [*drafts.descriptions(sources), *(line for column in columns for line in ("", *_draft_table(column)))]
+    return Brief("\n".join(drafts.heading(sources)), table, [], f"{drafts.advice(sources)}.")
+
+
+def _draft_table(column: Column) -> list[str]:
+    differences = [each.difference for each in column.ranked]
     first = next((each for each in differences if each.n), differences[0])
     level = _level(column, first)
     shown = differences[:_DRAFTED]
@@ -68,8 +78,7 @@ def _draft(comparisons: Comparisons, column: Column) -> Brief:
     rows += [[f"({len(differences) - _DRAFTED} more)", "", ""]] * (len(differences) > _DRAFTED)
     how = f"{unit_of(first)} above" if unit_of(first) else "minus"
     title = f"{_as_title(column.words, first)}, {how} {first.against}{level}, not tested"
-    table = [*drafts.descriptions(sources), "", title, *aligned(rows, "lrl")]
-    return Brief("\n".join(drafts.heading(sources)), table, [], f"{drafts.advice(sources)}.")
+    return [title, *aligned(rows, "lrl")]
 
 
 # --- the answer -------------------------------------------------------------------------------------------------------
@@ -224,6 +233,12 @@ def _caveats(main: Sequence[Column], answer: str) -> Iterator[str]:
             yield f"{few([*dict.fromkeys(variants)], _NAMED)}: {line}."
         else:
             yield f"{line[:1].upper()}{line[1:]}."
+
+
+def _own_caveats(column: Column, given: Sequence[str]) -> list[str]:
+    """The caveats of a further metric that the main result does not have, each with the metric's name."""
+    words = _as_title(column.words.removeprefix("ratio of "), column.ranked[0].difference)
+    return [f"{words}: {line}" for line in _caveats([column], "") if line not in given]
 
 
 def _collapses(difference: PairedDifference) -> str:

@@ -36,6 +36,7 @@ from minrl.analysis.measures.lookup import look_up
 from minrl.analysis.measures.metric_words import WORDS, imported_names, is_logged
 from minrl.analysis.measures.numbers import TINY, scale_of
 from minrl.analysis.measures.outcomes import at_end
+from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import studied
@@ -236,6 +237,8 @@ class Comparisons:
         runs = self.runs
         is_mean = endpoint == MEAN and bool(self.benchmarks)
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged) and not is_mean:
+            if endpoint in PAIR_ENDPOINTS:
+                raise ConfigError(f"{endpoint!r} has no value for a single run: test it in a claims file")
             others = [*ENDPOINTS, *runs.logged, *WORDS, *self.names, *self.benchmarks]
             near = nearest(endpoint, others, most=3)
             hint = f"{near}; endpoints: {', '.join(ENDPOINTS)}"

@@ -8,6 +8,7 @@ import pytest
 from scipy import stats
 
 from minrl import ConfigError, open_study
+from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 
 RNG = np.random.default_rng(0)
 SCORES = {name: level + RNG.normal(0, 0.01, 6) for name, level in zip("abcd", (0.5, 0.52, 0.6, 0.63), strict=True)}
@@ -54,6 +55,29 @@ def test_nothing_is_better_without_a_test(seeds):
 def test_shares_and_percentages_give_the_same_points(unit):
     row = open_study(table({name: unit * each for name, each in SCORES.items()})).brief("a", of="c").table[1]
     assert row.split()[1] == f"{100 * (SCORES['c'] - SCORES['a']).mean():+.1f}"
+
+
+def test_each_named_metric_has_a_table_and_only_the_first_has_the_answer():
+    runs = table().assign(entropy=np.linspace(1, 2, 24) ** 2)
+    study = open_study(runs)
+    both, first, second = (study.brief("a", metrics=it) for it in (["accuracy", "entropy"], "accuracy", "entropy"))
+    assert both.answer == first.answer
+    assert both.table == [*first.table, "", *second.table]
+    assert study.brief("a").table == first.table, "a metric that nobody named gets no table"
+
+
+def test_a_caveat_of_a_further_metric_names_it():
+    runs = table().assign(entropy=np.linspace(1, 2, 24) ** 2)
+    runs.loc[(runs["variant"] == "b") & (runs["seed"] == 0), "entropy"] = np.nan
+    caveats = open_study(runs).brief("a", metrics=["accuracy", "entropy"]).caveats
+    assert any("b seed 0" in line for line in caveats)
+    assert all(line.startswith("Entropy: ") for line in caveats)
+
+
+@pytest.mark.parametrize("endpoint", PAIR_ENDPOINTS)
+def test_an_endpoint_of_two_runs_is_left_to_claims(endpoint):
+    with pytest.raises(ConfigError, match="claims"):
+        open_study(table()).brief("a", metrics=endpoint)
 
 
 def test_with_a_collapse_both_means_are_shown():

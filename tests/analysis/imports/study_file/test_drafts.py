@@ -51,6 +51,13 @@ def test_a_draft_begins_with_its_question(tmp_path, cause):
     assert "Draft" not in str(opened(root, accept_draft=True).brief())
 
 
+def test_a_draft_has_a_table_for_each_named_metric(tmp_path):
+    both = "variant,seed,accuracy,entropy\n" + seeded({"old": 0.5, "new": 0.6}).replace("\n", ",1\n")
+    study = opened(write(tmp_path / "files", {**OTHER_FILES, "a.csv": both}))
+    titles = [line for line in study.brief("old", metrics=["accuracy", "entropy"]).table if "not tested" in line]
+    assert ["ntropy" in title for title in titles] == [False, True]
+
+
 def test_nothing_rests_on_a_draft(tmp_path):
     root = write(tmp_path / "files", OTHER_FILES)
     for study in (opened(root), minrl.import_runs(root, "kept", tmp_path / "runs")):
