@@ -70,6 +70,22 @@ def at_equal_tokens(metrics: pd.DataFrame, variant: str) -> pd.Series[float]:
     return pd.Series(differences)
 
 
+def steps_to_equal_tokens(metrics: pd.DataFrame, averages: Sequence[str]) -> pd.Series[float]:
+    """For each pair, the step at which the run with all groups has trained on as many tokens as the other in all."""
+    tokens = metrics[metrics["key"] == "perf/trained_tokens"].pivot_table("value", "step", ["variant", "seed"])
+    return pd.Series(
+        np.interp(tokens[f"drop_{average}", seed].max(), tokens[f"keep_{average}", seed], tokens.index)
+        for average in averages
+        for seed in metrics["seed"].unique()
+    )
+
+
+def print_equal_tokens(metrics: pd.DataFrame, averages: Sequence[str]) -> None:
+    steps = steps_to_equal_tokens(metrics, averages)
+    span = f"{steps.min():.0f} to {steps.max():.0f} of {metrics['step'].max()}"
+    print(f"With all groups, equal trained tokens are reached at step {span} (mean {steps.mean():.0f}).")
+
+
 def interval(differences: pd.Series[float]) -> tuple[float, float, float]:
     """The mean, and the ends of its 95% t interval."""
     low, high = stats.ttest_1samp(differences, 0).confidence_interval()
@@ -219,6 +235,7 @@ def print_toy() -> None:
     print("Its share of the effect per response: {:.0%} ({:.0%} to {:.0%}).".format(*share(total - rest, total)))
     wrong = metrics[metrics["key"] == "group/all_wrong_frac"].groupby("variant")["value"].mean()
     print(f"All-wrong groups, by variant: {wrong.min():.0%} to {wrong.max():.0%}.")
+    print_equal_tokens(metrics, [*AVERAGES])
 
 
 def print_smollm2() -> None:
@@ -227,6 +244,7 @@ def print_smollm2() -> None:
     length, kl = (factor(interaction(late(metrics, key).apply(np.log))) for key in (LENGTH, KL))
     accuracy = points(interaction(late(metrics, ACCURACY_OF_8)))
     print(f"Effect per response, compared with the token mean: length {length}, KL {kl}, accuracy {accuracy} points.")
+    print_equal_tokens(metrics, ["per_response", "token_mean"])
     for archive in EARLIER:
         print(f"Steps clipped in {archive.name}: {clipped(read(archive)[1]):.0%}.")
 

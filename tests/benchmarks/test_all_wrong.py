@@ -73,6 +73,9 @@ def test_the_pages_have_the_numbers_of_the_archive(archive: Archive) -> None:
     total, rest = (effect(late(metrics, ACCURACY), average) for average in ("per_response", "token_mean"))
     assert f"{all_wrong.points(rest - total).removeprefix('+')} points more" in FINDINGS
     assert "{:.0%} of their cost ({:.0%} to {:.0%})".format(*share(total - rest, total)) in FINDINGS
+    steps = all_wrong.steps_to_equal_tokens(metrics, [*all_wrong.AVERAGES])
+    assert f"at step {steps.min():.0f} to {steps.max():.0f} of" in FINDINGS
+    assert f"`keep` for {steps.mean():.0f} on average" in METHODS
 
 
 def test_minrl_pandas_and_the_pages_agree_on_smollm2() -> None:
@@ -91,6 +94,16 @@ def test_minrl_pandas_and_the_pages_agree_on_smollm2() -> None:
     assert all_wrong.points(all_wrong.interaction(accuracy)) in FINDINGS
     assert all_wrong.smollm2_table(metrics) in METHODS
     assert all_wrong.predictions_table(metrics) in METHODS
+
+
+def test_the_commands_for_equal_trained_tokens_print_the_table_below_them(minrl) -> None:
+    block, below = METHODS.partition("with all-wrong groups minus without them:")[2].split("```")[1:3]
+    commands = [line.split()[1:] for line in block.replace("\\\n", " ").splitlines() if line.startswith("minrl")]
+    for (command, archive, *options), average in zip(commands, ("token mean", "per response"), strict=True):
+        [row] = [line for line in below.splitlines() if line.startswith(f"| {average} |")]
+        printed = " ".join(minrl(command, str(ROOT / archive), *options).stdout.split())
+        for cell in row.replace("\N{MINUS SIGN}", "-").split("|")[2:5]:
+            assert cell in printed
 
 
 def test_the_page_counts_the_seeds_on_which_both_sweeps_begin_alike() -> None:
@@ -114,6 +127,9 @@ def test_minrl_pandas_and_the_pages_agree_on_the_remedies(remedies) -> None:
     for variant, found in remedies.items():
         assert (found.effect, *found.interval) == pytest.approx(interval(all_wrong.at_equal_tokens(metrics, variant)))
     assert all_wrong.remedies_table(metrics) in FINDINGS
+    last = late(metrics, all_wrong.ACCURACY_OF_8)
+    leads = [all_wrong.points(last[name] - last["drop"]).removeprefix("+") for name in ("replay", "curriculum")]
+    assert "replay leads by {} points and the curriculum by {}".format(*leads) in FINDINGS
     assert all_wrong.costs_table(runs, metrics) in METHODS
     assert all_wrong.tuning_table(*all_wrong.read(all_wrong.TUNING)) in METHODS
 
