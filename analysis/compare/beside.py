@@ -45,7 +45,6 @@ class Column:
     """One endpoint: the baseline's mean, the differences of the other variants, and whether it is a main result.
 
     family: the number of columns that are corrected together with it, including itself.
-    is_named: the user has asked for it, so even the short form shows it.
     """
 
     endpoint: str
@@ -53,7 +52,6 @@ class Column:
     ranked: Sequence[Ranked]
     is_headline: bool = False
     family: int = 1
-    is_named: bool = False
 
     @property
     def words(self) -> str:
@@ -84,7 +82,7 @@ def beside(
             comparisons.level(each, name, against if isinstance(against, str) and not of else None)
             for each in variants_of(against)
         ]
-        columns.append(Column(name, sum(levels) / len(levels), ranked, name in first, family, bool(endpoints)))
+        columns.append(Column(name, sum(levels) / len(levels), ranked, name in first, family))
     if not any(map(_has_pairs, columns)):
         raise NoPairError(
             "; ".join([f"no variant can be compared with {side_name(variants_of(against))}", *run_notes(columns[:1])])

@@ -42,11 +42,14 @@ class Brief:
         return "\n".join([self.answer, "", *self.table, "", *after]).strip()
 
 
-def brief(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
-    """columns: from `beside`. Headlines and named metrics get a table. Clear differences in others get one line."""
+def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool = False) -> Brief:
+    """columns: from `beside`. Headlines get a table, and clear differences in other columns get one line.
+
+    are_named: the user has chosen the columns, so each gets a table.
+    """
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [each for column in main for each in column.ranked]
-    named = [column for column in columns if column.is_named and column not in main]
+    named = columns[1:] if are_named else []
     if drafts.questions(comparisons.sources):
         return _draft(comparisons, [main[0], *named])
     shown = [*main, *named]

@@ -50,7 +50,7 @@ class DifferenceTable:
     @cached_property
     def brief(self) -> Brief:
         """The answer, its table, caveats and the next step."""
-        return brief(self.comparisons, self.columns)
+        return brief(self.comparisons, self.columns, are_named=bool(self.metrics))
 
     @cached_property
     def record(self) -> Record:

@@ -55,7 +55,7 @@ def test_a_draft_has_a_table_for_each_named_metric(tmp_path):
     both = "variant,seed,accuracy,entropy\n" + seeded({"old": 0.5, "new": 0.6}).replace("\n", ",1\n")
     study = opened(write(tmp_path / "files", {**OTHER_FILES, "a.csv": both}))
     titles = [line for line in study.brief("old", metrics=["accuracy", "entropy"]).table if "not tested" in line]
-    assert ["ntropy" in title for title in titles] == [False, True]
+    assert [title.split(",")[0] for title in titles] == ["Held-out accuracy", "Entropy"]
 
 
 def test_nothing_rests_on_a_draft(tmp_path):
