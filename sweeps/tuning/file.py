@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import chain
 from pathlib import Path
 
 import yaml
@@ -15,6 +14,7 @@ from minrl.core.values import read_yaml
 from minrl.sweeps.spec import SPECS_DIR, SweepSpec
 from minrl.sweeps.spec_values import Tuned
 from minrl.trainer.config.compose import key_of
+from minrl.trainer.custom_code import module_file
 
 
 def place(spec: SweepSpec) -> Path:
@@ -39,9 +39,7 @@ def _built_in_modules(spec: SweepSpec) -> list[Path]:
     """The modules next to a built-in sweep that it names. The tuned file is elsewhere, so it needs copies."""
     if spec.folder != SPECS_DIR:
         return []
-    values = (str(each).partition("=")[2] for each in chain(spec.overrides, *spec.variants.values()))
-    named = {value.partition(":")[0] for value in values if ":" in value}
-    return sorted(module for module in SPECS_DIR.glob("*.py") if module.stem in named)
+    return sorted({file for name in spec.code_names if (file := module_file(name.partition(":")[0], SPECS_DIR))})
 
 
 def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]], tuned: Tuned) -> None:
