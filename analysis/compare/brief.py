@@ -58,7 +58,7 @@ def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool =
     is_plain = all(len(side) == 1 for each in ranked for side in each.difference.sides)
     at_tokens = caveat(comparisons, ranked[0].difference.against, names) if is_plain else None
     caveats = [*_caveats(main, answer)]
-    caveats += [line for column in named for line in _own_caveats(column, caveats)]
+    caveats += [line for column in named for line in _own_caveats(column, answer, caveats)]
     remarks = [*caveats, at_tokens, _other_metrics([it for it in columns if it not in shown])]
     step = most_useful(comparisons, ranked)
     table = [line for column in shown for line in ("", *_table(column))][1:]
@@ -238,10 +238,10 @@ def _caveats(main: Sequence[Column], answer: str) -> Iterator[str]:
             yield f"{line[:1].upper()}{line[1:]}."
 
 
-def _own_caveats(column: Column, given: Sequence[str]) -> list[str]:
+def _own_caveats(column: Column, answer: str, given: Sequence[str]) -> list[str]:
     """The caveats of a further metric that the main result does not have, each with the metric's name."""
     words = _as_title(column.words.removeprefix("ratio of "), column.ranked[0].difference)
-    return [f"{words}: {line}" for line in _caveats([column], "") if line not in given]
+    return [f"{words}: {line}" for line in _caveats([column], answer) if line not in given]
 
 
 def _collapses(difference: PairedDifference) -> str:

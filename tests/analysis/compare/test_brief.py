@@ -74,6 +74,14 @@ def test_a_caveat_of_a_further_metric_names_it():
     assert all(line.startswith("Entropy: ") for line in caveats)
 
 
+def test_a_reason_in_the_answer_is_not_repeated_for_further_metrics():
+    runs = table().assign(entropy=np.linspace(1, 2, 24) ** 2, epoch=np.repeat([1, 2, 2, 2], 6))
+    study = open_study(runs)
+    both, first = (study.brief("a", of="b", metrics=it) for it in (["accuracy", "entropy"], "accuracy"))
+    assert "cannot be compared" in both.answer
+    assert both.caveats == first.caveats
+
+
 @pytest.mark.parametrize("endpoint", PAIR_ENDPOINTS)
 def test_an_endpoint_of_two_runs_is_left_to_claims(endpoint):
     with pytest.raises(ConfigError, match="claims"):
