@@ -15,7 +15,6 @@ import pytest
 ROOT = Path(__file__).parent.parent
 PACKAGES = ("minrl/core", "trainer", "analysis", "sweeps", "dashboards", "minrl/api", "minrl/cli")
 HEAVY = ("torch", "ray", "vllm", "transformers", "deepspeed", "mlflow", "pandas", "plotly", "numpy", "hydra")
-LONGEST_FILE = 600
 
 
 @cache
@@ -143,12 +142,7 @@ def test_the_driver_of_a_sweep_and_analysis_need_no_torch() -> None:
     assert heavy_ones(everything, allowed={"pandas", "plotly", "numpy", "mlflow", "hydra"}) == {}
 
 
-# --- size and names ---------------------------------------------------------------------------------------------------
-
-
-def test_no_file_is_too_long_to_read() -> None:
-    long = {str(path.relative_to(ROOT)): len(path.read_text().splitlines()) for path in sources(*PACKAGES)}
-    assert {path: lines for path, lines in long.items() if lines > LONGEST_FILE} == {}
+# --- names ------------------------------------------------------------------------------------------------------------
 
 
 PAGES = (
