@@ -6,7 +6,7 @@ import io
 import re
 import zipfile
 import zlib
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from functools import reduce
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
@@ -128,11 +128,23 @@ def parquet_size(
     if most <= limits.UNPACKED_BYTES or stored > limits.UNPACKED_BYTES or cells > limits.VALUES * POINT:
         return ParquetSize(cells, stored)
     expanded = 0
-    for batch in pq.ParquetFile(source, read_dictionary=texts).iter_batches(columns=sorted(texts)):
+    for batch in _dictionary_batches(source, sorted(texts)):
         expanded += sum(map(_text_bytes, batch.columns))
         if expanded > limits.UNPACKED_BYTES:
             break
     return ParquetSize(cells, max(stored, expanded))
+
+
+def _dictionary_batches(source: Path | pa.BufferReader, columns: list[str]) -> Iterator[pa.RecordBatch]:
+    """The columns, with their texts as dictionaries.
+
+    Each row group has its own dictionary, and pyarrow cannot join these in a nested column. So no batch spans two.
+    """
+    import pyarrow.parquet as pq
+
+    file = pq.ParquetFile(source, read_dictionary=columns)
+    for group in range(file.metadata.num_row_groups):
+        yield from file.iter_batches(row_groups=[group], columns=columns)
 
 
 def _text_bytes(array: Any) -> int:
