@@ -85,13 +85,21 @@ def _one(text: str, lenient: bool) -> Reading:
     if is_date(text):
         return Words(spoken(text))
     number = quantity(text, lenient)
-    if number is not None:
+    if number is not None and (lenient or not _is_tuple(text)):
         return number
     for reader in (clock, choice, everything, words, _union, _list, _matrix, _relation, _bracketed, _plus_minus):
         found = reader(text)
         if found is not None:
             return found
     return _formula(text)
+
+
+def _is_tuple(text: str) -> bool:
+    """Whether commas in brackets separate members, as in (4,256). In (4,000) they cannot: no member is written 000."""
+    if not (text.startswith("(") and _closes_last(text)):
+        return False
+    members = split_top(text[1:-1], re.compile(","))
+    return len(members) > 1 and not any(re.match(r"0\d", member) for member in members)
 
 
 def _formula(text: str) -> Formula:

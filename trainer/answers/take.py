@@ -12,9 +12,8 @@ from minrl.trainer.answers.thinking import without_thinking
 OPENS, CLOSES = "<answer>", "</answer>"
 _MENTION = re.compile(f"{OPENS}{PLACEHOLDER}{CLOSES}")
 # How a response continues if the model does not stop: with the next question of an exercise, or the next chat turn.
-_NEXT = re.compile(
-    r"\n[ \t]{0,9}(?:#+ *|\*\*)?(?:(?:Question|Problem|Exercise|Human|User|Q)(?:\*\*)? ?:|<\|im_start\|>)"
-)
+_HEADING = r"(?:(?:Question|Problem|Exercise)(?: #?\d{1,4})?|Human|User|Q)"
+_NEXT = re.compile(rf"\n[ \t]{{0,9}}(?:#+ *|\*\*)?(?:{_HEADING}(?:\*\*)? ?:|<\|im_start\|>)")
 
 
 def taken(response: str, take: Take) -> str | None:

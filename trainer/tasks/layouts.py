@@ -57,6 +57,10 @@ _ROLES = {
     **dict.fromkeys(("tool", "observation"), "tool"),
 }
 _IN_BRACKETS = re.compile(r"\(\s*\$?\s*[\d.,]+\s*\)")
+_BETWEEN_THOUSANDS = r"[.'\u2019\s]"  # where the comma marks decimals: 1.001,5 or 1 001,5
+_WITH_DECIMAL_COMMA = re.compile(
+    rf"(?P<whole>[-+]?(?:\d+|\d{{1,3}}(?:{_BETWEEN_THOUSANDS}\d{{3}})+)),(?P<decimals>\d+)(?:\s?[%€])?"
+)
 # Requests for a form of answer that data sets put around a question. They are removed, because minrl adds its own
 # `instruction`, and the two would contradict each other. From the scripts that create the data sets of verl and DAPO,
 # and from Qwen's model cards.
@@ -137,7 +141,15 @@ def _report_solutions() -> None:
 
 
 def reference_text(value: object) -> str | None:
-    """The reference answer in a cell. In a solution like GSM8K's, it is the text after the last ``####``."""
+    """The reference answer in a cell. In a solution like GSM8K's, it is the text after the last ``####``.
+
+    If the cell has fields, it is the one with a usual name for answers.
+    """
+    if isinstance(value, Mapping):
+        names = choose(list(value), ANSWERS)
+        if len(names) != 1:
+            raise TypeError(f"the fields {', '.join(value)} instead of one answer")
+        return reference_text(value[names[0]])
     if isinstance(value, str) and WORKED_OUT in value:
         value = value.rpartition(WORKED_OUT)[2]
     if isinstance(value, str) and re.match(r"\s*\[[\"']", value):
@@ -177,8 +189,9 @@ def damage(text: str) -> str:
         return "a date: a spreadsheet makes one of 1-5 or 1/5"
     if _IN_BRACKETS.fullmatch(text):
         return "5 or, as accountants write it, -5: leave the brackets out".replace("5", text.strip("() "))
-    if re.fullmatch(r"[-+]?\d+,\d+", text):
-        return f"{DECIMAL_COMMA}: write {text.replace(',', '.')}"
+    if found := _WITH_DECIMAL_COMMA.fullmatch(text):
+        whole = re.sub(_BETWEEN_THOUSANDS, "", found["whole"])
+        return f"{DECIMAL_COMMA}: write {whole}.{found['decimals']}"
     return "a truth value" if text.lower() in ("true", "false") else ""
 
 
