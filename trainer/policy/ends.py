@@ -22,15 +22,14 @@ from pathlib import Path
 from transformers import GenerationConfig, PreTrainedConfig, PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.policy.folder import NO_END, UNSPOKEN, ends_among
+from minrl.trainer.policy.folder import NO_END, TURN_ENDS, UNSPOKEN, ends_among
 
 # Tokens around a turn of a chat. Base models write them too, and do not list them as ends.
-TURN_MARKS = frozenset(
-    (
-        *("<|im_start|>", "<|im_end|>", "<|endoftext|>", "<start_of_turn>", "<end_of_turn>"),
-        *("<|start_header_id|>", "<|end_header_id|>", "<|eot_id|>", "<|end_of_text|>"),
-    )
-)
+TURN_STARTS = frozenset(("<|im_start|>", "<start_of_turn>", "<|start_header_id|>"))
+TEXT_ENDS = frozenset(("<|endoftext|>", "<|end_of_text|>"))
+TURN_MARKS = TURN_STARTS | TURN_ENDS | TEXT_ENDS | {"<|end_header_id|>"}
+USER_MARKS = frozenset(("<|user|>", "<\uff5cUser\uff5c>", "[INST]"))  # each begins a message of the user
+ROLE_TOKENS = 6  # tokens after the start of a turn that are enough to spell its role
 
 
 def ends_of(
@@ -59,10 +58,38 @@ def read_generation(model: Path | str, config: PreTrainedConfig) -> GenerationCo
 
 
 def decode_response(tokenizer: PreTrainedTokenizerBase, response_ids: Sequence[int], ends: Sequence[int]) -> str:
-    """The text to grade. It keeps special tokens such as ``</think>``, but none that ends, pads or begins a text."""
+    """The text to grade. It keeps special tokens such as ``</think>``, but none that ends, pads or begins a text.
+
+    If the model ends its turn with a token that its files do not list as an end, the text ends there.
+    """
     said = response_ids[:-1] if response_ids and response_ids[-1] in ends else response_ids
     hidden = _hidden(tokenizer)
-    return str(tokenizer.decode([token for token in said if token not in hidden], skip_special_tokens=False))
+    visible = [token for token in _first_turn(tokenizer, said) if token not in hidden]
+    return str(tokenizer.decode(visible, skip_special_tokens=False))
+
+
+def _first_turn(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int]) -> Sequence[int]:
+    """The tokens before the model ends its turn, or begins one of the user."""
+    marks = _marks(tokenizer)
+    if marks.keys().isdisjoint(tokens):
+        return tokens
+    for place, token in enumerate(tokens):
+        mark = marks.get(token)
+        if mark in TURN_STARTS:  # some models also begin their thinking and their answer with it
+            role = str(tokenizer.decode(tokens[place + 1 : place + 1 + ROLE_TOKENS]))
+            if role.startswith(("user", "system")):
+                return tokens[:place]
+        elif mark is not None:
+            return tokens[:place]
+    return tokens
+
+
+@lru_cache(maxsize=8)
+def _marks(tokenizer: PreTrainedTokenizerBase) -> dict[int, str]:
+    """The tokens at which the model's turn may be over, with their texts."""
+    wanted = TURN_STARTS | TURN_ENDS | TEXT_ENDS | USER_MARKS
+    added = tokenizer.added_tokens_decoder.items()
+    return {number: token.content for number, token in added if token.content in wanted}
 
 
 @lru_cache(maxsize=8)

@@ -33,6 +33,7 @@ SPEAKING = ("ForCausalLM", "LMHead", "ForConditionalGeneration")  # parts of cla
 # baseline. So the date is always this one, which the same templates use if they do not know the date.
 DATE = datetime(2024, 7, 26)
 UNSPOKEN = ("eos_token", "pad_token", "bos_token", "unk_token")  # the tokens that are never part of a response's text
+TURN_ENDS = frozenset(("<|im_end|>", "<end_of_turn>", "<|eot_id|>"))
 _CLOSING_TAG = re.compile(r"<\|?/[^<>]+>|\[/[^\[\]]+\]|<\|end_of_(?:thought|solution)\|>")
 
 
@@ -162,6 +163,16 @@ def names_read(text: str) -> frozenset[str] | None:
         return frozenset(name.name for name in _jinja().parse(text).find_all(nodes.Name) if name.ctx == "load")
     except TemplateError:
         return None
+
+
+def has_unlisted_turn_end(folder: Path) -> bool:
+    """Whether the tokenizer has a token for the end of a turn, at which the model's files do not stop a response."""
+    listed: list[int] = []
+    for name in ("config.json", "generation_config.json"):
+        listed += ends_among(settings(folder, name).get("eos_token_id"), sys.maxsize)
+    unlisted = TURN_ENDS - {_special_tokens(folder).get("eos_token")}
+    added = settings(folder, "tokenizer.json").get("added_tokens", ())
+    return any(token["content"] in unlisted and token.get("id") not in listed for token in added)
 
 
 def has_tags(folder: Path) -> bool:

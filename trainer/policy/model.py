@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 transformers_logging.disable_progress_bar()  # a bar for loading 38 tensors only clutters the logs
 
 PAD, EOS = "<pad>", "<eos>"
+ORDINARY_TEXT = "What is 12 + 3?\nIt is 15"
 CHARACTERS = string.digits + string.ascii_letters + string.punctuation + " \n"
 
 
@@ -136,11 +137,35 @@ def load_tokenizer(path: Path | str, template_kwargs: Mapping[str, Any] | None =
     """
     with _readable(path):
         tokenizer = AutoTokenizer.from_pretrained(path, padding_side="left", trust_remote_code=False)
+    if not _keeps_text(tokenizer):
+        tokenizer = _as_in_its_file(path) or tokenizer
     if tokenizer.pad_token_id is None:
         tokenizer.pad_token = tokenizer.eos_token
     if template_kwargs:
         set_template_kwargs(tokenizer, template_kwargs)
     return tokenizer
+
+
+def _keeps_text(tokenizer: PreTrainedTokenizerBase) -> bool:
+    """Whether ordinary text is the same after encoding and decoding."""
+    try:
+        tokens = tokenizer.encode(ORDINARY_TEXT, add_special_tokens=False)
+    except Exception:  # `tokenizers` raises a plain Exception for a word that a small vocabulary lacks
+        return False
+    return str(tokenizer.decode(tokens)).strip() == ORDINARY_TEXT
+
+
+def _as_in_its_file(path: Path | str) -> PreTrainedTokenizerBase | None:
+    """The tokenizer exactly as tokenizer.json defines it; None if there is no such file, or it changes text, too.
+
+    transformers builds a tokenizer by the class that its configuration names. Some byte-level tokenizers name Llama's
+    class, and then lose all spaces.
+    """
+    try:
+        tokenizer = PreTrainedTokenizerFast.from_pretrained(path, padding_side="left")
+    except (OSError, ValueError, ImportError):
+        return None
+    return tokenizer if _keeps_text(tokenizer) else None
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from torch import Tensor
-from transformers import AutoTokenizer, PreTrainedModel, PreTrainedTokenizerBase
+from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTrainedTokenizerBase
 from transformers.utils import cached_file
 
 from minrl.core.files import disk_errors
@@ -34,8 +34,26 @@ def save_model(model: PreTrainedModel, folder: Path, weights: Mapping[str, Tenso
     rest of a small trial. If DeepSpeed is not loaded yet, it cannot be the wrapper, so the import is prevented.
     """
     # Needed until tests/upstream/test_transformers.py::test_deepspeed_import fails.
-    with _as_if_absent("deepspeed"), disk_errors(folder):
+    with _as_if_absent("deepspeed"), disk_errors(folder), valid_generation_settings(model):
         model.save_pretrained(folder, state_dict=None if weights is None else dict(weights))
+
+
+@contextmanager
+def valid_generation_settings(model: PreTrainedModel) -> Iterator[None]:
+    """Gives the model generation settings that transformers agrees to save.
+
+    It loads settings that it refuses to save, such as a temperature without ``do_sample``. Only the special tokens of
+    these are kept. `copy_settings` then restores the base model's file.
+    """
+    own = model.generation_config
+    try:
+        own.validate(strict=True)
+    except ValueError:
+        model.generation_config = GenerationConfig(bos_token_id=own.bos_token_id, eos_token_id=own.eos_token_id)
+    try:
+        yield
+    finally:
+        model.generation_config = own
 
 
 def copy_settings(base: Path | str, policy: Path) -> None:

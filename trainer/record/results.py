@@ -17,7 +17,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.answers.thinking import has_thinking_tag
 from minrl.trainer.config.hub import cached_folder
 from minrl.trainer.config.machine import model_folder
-from minrl.trainer.policy.folder import changes_logits, has_tags
+from minrl.trainer.policy.folder import changes_logits, has_tags, has_unlisted_turn_end
 
 Settings = Mapping[str, Any]  # a trial's configuration, as nested dictionaries
 
@@ -67,6 +67,19 @@ def _changes_logits(settings: Settings) -> bool:
         return False
 
 
+def _runs_past_its_turn(settings: Settings) -> bool:
+    try:
+        folder = _files(settings)
+        return folder is not None and _has_unlisted_turn_end(folder)
+    except (ConfigError, OSError):
+        return False
+
+
+@cache
+def _has_unlisted_turn_end(folder: Path) -> bool:
+    return has_unlisted_turn_end(folder)
+
+
 def _is_lora_in_bfloat16(settings: Settings) -> bool:
     dtype, gpus = settings.get("engine", {}).get("dtype"), settings.get("resources", {}).get("gpus")
     return bool(settings.get("model", {}).get("lora_rank") and (dtype == "bfloat16" or (dtype == "auto" and gpus)))
@@ -105,6 +118,11 @@ VERSIONS = (
         "d20b7c94e15f3a68",
         "models that limit or scale their logits are trained on the distribution that they sample from",
         applies=_changes_logits,
+    ),
+    Version(
+        "6e85b1d07c2f49a3",
+        "text that a model writes after the end of its turn is not graded",
+        applies=_runs_past_its_turn,
     ),
 )
 
