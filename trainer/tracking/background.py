@@ -6,11 +6,11 @@ are imported after the first step, because each import blocks the interpreter fo
 
 from __future__ import annotations
 
+import logging
 import shutil
 import sys
-from collections import deque
 from collections.abc import Callable, Iterable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Event
 from typing import Protocol
@@ -20,6 +20,8 @@ from minrl.trainer.record.reevaluation import all_lines
 from minrl.trainer.tracking.mirror import Mirror
 from minrl.trainer.tracking.store import Tracking
 from minrl.trainer.tracking.wandb_run import WandbRun
+
+log = logging.getLogger(__name__)
 
 FIRST_STEP_S = 10.0  # if the first step takes longer, the run appears in MLflow before it ends
 
@@ -45,7 +47,7 @@ def background_mirror(tracking: Tracking | None, record: TrialRecord) -> Backgro
 class BackgroundMirror:
     """Does what each `Copy` does, in the same order, while the trial continues. Only `finish` waits for them.
 
-    If a thread raises an exception, the next call raises it.
+    No error of a copy reaches the trial. The first one of each copy is logged.
     """
 
     def __init__(self, tracking: Tracking | None, record: TrialRecord) -> None:
@@ -87,25 +89,35 @@ class _Thread:
     """Calls one copy's methods, one after another. `package` is what the copy imports."""
 
     def __init__(self, package: str, start: Callable[[], Copy], stepped: Event) -> None:
-        self._copy: Copy
+        self._package = package
+        self._copy: Copy | None = None
+        self._warned = False
         self._thread = ThreadPoolExecutor(1, package)  # it ends with this object
-        self._asked: deque[Future[None]] = deque()
 
         def open_copy() -> None:
             if package not in sys.modules:
                 stepped.wait(FIRST_STEP_S)
             self._copy = start()
 
-        self._asked.append(self._thread.submit(open_copy))
+        self._last = self._thread.submit(self._guarded, open_copy)
 
     def ask(self, act: Callable[[Copy], None]) -> None:
-        while self._asked and self._asked[0].done():
-            self._asked.popleft().result()
-        self._asked.append(self._thread.submit(lambda: act(self._copy)))
+        def act_on_copy() -> None:
+            if self._copy is not None:
+                act(self._copy)
+
+        self._last = self._thread.submit(self._guarded, act_on_copy)
 
     def wait(self) -> None:
-        while self._asked:
-            self._asked.popleft().result()
+        self._last.result()
+
+    def _guarded(self, call: Callable[[], None]) -> None:
+        try:
+            call()
+        except Exception as error:
+            if not self._warned:
+                log.warning("logging to %s failed, and training continues: %r", self._package, error)
+            self._warned = True
 
 
 # --- tensorboard log --------------------------------------------------------------------------------------------------

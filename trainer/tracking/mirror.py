@@ -37,14 +37,15 @@ from minrl.trainer.tracking.contents import (
 )
 from minrl.trainer.tracking.missing import Missing
 from minrl.trainer.tracking.store import (
+    FileStoreError,
     Tracking,
     connect,
     experiment_id,
+    file_store,
     one_line,
     only_live,
     probe,
     runs_with_tags,
-    store_errors,
     supersede,
 )
 
@@ -56,6 +57,7 @@ log = logging.getLogger(__name__)
 FLUSH_SECONDS = 2.0
 FLUSH_LINES = 20
 BACK_OFF_S = 30.0  # between attempts to reach a store that does not answer; each attempt may take a few seconds
+FILES_LACKING = "MLflow could not store %s (%s): `minrl sync` sends files once its file store works"
 METRICS_A_BATCH, PARAMS_A_BATCH = 1000, 100  # MLflow's limits
 
 
@@ -76,7 +78,7 @@ class Mirror:
 
     No method raises if the store fails. One warning is logged, and once the store is back, everything that it lacks is
     sent. A store that cannot be reached costs a few seconds; one that stops answering during a request costs some
-    minutes.
+    minutes. Files are sent after metrics and state, which therefore arrive even if the files cannot.
     """
 
     def __init__(self, tracking: Tracking, record: TrialRecord) -> None:
@@ -88,11 +90,14 @@ class Mirror:
         self._flushed_at = time.monotonic()
         self._retry_at = -math.inf
         self._warned = False
+        self._unsent: set[Path] = set()
+        self._retry_files_at = -math.inf
+        self._warned_of_files = False
         self._attempt(lambda: None)
 
     @property
     def behind(self) -> bool:
-        """Whether the store may lack something that the directory holds."""
+        """Whether the store may lack metrics, settings or the state. Files do not count."""
         return self._client is None
 
     def log(self, line: MetricLine) -> None:
@@ -109,8 +114,8 @@ class Mirror:
 
     def log_artifacts(self, paths: Iterable[Path]) -> None:
         """Sends files of the trial's directory. They keep their relative paths."""
-        files = list(paths)
-        self._attempt(lambda: self._send_files(files))
+        self._unsent.update(paths)
+        self._attempt(lambda: None)
 
     def log_names(self) -> None:
         """Sends the names of the model, task and held-out problems, and whether the trial is deterministic."""
@@ -122,7 +127,9 @@ class Mirror:
         `at_ms` is when the trial ended, in milliseconds since the epoch; by default now.
         """
         self._retry_at = -math.inf  # this is the last attempt, so do not wait
+        self._retry_files_at = math.inf
         self.flush()
+        self._retry_files_at = -math.inf
         self._attempt(lambda: self._end(state, reason, at_ms))
 
     def replay(self, lines: Sequence[MetricLine]) -> None:
@@ -146,12 +153,29 @@ class Mirror:
             if self.behind:
                 self._catch_up()
             send()
-        except store_errors() as error:
+        except Exception as error:  # plugins and database drivers have their own, and none may end a trial
             self._client = None
             self._retry_at = time.monotonic() + BACK_OFF_S
             if not self._warned:
                 log.warning("MLflow lacks %s for now: %s", self._record.path.name, one_line(error, self._tracking.uri))
             self._warned = True
+            return
+        self._attempt_files()
+
+    def _attempt_files(self) -> None:
+        """Sends the files that the store lacks, unless that has just failed."""
+        if not self._unsent or time.monotonic() < self._retry_files_at:
+            return
+        try:
+            with file_store():
+                self._send_files(sorted(path for path in self._unsent if path.exists()))
+        except FileStoreError as error:
+            self._retry_files_at = time.monotonic() + BACK_OFF_S
+            if not self._warned_of_files:
+                log.warning(FILES_LACKING, f"files of {self._record.path.name}", one_line(error, self._tracking.uri))
+            self._warned_of_files = True
+            return
+        self._unsent.clear()
 
     def _catch_up(self) -> None:
         """Finds or creates the run, and sends everything that the directory holds."""
@@ -162,7 +186,7 @@ class Mirror:
         self._open.set_tag(self._run_id, keys.TAG_STATE, State.running)
         self._send_settings()
         self.replay(all_lines(self._record))
-        self._send_files(self._record.artifacts())
+        self._unsent.update(self._record.artifacts())
         if self._warned:
             log.warning("MLflow has all of %s again", self._record.path.name)
         self._warned = False
@@ -240,7 +264,7 @@ class Mirror:
             self._open.set_tag(self._run_id, MLFLOW_LOGGED_ARTIFACTS, shown)
 
     def _end(self, state: State, reason: str | None, at_ms: int | None) -> None:
-        self._send_files(file for file in files_of(self._record) if file.parent == self._record.path)
+        self._unsent.update(file for file in files_of(self._record) if file.parent == self._record.path)
         for key, tag in end_tags(state, reason).items():
             self._open.set_tag(self._run_id, key, tag)
         self._open.set_terminated(self._run_id, RUN_STATUS[state], end_time=at_ms)

@@ -36,7 +36,17 @@ from minrl.trainer.tracking.contents import (
     written_settings,
 )
 from minrl.trainer.tracking.database import artifacts_of, is_current, opened, points_in
-from minrl.trainer.tracking.store import DamagedStoreError, Tracking, connect, live, load_mlflow, probe, runs_with_tags
+from minrl.trainer.tracking.store import (
+    DamagedStoreError,
+    FileStoreError,
+    Tracking,
+    connect,
+    file_store,
+    live,
+    load_mlflow,
+    probe,
+    runs_with_tags,
+)
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -219,7 +229,12 @@ def _files(client: MlflowClient, run: Run, record: TrialRecord, database: Path |
         return tuple(path for path, size in wanted.items() if not _has_size(here / path, size))
     there: dict[str, int | None] = {}
     for folder in {path.rpartition("/")[0] for path in wanted}:
-        there |= {file.path: file.file_size for file in client.list_artifacts(run.info.run_id, folder or None)}
+        try:
+            with file_store():
+                listed = client.list_artifacts(run.info.run_id, folder or None)
+        except FileStoreError:  # sending the files reports the cause, and the metrics are still compared
+            return tuple(wanted)
+        there |= {file.path: file.file_size for file in listed}
     return tuple(path for path, size in wanted.items() if path not in there or there[path] not in (None, size))
 
 

@@ -18,13 +18,15 @@ from minrl.core import keys
 from minrl.core.addresses import public, remedy
 from minrl.core.errors import ConfigError
 from minrl.trainer.record.directory import State, TrialRecord
-from minrl.trainer.tracking.mirror import Mirror, send
+from minrl.trainer.tracking.mirror import FILES_LACKING, Mirror, send
 from minrl.trainer.tracking.missing import Missing, missing
 from minrl.trainer.tracking.store import (
+    FileStoreError,
     Tracking,
     answering,
     connect,
     experiment_id,
+    file_store,
     one_line,
     only_live,
     prepare_store,
@@ -73,13 +75,22 @@ def ensure_parent(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
         run_id = str(run.info.run_id)
         client.update_run(run_id, status="RUNNING")
         _describe(client, run, str(plan.get("of", "")))
-        client.log_dict(run_id, dict(plan), "plan.json")
+        _send_json(client, uri, run_id, plan, "plan.json")
         _mark_planned(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
     except store_errors() as error:
         how = remedy(uri, str(error))
         told = f"the MLflow store rejects the run of sweep {sweep!r} ({one_line(error, uri)})"
         raise ConfigError(f"{told}: {how}" if how else told) from None
     return run_id
+
+
+def _send_json(client: MlflowClient, uri: str, run_id: str, content: Mapping[str, Any], name: str) -> None:
+    """Adds a file to the sweep's run. If that fails, the sweep continues with a warning."""
+    try:
+        with file_store():
+            client.log_dict(run_id, dict(content), name)
+    except FileStoreError as error:
+        log.warning(FILES_LACKING, f"the sweep's {name}", one_line(error, uri))
 
 
 def _describe(client: MlflowClient, run: Run, of: str) -> None:
@@ -119,10 +130,10 @@ def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Res
     try:
         probe(uri)
         client = connect(uri)
-        client.log_dict(run_id, dict(states), "states.json")
         if results is not None:
             _tell(client, client.get_run(run_id), results)
         client.set_terminated(run_id, status)
+        _send_json(client, uri, run_id, states, "states.json")
     except store_errors() as error:
         how = remedy(uri, str(error)) or "run the same command again to send them"
         log.warning("MLflow lacks the sweep's final states (%s): %s", one_line(error, uri), how)
@@ -141,7 +152,8 @@ def attach(uri: str, sweep: str, files: Iterable[Path], folder: str | None = Non
         if run is None:
             raise ConfigError(f"the MLflow store {public(uri)} has no run of a sweep {sweep!r}: `minrl sync` sends it")
         for file in files:
-            client.log_artifact(run.info.run_id, str(file), folder)
+            with file_store():
+                client.log_artifact(run.info.run_id, str(file), folder)
 
 
 def _tell(client: MlflowClient, run: Run, results: Results) -> None:

@@ -20,7 +20,7 @@ from minrl.trainer.config.machine import check_merged
 from minrl.trainer.record.directory import State, TrialRecord
 from minrl.trainer.record.sums import changed
 from minrl.trainer.tracking.contents import read_mark
-from minrl.trainer.tracking.store import connect
+from minrl.trainer.tracking.store import connect, file_store
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -63,7 +63,8 @@ def _log(client: MlflowClient, record: TrialRecord) -> bool:
     model = client.create_logged_model(experiment, name, run.info.run_id, params=shown)
     with tempfile.TemporaryDirectory() as folder:
         _write(record, model.model_id, f"{folder}/model")
-        client.log_model_artifacts(model.model_id, f"{folder}/model")
+        with file_store():
+            client.log_model_artifacts(model.model_id, f"{folder}/model")
     client.finalize_logged_model(model.model_id, LoggedModelStatus.READY)
     return True
 
@@ -75,16 +76,19 @@ def _write(record: TrialRecord, model_id: str, folder: str) -> None:
     from transformers import AutoModelForCausalLM, AutoTokenizer
     from transformers.utils.logging import disable_progress_bar
 
+    from minrl.trainer.policy.saving import valid_generation_settings
+
     disable_progress_bar()
     policy = record.path / "policy"
     model = AutoModelForCausalLM.from_pretrained(policy, dtype="auto", trust_remote_code=False)
     # MLflow records this as the model's origin and looks for a licence there, so it must not be a name on a hub.
     model.name_or_path = f"minrl/{record.path.parent.name}/{record.path.name}"
-    mlflow.transformers.save_model(
-        {"model": model, "tokenizer": AutoTokenizer.from_pretrained(policy, trust_remote_code=False)},
-        folder,
-        task="text-generation",
-        mlflow_model=Model(model_id=model_id),
-        pip_requirements=[f"{name}=={version(name).partition('+')[0]}" for name in NEEDED],
-    )
+    with valid_generation_settings(model):
+        mlflow.transformers.save_model(
+            {"model": model, "tokenizer": AutoTokenizer.from_pretrained(policy, trust_remote_code=False)},
+            folder,
+            task="text-generation",
+            mlflow_model=Model(model_id=model_id),
+            pip_requirements=[f"{name}=={version(name).partition('+')[0]}" for name in NEEDED],
+        )
     Path(folder, "LICENSE.txt").unlink(missing_ok=True)  # it refers the reader to a page of that name

@@ -84,6 +84,19 @@ def store_errors() -> tuple[type[Exception], ...]:
     return (MlflowException, SQLAlchemyError, sqlite3.Error, OSError)
 
 
+class FileStoreError(OSError):
+    """The place where MLflow keeps files has failed. Metrics and tags go elsewhere, and may still arrive."""
+
+
+@contextmanager
+def file_store() -> Iterator[None]:
+    """Turns any error in the block into a `FileStoreError`: each kind of bucket has a client with its own errors."""
+    try:
+        yield
+    except Exception as error:
+        raise FileStoreError(str(error) or type(error).__name__) from error
+
+
 def probe(uri: str) -> None:
     """Raises one of `store_errors` within seconds if nothing answers. Does not check what answers."""
     if uri.startswith(("http://", "https://")):

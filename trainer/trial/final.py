@@ -38,8 +38,8 @@ def finish_policies(
     size, power = final_size(parts.config), average.power if average.exists else None
     if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.plain(), power):
         size = None
-    groups, seconds = _evaluate(parts, size)
     saver.policy(record.path / "policy")
+    groups, seconds = _evaluate(parts, size)
     averaged = None
     if power is None:
         shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial

@@ -11,7 +11,8 @@ from minrl.trainer.record.directory import State
 from minrl.trainer.tracking import mirror as module
 from minrl.trainer.tracking.background import BackgroundMirror
 from minrl.trainer.tracking.mirror import Mirror
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.tracking.parent import ensure_parent, finish_parent, missing, send
+from minrl.trainer.tracking.store import Tracking, connect
 
 if TYPE_CHECKING:
     from tests.trainer.tracking.conftest import EndedTrial, Seen
@@ -45,9 +46,7 @@ def test_steps_do_not_wait_for_a_slow_store_which_has_all_at_the_end(
     assert seen.points(store_uri, run) == seen.written(record)
 
 
-def test_what_is_no_fault_of_the_store_is_raised(
-    store_uri: str, ended: EndedTrial, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_no_error_of_a_copy_reaches_the_trial(store_uri, ended, seen, monkeypatch, caplog):
     mirror = BackgroundMirror(Tracking(store_uri), ended())
 
     def wrong(mirror: Mirror) -> None:
@@ -55,5 +54,33 @@ def test_what_is_no_fault_of_the_store_is_raised(
 
     monkeypatch.setattr(Mirror, "log_names", wrong)
     mirror.log_names()
-    with pytest.raises(ZeroDivisionError):
+    mirror.finish(State.done)
+    assert "ZeroDivisionError" in caplog.text
+    assert [run.info.status for run in seen.live(store_uri)] == ["FINISHED"]
+
+
+def test_metrics_and_state_arrive_if_files_cannot_and_the_files_follow_later(
+    store_uri, ended, seen, monkeypatch, caplog
+):
+    from botocore.exceptions import NoCredentialsError
+    from mlflow.store.artifact.local_artifact_repo import LocalArtifactRepository
+
+    def without_keys(*arguments, **options):
+        raise NoCredentialsError
+
+    record = ended(steps=3)
+    sweep = record.identity().sweep
+    with monkeypatch.context() as broken:
+        broken.setattr(LocalArtifactRepository, "log_artifact", without_keys)
+        tracking = Tracking(store_uri, ensure_parent(store_uri, sweep, {}))
+        mirror = BackgroundMirror(tracking, record)
+        mirror.log_artifacts(record.artifacts())
         mirror.finish(State.done)
+        finish_parent(store_uri, tracking.parent_run_id, {"trial": "done"})
+    assert "credentials" in caplog.text
+    assert connect(store_uri).get_run(tracking.parent_run_id).info.status == "FINISHED"
+    assert {run.info.status for run in seen.live(store_uri)} == {"FINISHED"}
+    [lack] = missing(tracking, sweep, [record])
+    assert (lack.points, bool(lack.files)) == (0, True)
+    send(tracking, lack)
+    assert not missing(tracking, sweep, [record])[0]
