@@ -83,5 +83,4 @@ def test_its_command_is_one_of_ours(
 
 def test_the_image_installs_what_the_manifest_needs() -> None:
     text = (FOLDER / "Dockerfile").read_text()
-    assert '".[cluster,s3]"' in text
-    assert "TORCH_SPEC=torch==" in text
+    assert '--constraint constraints-gpu.txt ".[gpu,data,cluster,s3]"' in text
