@@ -37,6 +37,7 @@ from minrl.trainer.policy.saving import GENERATION, home_of, save_model
 
 ADAPTER = "default"  # peft's name for a single adapter
 WEIGHTS = "adapter_model.safetensors"
+LARGE_WEIGHT = 2**20  # numbers
 _PREFIX = "base_model.model."  # of the weights' names in that file
 ROUNDING = "rounding.json"  # next to that file, if the trial merged in bfloat16
 
@@ -204,7 +205,25 @@ def save_adapted(
     """Writes `adapter`, the `own_state` of `model`, and also the merged model if its `weights` are given."""
     _save_adapter(model, adapter, folder / FOLDER)
     if weights is not None:
-        save_model(model, folder, {name: weight.to("cpu", model.dtype) for name, weight in weights})
+        with tempfile.TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as scratch:
+            save_model(model, folder, _merged_on_disk(model, weights, Path(scratch)))
+
+
+def _merged_on_disk(model: PreTrainedModel, weights: Iterable[tuple[str, Tensor]], scratch: Path) -> dict[str, Tensor]:
+    """The weights on the host. Large merged ones are mapped from files in `scratch`.
+
+    transformers takes all weights at once. In memory, they would be another copy of the model, which a machine that
+    has just enough for training could not hold.
+    """
+    adapted = {f"{name}.weight" for name, module in model.named_modules() if is_adapted(module)}
+    on_host = {}
+    for name, weight in weights:
+        on_host[name] = weight.to("cpu", model.dtype)
+        if name in adapted and weight.numel() >= LARGE_WEIGHT:
+            with disk_errors(scratch):
+                torch.save(on_host[name].contiguous(), scratch / name)
+            on_host[name] = torch.load(scratch / name, mmap=True, weights_only=True)
+    return on_host
 
 
 def merge_saved(folder: Path, base: str | None = None) -> None:
