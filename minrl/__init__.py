@@ -18,10 +18,12 @@ if TYPE_CHECKING:
     from minrl.api.explaining import explain
     from minrl.api.json_files import save_json
     from minrl.api.opening import import_runs, open_study
+    from minrl.api.preparing import init, prepare_data, rehearse
     from minrl.api.stepping import OpenStep, open_step
     from minrl.api.study import Study
     from minrl.api.training import Evaluation, Trial, Tuning, evaluate, sweep, train, tune
     from minrl.core.errors import ConfigError, MachineError, TrialError
+    from minrl.sweeps.rehearsal.results import Rehearsal
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses, needs_greedy
     from minrl.trainer.rollout import Graded, Problem, Verdict
     from minrl.trainer.step.interface import Step
@@ -43,6 +45,7 @@ __all__ = [
     "OpenStep",
     "PairedDifference",
     "Problem",
+    "Rehearsal",
     "Response",
     "Step",
     "Study",
@@ -54,9 +57,12 @@ __all__ = [
     "evaluate",
     "explain",
     "import_runs",
+    "init",
     "needs_greedy",
     "open_step",
     "open_study",
+    "prepare_data",
+    "rehearse",
     "save_json",
     "sweep",
     "train",
@@ -65,6 +71,8 @@ __all__ = [
 
 _MODULES = {
     "api.opening": ("open_study", "import_runs"),
+    "api.preparing": ("init", "prepare_data", "rehearse"),
+    "sweeps.rehearsal.results": ("Rehearsal",),
     "api.explaining": ("explain",),
     "analysis.runs.explanation": ("Explanation",),
     "api.study": ("Study",),

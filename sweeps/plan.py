@@ -24,8 +24,8 @@ from minrl.sweeps.program.named_files import named_files
 from minrl.sweeps.program.spec import setting
 from minrl.sweeps.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.spec_values import MOST_TRIALS
-from minrl.trainer.config import ProgramConfig, TrialConfig, is_trained_first
-from minrl.trainer.config.compose import compose_seeds, flatten
+from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, is_trained_first
+from minrl.trainer.config.compose import compose, compose_seeds, flatten
 from minrl.trainer.config.effect import refuse_unread, unread_in
 from minrl.trainer.config.names import Names, description_of
 from minrl.trainer.config.preset_files import GROUPS, precompose
@@ -108,6 +108,28 @@ def expand(
     return trials
 
 
+def tasks_of(spec: SweepSpec) -> list[TaskConfig]:
+    """The different tasks of a sweep. Unlike `expand`, this needs neither their data nor the model."""
+    tasks: list[TaskConfig] = []
+    for variant, overrides in spec.variants.items():
+        for values in itertools.product(*spec.axes.values()):
+            at = [as_override(key, value) for key, value in zip(spec.axes, values, strict=True)]
+            try:
+                task = compose(
+                    [f"scale={spec.scale}", *spec.overrides, *overrides, *at, *_resource_settings(spec)]
+                ).task
+                check_code(task, spec.allowed_code, spec.folder)
+            except ConfigError as error:
+                raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
+            if task not in tasks:
+                tasks.append(task)
+    return tasks
+
+
+def _resource_settings(spec: SweepSpec) -> list[str]:
+    return [f"resources.{name}={number}" for name, number in spec.resources.items()]
+
+
 def first_wanted(spec: SweepSpec, trials: Iterable[Trial]) -> list[Trial]:
     """Sorts trials of the variants in `priority` first, in this order. The order of the others does not change."""
     places = {variant: place for place, variant in enumerate(spec.priority)}
@@ -119,7 +141,7 @@ def _points(
 ) -> Iterator[_Point]:
     """For each variant and combination of axis values, the configuration of each seed."""
     common = [f"scale={spec.scale}", *spec.overrides]
-    settings = [f"resources.{name}={number}" for name, number in spec.resources.items()]
+    settings = _resource_settings(spec)
     if spec.program is not None:
         settings += ["evaluation.tuning=true"] * spec.is_tuning
         yield from _external_points(spec, spec.program, settings, seeds, runs_dir)

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 
 from minrl.core.durations import duration
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.terminal import escape_all
 from minrl.sweeps.bases import missing_bases
-from minrl.sweeps.estimate.needs import duration_here
+from minrl.sweeps.estimate.needs import duration_here, warn
 from minrl.sweeps.ledger import FINISHED, TrialRow, read_rows
 from minrl.sweeps.plan import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
 from minrl.sweeps.repair.leftovers import SUPERSEDED, can_continue, set_aside
@@ -26,8 +27,10 @@ from minrl.trainer.record.continuing import why_outdated
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.inputs import inputs
 from minrl.trainer.record.results import code_hash
+from minrl.trainer.tasks import data_parameters
 from minrl.trainer.tracking.parent import ensure_parent
 from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.trial.preflight import data_settings, summarize_data
 
 if TYPE_CHECKING:
     from minrl.sweeps.reuse.archives import Archived
@@ -129,6 +132,37 @@ def check_machine(submission: Submission, trials: Sequence[Trial]) -> None:
                 f"{submission.spec.source}: {trial.identity.run_name} reserves resources.cpus={cpus:g}{each}, "
                 f"but this machine has {cores}: set resources: {{cpus: {cores / ranks:g}}}"
             )
+
+
+def check_all_data(submission: Submission, trials: Sequence[Trial], console: Console) -> None:
+    """Checks the data of each kind of trial (`trainer.data_check`), and prints the notes.
+
+    Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
+    skipped: `Submission.trials` reports them.
+    """
+    if submission.spec.program is not None:
+        return
+    kinds: dict[str, Trial] = {}
+    to_run = set()
+    for trial, row in zip(trials, submission.rows(trials), strict=True):
+        kind = data_settings(trial.config)
+        if submission.has_to_run(row):
+            to_run.add(kind)
+        if kind in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
+            kinds.setdefault(kind, trial)
+    notes: list[str] = []
+    for kind, trial in kinds.items():
+        try:
+            with console.status("checking the data"):
+                notes += summarize_data(trial.config).notes
+        except MissingError:
+            continue
+        except ConfigError as error:
+            if kind in to_run:
+                raise ConfigError(f"{submission.spec.source}: variant {trial.identity.variant}: {error}") from error
+            notes.append(str(error))
+    for note in dict.fromkeys(notes):
+        warn(escape_all(note), console)
 
 
 def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:

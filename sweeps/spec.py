@@ -37,7 +37,7 @@ from minrl.sweeps.spec_values import (
 )
 from minrl.trainer.config.model import at_step
 from minrl.trainer.config.program import ProgramConfig
-from minrl.trainer.custom_code import names_in
+from minrl.trainer.custom_code import module_file, names_in
 
 SPECS_DIR = Path(__file__).parent / "specs"
 LABEL = re.compile(r"[A-Za-z0-9_.+-]+")
@@ -137,6 +137,10 @@ class SweepSpec:
         """The folder of the file, which may also contain modules that it uses."""
         return Path(self.source).parent
 
+    @property
+    def is_built_in(self) -> bool:
+        return self.folder == SPECS_DIR
+
     def with_named(self, labels: Iterable[str]) -> set[str]:
         """These variants, and those that their settings name, as in ``trainer.start_from=grpo@20``."""
         found = {*labels}
@@ -157,6 +161,17 @@ class SweepSpec:
 def shipped_specs() -> list[str]:
     """The names of the built-in sweeps."""
     return sorted(path.stem for path in SPECS_DIR.glob("*.yaml"))
+
+
+def built_in_modules(spec: SweepSpec) -> list[Path]:
+    """The code next to a built-in sweep that it names. A copy of the sweep in another folder needs copies of it."""
+    if not spec.is_built_in:
+        return []
+    modules = {module_file(name.partition(":")[0], SPECS_DIR) for name in spec.code_names}
+    if spec.program is not None:
+        words = str(spec.program.command).split()
+        modules.update(file for file in SPECS_DIR.glob("*.py") if file.name in words)
+    return sorted(file for file in modules if file is not None)
 
 
 def what_for(file: Path) -> str:
@@ -207,7 +222,7 @@ def _parse(content: Any, source: str) -> SweepSpec:
         content = {**content, **with_settings(read_yaml(Path(source), as_text=True))}
     return SweepSpec(
         source=source,
-        name=_name(content["name"]),
+        name=sweep_name(content["name"]),
         variants=_variants(content["variants"]),
         seeds=_seeds(content["seeds"]),
         scale=_scale(content.get("scale", "tiny")),
@@ -238,7 +253,8 @@ def _label(given: Any, where: str) -> str:
     return text
 
 
-def _name(value: Any) -> str:
+def sweep_name(value: Any) -> str:
+    """Raises `ConfigError` unless the value can name a sweep and its folder."""
     name = _label(value, "name")
     if name.startswith("-"):
         raise ConfigError(f"name {name!r} reads like an option of a command: begin with a letter or a digit")

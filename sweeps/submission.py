@@ -23,7 +23,7 @@ from minrl.sweeps.estimate.gpu_sharing import gpus_to_reserve
 from minrl.sweeps.estimate.needs import print_cautions
 from minrl.sweeps.ledger import FINISHED, CachedLedger, TrialRow
 from minrl.sweeps.plan import Trial, argument, bases_of, entries, first_wanted, of_what
-from minrl.sweeps.preparation import Submission, announce, check_machine, job_of, settle_changed
+from minrl.sweeps.preparation import Submission, announce, check_all_data, check_machine, job_of, settle_changed
 from minrl.sweeps.progress.conclusion import end_run, print_end, with_error
 from minrl.sweeps.progress.notice import news, tell
 from minrl.sweeps.progress.pace import at_once
@@ -53,6 +53,7 @@ def submit(submission: Submission, console: Console) -> int:
     check_machine(submission, trials)
     if missing:
         raise ConfigError(f"{submission.spec.source}: {missing[0]}")
+    check_all_data(submission, trials, console)
     archived = submission.archived(trials)
     if submission.address is not None:
         with console.status("asking the cluster's nodes"):

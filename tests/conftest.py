@@ -23,7 +23,9 @@ ROOT = Path(__file__).parent.parent
 
 # Files whose long tests take more than 20 s together, in the order of their time.
 LONGEST = (
+    "test_at_paper_scale.py",
     "test_deepspeed.py",
+    "test_rehearsal.py",
     "test_notebooks.py",
     "test_training.py",
     "test_slurm.py",

@@ -32,8 +32,8 @@ def test_help_lists_every_command_with_what_it_does(minrl: Minrl) -> None:
 def test_help_shows_the_common_commands_first(minrl: Minrl) -> None:
     text = minrl("--help").stdout
     order = sorted(COMMANDS, key=lambda command: text.index(COMMANDS[command][2]))
-    assert order[:5] == ["sweep", "compare", "report", "dashboard", "figures"]
-    assert len({COMMANDS[command][1] for command in order[:6]}) == 2
+    assert order[:6] == ["init", "sweep", "compare", "report", "dashboard", "figures"]
+    assert len({COMMANDS[command][1] for command in order[:7]}) == 2
 
 
 @pytest.mark.long

@@ -116,10 +116,12 @@ def run_owned(
     base: str | None = None,
     forks: Forks = NO_FORKS,
     until: int | None = None,
+    on_parts: Callable[[Parts], Parts] | None = None,
 ) -> Generator[Status, None, None]:
     """`run_trial` for a caller that has `owned` the directory. `given` are the settings as the user wrote them.
 
     until: for a trunk, the step after which it saves its state and policy, and stops.
+    on_parts: for a rehearsal. It gets the parts once they are built, and returns those that the trial uses.
     """
     fresh_code(config)
     record = TrialRecord(path)
@@ -137,7 +139,7 @@ def run_owned(
         before = record.environment()
         record.write_environment({**before, DIED: before.get(DIED, 0) + 1})
     base = base or base_hash(config)
-    trial = _Trial(config, record, bases_dir, tracking, launcher or LocalLauncher(), status, on_phase, base)
+    trial = _Trial(config, record, bases_dir, tracking, launcher or LocalLauncher(), status, on_phase, base, on_parts)
     try:
         with heartbeat(path) as note, custom_errors(SystemExit):  # an exit of custom code is no interruption
             yield from trial.run(note, forks, until)
@@ -171,10 +173,11 @@ class _Trial:
         before: Status | None,
         on_phase: Callable[[int, str], None] | None,
         base: str,
+        on_parts: Callable[[Parts], Parts] | None,
     ) -> None:
         self._config, self._record = config, record
         self._bases_dir, self._base_id = bases_dir, base
-        self._launcher, self._on_phase = launcher, on_phase
+        self._launcher, self._on_phase, self._on_parts = launcher, on_phase, on_parts
         self._lines = {line.step: line for line in record.repair_metrics()}
         self._mirror = background_mirror(tracking, record)
         self._progress, self._average = TrialProgress(), WeightAverage(average_power(config.evaluation))
@@ -200,7 +203,7 @@ class _Trial:
             return
         memory.start_afresh(self._config)
         parts = self._build(policies)
-        evaluation = self._config.evaluation
+        evaluation = parts.config.evaluation
         heldout = evaluated_in_training(parts.task, evaluation.problems, evaluation.tuning)
         self._record.note_heldout(len(heldout))
         if self._mirror is not None:
@@ -255,7 +258,7 @@ class _Trial:
         """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
         if self._config.trainer.keep_state:
             self._saver.checkpoint(self._progress)
-        self._tell(self._progress.step, "evaluating the final policy")
+        self._tell(self._progress.step, "saving and evaluating the final policy")
         seed_generators(self._config, "final")
         finish_policies(parts, self._record, self._progress.step, self._average, self._saver, self._mirror)
         self._saver.wait()
@@ -286,6 +289,8 @@ class _Trial:
         self._base = ensure_base(self._config, self._bases_dir, base=self._base_id)
         fresh_code(self._config)  # a trunk, or the training of the base model, may have used it
         parts = self._parts = build_parts(self._config, self._base, self._launcher, policies)
+        if self._on_parts is not None:
+            parts = self._on_parts(parts)
         self._saver = Saver(parts, self._record, self._base, self._average)
         # The record includes what the model's template adds by itself, because no sample shows it.
         self._tokenizer = load_tokenizer(self._base, self._config.model.chat_template_kwargs)
@@ -309,10 +314,10 @@ class _Trial:
         parts.generator.load_weights(parts.engine.weights())
         self._record.write_environment({**found, **frame})
         self._watch = Watch(self._config, parts.task) if has_custom_code(self._config) else None
-        self._rehearse(parts)
+        self._take_twice(parts)
         return parts
 
-    def _rehearse(self, parts: Parts) -> None:
+    def _take_twice(self, parts: Parts) -> None:
         """Takes a step twice and undoes it: for `trainer.deterministic`, and once to test a step function."""
         config, environment, step = self._config, self._record.environment(), self._progress.step + 1
         is_new = config.algorithm.step is not None and _REHEARSAL not in environment and step <= config.trainer.steps
@@ -370,7 +375,7 @@ class _Trial:
             sampler = evaluating(parts.generator, self._config)
             if step == 0:
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
-            result = evaluate(sampler, parts.engine, parts.task, heldout, seed, self._config, step)
+            result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)
         rollouts = [rollout for group in result.scored for rollout in group.rollouts]
         # Also after the last update. The first call sets the floor.
         check_sync(rollouts, result.scores, self._progress, parts.dtype)

@@ -34,7 +34,7 @@ from minrl.trainer.record.reevaluation import all_lines
 from minrl.trainer.record.repair import repair
 from minrl.trainer.record.task_sources import has_custom_code
 from minrl.trainer.tasks.permission import check_algorithm_code, check_code
-from minrl.trainer.trial.preflight import checks_here, names_before
+from minrl.trainer.trial.preflight import check_prompts, checks_here, names_before
 
 if TYPE_CHECKING:
     from minrl.trainer.tracking.store import Tracking
@@ -57,6 +57,7 @@ def train_single(
     ids = ids_of(config)
     identity = TrialIdentity(SINGLE, name or _algorithm_name(overrides), config.seed, ids.trial)
     identity, resumed = begun_before(runs_dir / SINGLE, identity, config, overrides)
+    check_prompts(resumed)
     record = TrialRecord(runs_dir / SINGLE / identity.folder)
     base = kept_base(record, resumed, runs_dir / ".bases") or (ids.base if resumed is config else base_hash(resumed))
     with owned(record.path):

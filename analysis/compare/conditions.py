@@ -14,6 +14,7 @@ from functools import cached_property
 import numpy as np
 
 from minrl.analysis.compare.provenance import NOT_SET, Provenance, guessed_axes, problem_sets, provenance
+from minrl.analysis.measures.benchmarks import MEAN_OF_SETS
 from minrl.analysis.measures.endpoints import Endpoint
 from minrl.analysis.measures.evaluation_words import OF_PROBLEMS, counts_problems, counts_training, sets_evaluation
 from minrl.analysis.measures.headlines import Meaning, direction, is_accuracy, meaning
@@ -300,6 +301,8 @@ def _chooses_problems(runs: Compared, name: str) -> bool:
         return runs.is_held_out and _is_of_problems(name)
     if name == "heldout":
         return runs.endpoint.key.startswith("val/")
+    if name == MEAN_OF_SETS:
+        return f"/{keys.VAL_ALL}/" in runs.endpoint.key
     if runs.is_held_out and runs.are_planned:
         return matches(name, _HELD_OUT_PROBLEMS)
     return matches(name, ("task.name", "task.params.*"))

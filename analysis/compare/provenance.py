@@ -19,7 +19,7 @@ NOT_SET = as_written(None)
 # minrl's settings that decide which problems there are, how responses are sampled in evaluations, and how they count.
 _SETTINGS = (
     *("task.name", "task.params.*", "task.reward*", "task.correct_*"),
-    *("evaluation.temperature", "evaluation.top_p", "evaluation.tuning", "heldout"),
+    *("evaluation.temperature", "evaluation.top_p", "evaluation.tuning", "evaluation.mean_of_sets", "heldout"),
 )
 
 

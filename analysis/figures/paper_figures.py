@@ -41,6 +41,7 @@ from minrl.analysis.figures.panels import (
 )
 from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, digitised_curves, table_1
 from minrl.analysis.figures.style import Look, looks
+from minrl.analysis.measures.benchmarks import benchmarks, is_mean_of_sets
 from minrl.analysis.measures.curves import COLUMNS, curves
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
 from minrl.analysis.measures.x_axis import XAxis
@@ -83,6 +84,11 @@ def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     values = runs.runs[["point"]].assign(value=late_by_run(runs, key).to_numpy(), base=bases_of_runs(runs))
     final = _final(values, drawn)
     notes += cut_off(final["low"], final["high"])
+    sets = len(benchmarks(runs))
+    if sets and is_mean_of_sets(runs):
+        notes.append(f"Accuracy is the mean over {sets} held-out sets, as in the paper")
+    elif sets:
+        notes.append(f"Accuracy pools the problems of {sets} held-out sets, whereas the paper averages over sets")
     notes.append(f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT[LLAMA]} and {SHORT[QWEN]}")
     entries, text = [look.name for look in drawn.values()], curves_caption(runs, [table], *notes)
     finding = difference_from(everything, reference(runs), labels.values()) if x is XAxis.step else ""

@@ -213,7 +213,7 @@ class _Sorter:
     def _is_in_store(self, name: str) -> bool:
         """Whether the store has a sweep that the runs folder lacks. Raises `ConfigError` if it is no folder either."""
         is_folder, file = Path(name).exists(), sqlite_file(self._uri)
-        sweeps, where = [], str(self._runs_dir)
+        sweeps, where = [], str(self._runs_dir.absolute())
         if file is None or file.is_file():
             try:
                 with readable(self._uri):
@@ -229,7 +229,11 @@ class _Sorter:
             return False
         sweeps = sorted({*sweeps, *_stored_names(self._runs_dir)})
         near = nearest(name, sorted({*sweeps, *_names_in(Path())}), most=3)
-        hint = f"It has {few(sweeps, 12)}" if sweeps else "Check the path, or give --runs-dir or --tracking-uri"
+        hint = (
+            f"It has {few(sweeps, 12)}"
+            if sweeps
+            else "Check the path, or give --runs-dir or --tracking-uri (in Python: runs_dir or tracking_uri)"
+        )
         raise ConfigError(f"{name} not found{near}: no such file or folder, and no sweep {name!r} in {where}. {hint}")
 
     def _of_folder(self, source: str, path: Path) -> str | None:

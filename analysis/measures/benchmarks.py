@@ -13,6 +13,7 @@ from minrl.analysis.runs import Runs, imported_plan
 from minrl.core import keys
 
 MEAN = "benchmark_mean"  # the metric that `with_mean` adds
+MEAN_OF_SETS = "evaluation.mean_of_sets"
 MEAN_NAME = "mean"  # its name in tables and options
 
 
@@ -29,6 +30,12 @@ def benchmarks(runs: Runs) -> dict[str, str]:
         named = {name: key for name, (key, _) in held_out_keys(runs).items() if _is_benchmark(name)}
         named = {name: key for name, key in named.items() if key not in minor_metrics(runs)}
     return named if len(named) > 1 else {}
+
+
+def is_mean_of_sets(runs: Runs, run_id: str | None = None) -> bool:
+    """Whether each held-out set has the same weight in the overall accuracy of this run, or of all runs."""
+    table = runs.runs if run_id is None else runs.runs[runs.runs["run_id"] == run_id]
+    return MEAN_OF_SETS in table and all(str(value).lower() == "true" for value in table[MEAN_OF_SETS])
 
 
 def final_benchmarks(runs: Runs) -> dict[str, str]:

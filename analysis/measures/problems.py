@@ -8,7 +8,7 @@ from functools import cache
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.benchmarks import MEAN, benchmarks
+from minrl.analysis.measures.benchmarks import MEAN, benchmarks, is_mean_of_sets
 from minrl.analysis.measures.endpoints import SET_ACCURACY
 from minrl.analysis.measures.histories import full_key
 from minrl.analysis.runs import MARK, Runs
@@ -82,7 +82,11 @@ class ProblemResults:
             return _series(rows, rows["value"])
         named = SET_ACCURACY.fullmatch(key)
         if named and (read := self._tables(source, run_id, _FOLDERS[named["when"]]).get(step)):
-            return _accuracies(_in_set(read(), named["set"]), int(named["k"]) if named["kind"] == "pass" else 1)
+            k = int(named["k"]) if named["kind"] == "pass" else 1
+            if named["set"] == keys.VAL_ALL and is_mean_of_sets(self._sources[source], run_id):
+                sets = read().groupby("split_set", observed=True)
+                return _weighted({str(name): {step: _accuracies(rows, k)} for name, rows in sets})[step]
+            return _accuracies(_in_set(read(), named["set"]), k)
         return None
 
     def _find_source(self, run_id: str) -> int | None:

@@ -25,6 +25,7 @@ from minrl.analysis.imports.opening import (
 )
 from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.manifest import is_folder_name
 from minrl.api.arguments import PathLike, runs_folder, several, tracking_address
 from minrl.api.notes import Notes
 from minrl.api.reading import RunsRequest, note_caveats, note_reading, read_runs
@@ -59,7 +60,7 @@ def open_study(
 
     sweeps: one or several data frames, files, folders, study files, addresses, names of sweeps or imported studies,
     sweep files or archives. A data frame is read like a table in a file; named levels of its index are columns, too.
-    runs_dir: the runs folder; by default MINRL_RUNS_DIR or ``runs``.
+    runs_dir: the runs folder; by default MINRL_RUNS_DIR, or the nearest ``runs`` here or above that has the sweep.
     tracking_uri: the MLflow store; by default MLFLOW_TRACKING_URI, or mlflow.db in the runs folder.
     `variant`, `seed`, `pattern`, `axis`, `step`, `until`, `newest`, `experiment`, `kind`: how to read runs of other
     tools, like the options of `minrl import`. metrics: columns that are metrics, whatever their names suggest.
@@ -73,7 +74,10 @@ def open_study(
     options = replace(options, accept_draft=accept_draft)
     notes = _CleanedNotes()
     with _as_arguments(sweeps) as given:
-        sources = RunsRequest(PYTHON, given, runs_folder(runs_dir), tracking_address(tracking_uri), options).find(notes)
+        folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
+        if runs_dir is None and not os.environ.get("MINRL_RUNS_DIR") and (project := _project_above(given)):
+            folder, given = project / "runs", [_in_project(name, project) for name in given]
+        sources = RunsRequest(PYTHON, given, folder, uri, options).find(notes)
     sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
     study = read_study(sources, notes, environments=True)
     note_caveats(study._sources, notes)
@@ -135,6 +139,30 @@ def import_runs(
     _CleanedNotes().add_paragraph([*reading.lines, *reading.warnings])
     write(reading.study, target, force)
     return open_study(name, folder)
+
+
+def _project_above(names: Sequence[str]) -> Path | None:
+    """The nearest folder above this one whose `runs` has a named sweep, if this one has none of them.
+
+    Jupyter runs a notebook in the notebook's own folder, and not where the user has started the sweep.
+    """
+    here = Path.cwd()
+    sweeps = [Path(name).stem for name in names if _is_sweep_file(name)]
+    sweeps += [name for name in names if not os.path.exists(name)]
+    for folder in (here, *here.parents):
+        if any(os.path.isdir(folder / "runs" / sweep) for sweep in sweeps if is_folder_name(sweep)):
+            return None if folder == here else folder
+    return None
+
+
+def _is_sweep_file(name: str) -> bool:
+    return name.endswith((".yaml", ".yml"))
+
+
+def _in_project(name: str, project: Path) -> str:
+    if _is_sweep_file(name) and not os.path.exists(name):
+        return str(project / name)
+    return name
 
 
 @contextmanager

@@ -26,7 +26,7 @@ from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Scores
 from minrl.trainer.step.interface import Step
 from minrl.trainer.step.response import Response
-from minrl.trainer.trial.preflight import checks_here
+from minrl.trainer.trial.preflight import check_prompts, checks_here
 
 log = logging.getLogger(__name__)
 
@@ -92,6 +92,7 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
         raise ConfigError(f"{setting} names another trial, which only training can use: give the folder of its policy")
     for check in checks_here(folder):
         check(config)
+    check_prompts(config)
     with shown_base_training(open_console()) as on_step:
         base = ensure_base(config, folder / ".bases", on_step)
     parts = build_parts(config, base, LocalLauncher())

@@ -9,12 +9,16 @@ from pathlib import Path
 from minrl.api.consent import with_consent
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
+from minrl.core.former import hint
 from minrl.core.seeds import parse_seeds
 from minrl.core.terminal import open_console
 from minrl.sweeps.external.consent import check_consent
-from minrl.sweeps.preparation import Submission
-from minrl.sweeps.spec import Scalar, SweepSpec, find_spec, load_spec
+from minrl.sweeps.preparation import Submission, check_machine
+from minrl.sweeps.rehearsal.results import Rehearsal
+from minrl.sweeps.spec import Scalar, SweepSpec, built_in_modules, find_spec, load_spec
 from minrl.sweeps.storage.objects import Storage
+from minrl.sweeps.templates.changes import NO_CHANGES, Changes, changed
+from minrl.sweeps.templates.writing import write_from_command
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,15 +43,19 @@ class SweepRequest:
     allow_code: Sequence[str] = ()
     allow_command: bool = False
     reuse: Sequence[str] = ()
+    changes: Changes = NO_CHANGES
 
     def submission(self) -> Submission:
         """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
         runs_dir = self.runs_dir.resolve()
         spec = self._spec(runs_dir)
+        if self.changes != NO_CHANGES:
+            spec, notes = changed(spec, self.changes)
+            for note in notes:
+                hint(note)
+        allowed = [*self.allow_code, *spec.allowed_code]
         submission = Submission(
-            spec=replace(
-                spec, allowed_code=tuple(with_consent(self.allow_code, spec.code_names, runs_dir, spec.folder))
-            ),
+            spec=replace(spec, allowed_code=tuple(with_consent(allowed, spec.code_names, runs_dir, spec.folder))),
             runs_dir=runs_dir,
             uri=None if self.offline else self.tracking_uri or default_uri(runs_dir),
             added_seeds=parse_seeds(self.add_seeds) if self.add_seeds else (),
@@ -76,7 +84,10 @@ class SweepRequest:
             from minrl.sweeps.claims.confirming import spec_in_archive  # as above
 
             return spec_in_archive(self.file, runs_dir)
-        return load_spec(find_spec(self.file))
+        spec = load_spec(find_spec(self.file))
+        if spec.is_built_in and Path(f"{self.file}.yaml").is_file():
+            hint(f"{self.file} is the built-in sweep: for your file, write {self.file}.yaml")
+        return spec
 
 
 def run_sweep(request: SweepRequest) -> tuple[str, int]:
@@ -86,6 +97,8 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     if request.machine is not None:
         raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
     submission = request.submission()
+    if request.changes != NO_CHANGES and submission.spec.program is None and request.confirm is None:
+        submission = _from_own_file(request, submission)
     request.check_consent(submission.spec)
     if request.until_decided is not None:
         from minrl.sweeps.claims.deciding import submit_until_decided  # only here, because it needs pandas
@@ -97,6 +110,29 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
         option = "--claims" if request.max_seeds is None else "--max-seeds"
         raise ConfigError(f"{option} needs --until-decided: name the claims that are to be decided")
     return submission.spec.name, submit(submission, open_console())
+
+
+def _from_own_file(request: SweepRequest, submission: Submission) -> Submission:
+    """Writes the changed sweep to a file, because the commands that minrl suggests later must name this very sweep."""
+    check_machine(submission, submission.trials())  # a mistake must leave no file
+    file = write_from_command(load_spec(find_spec(request.file)), submission.spec)
+    hint(f"the sweep with these changes is in {file}")
+    return replace(submission, spec=replace(submission.spec, source=str(file), allowed_code=_own_code(submission.spec)))
+
+
+def _own_code(spec: SweepSpec) -> tuple[str, ...]:
+    """The allowed modules, and the built-in ones that this process has already imported from their own folder."""
+    return (*spec.allowed_code, *(module.stem for module in built_in_modules(spec)))
+
+
+def run_rehearsal(request: SweepRequest) -> Rehearsal:
+    """Rehearses the sweep on this machine, and prints what it finds."""
+    from minrl.sweeps.rehearsal.run import rehearse  # only here, because other commands do not need it
+
+    for option in ("machine", "address", "storage"):
+        if getattr(request, option) is not None:
+            raise ConfigError(f"--rehearse runs on this machine and its disk: leave out --{option}")
+    return rehearse(request.submission(), open_console())
 
 
 def first_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> Submission:

@@ -124,7 +124,7 @@ def sweep(
     from minrl.api.sweeping import SweepRequest  # only here, because it takes a second
 
     folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
-    with _as_file(spec) as (file, path):
+    with as_file(spec) as (file, path):
         request = SweepRequest(
             file=file,
             runs_dir=folder,
@@ -175,7 +175,7 @@ def tune(
     folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
     listed = {key: each if isinstance(each, list) else [each] for key, each in _plain(over or {}, "over").items()}
     values = read_over([f"{key}={','.join(map(str, each))}" for key, each in listed.items()]) if over else None
-    with _as_file(spec) as (file, path):
+    with as_file(spec) as (file, path):
         request = SweepRequest(
             file=file,
             runs_dir=folder,
@@ -268,7 +268,7 @@ def evaluate(
 
 
 @contextmanager
-def _as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path]]]:
+def as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path]]]:
     """The sweep file, and the folders of modules that a dict names. A mistake in a dict leaves the file as it was."""
     if not isinstance(spec, Mapping):
         if not isinstance(spec, str | os.PathLike):

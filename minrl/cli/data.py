@@ -2,24 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from minrl.cli.options import command_group
-from minrl.core.text_table import TextTable
-
-if TYPE_CHECKING:
-    from rich.console import Console
-
-    from minrl.trainer.prepare.counts import Counts
-
-LINE_EVERY = 50_000  # rows between two lines in a log
-SHOW_EVERY = 100  # rows between two updates on a terminal
-MOST_NAMED = 5  # unreadable answers to print; the manifest has more
+from minrl.core.errors import ConfigError
 
 data_app = command_group()
 
@@ -38,19 +27,20 @@ def prepare_command(
     name: Annotated[
         str,
         typer.Argument(
-            help="gsm8k, svamp, mawps, asdiv, aime24, amc23, college_math, numina_math, math, math500, minerva_math, "
-            "olympiad_bench, or own for any other.",
+            help="A sweep file, for all of its sets. Or one set: gsm8k, svamp, mawps, asdiv, aime24, amc23, "
+            "college_math, numina_math, math, math500, minerva_math, olympiad_bench, or own for any other.",
             show_default=False,
         ),
     ],
     source: Annotated[
-        str,
+        list[str] | None,
         typer.Option(
-            help="A table (CSV, Excel, JSON, Parquet, ...), a folder of them, or a name on the Hugging Face Hub.",
+            help="A table (CSV, Excel, JSON, Parquet, ...), a folder of them, or a name on the Hugging Face Hub. "
+            "For a sweep file: a folder with local copies, or SET=PATH; repeatable.",
             show_default=False,
         ),
-    ],
-    out: Annotated[Path, typer.Option(help="Folder to write.", show_default=False)],
+    ] = None,
+    out: Annotated[Path | None, typer.Option(help="Folder to write, for one set.", show_default=False)] = None,
     split: Annotated[
         str | None, typer.Option(help="train, test, ...; default: the usual one of the set.", show_default=False)
     ] = None,
@@ -66,9 +56,9 @@ def prepare_command(
         typer.Option(min=1, help="Leave out longer prompts, counted with the chat template.", show_default=False),
     ] = None,
     allow_loss: Annotated[
-        float,
-        typer.Option(min=0, max=1, help="Largest share of rows without a usable answer."),
-    ] = 0.1,
+        float | None,
+        typer.Option(min=0, max=1, help="Largest share of rows without a usable answer; default: 0.1, or the task's."),
+    ] = None,
     question_column: Annotated[
         list[str] | None,
         typer.Option(help="own: column of the question; repeat it to join several.", show_default=False),
@@ -88,9 +78,15 @@ def prepare_command(
         typer.Option(help="own: number or expression; default: expression.", show_default=False),
     ] = None,
     processes: Annotated[int, typer.Option(min=1, help="Processes that check reference answers.")] = 2,
+    test_all: Annotated[bool, typer.Option("--test-all", help="Test every reference answer, however slow.")] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="For a sweep file: prepare sets again if they do not fit its task.")
+    ] = False,
 ) -> None:
     """Turn a data set into problems with checkable answers.
 
+    [bold]minrl data prepare paper.yaml[/]                    all sets of a sweep, from the Hub
+    [bold]minrl data prepare paper.yaml --source copies/[/]   the same from local copies
     [bold]minrl data prepare math500 --source HuggingFaceH4/MATH-500 --out data/math500[/]
     [bold]minrl data prepare numina_math --source AI-MO/NuminaMath-CoT --out data/numina_math
         --exclude data/math500 --tokenizer Qwen/Qwen2.5-Math-1.5B --max-prompt-tokens 1024[/]
@@ -103,58 +99,38 @@ def prepare_command(
     """
     from minrl.core.files import local_path
     from minrl.core.terminal import open_console
-    from minrl.trainer.prepare.prepare import Request, prepare
-    from minrl.trainer.prepare.sets import OwnColumns
+    from minrl.sweeps.spec import find_spec, load_spec, shipped_specs
+    from minrl.trainer.prepare.display import prepare_and_show
+    from minrl.trainer.prepare.prepare import Request
+    from minrl.trainer.prepare.sets import NOT_OWN, OwnColumns, data_set
+    from minrl.trainer.tasks.cleaning.counts import MOST_LOST
 
-    console = open_console()
     own = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects)
-    out = local_path(out, "--out")
-    held_out = [local_path(folder, "--exclude") for folder in exclude or []]
-    request = Request(name, source, out, split, held_out, tokenizer, max_prompt_tokens, processes, allow_loss, own)
-    with _shown_reading(console) as on_row:
-        manifest = prepare(request, on_row)
-    _show(console, manifest, out)
+    if name.endswith((".yaml", ".yml")) or name in shipped_specs():
+        from minrl.sweeps.data import DataOptions, prepare_for
 
-
-def _show(console: Console, manifest: dict[str, object], out: Path) -> None:
-
-    from minrl.trainer.prepare.counts import DOUBTFUL, Counts, reasons, shown
-    from minrl.trainer.prepare.sets import DATA_SETS
-
-    raw = manifest["counts"]
-    assert isinstance(raw, dict)
-    counts = Counts(**raw)
-    rows = {"read": counts.read, **reasons(counts), "kept": counts.kept}
-    if counts.doubtful:
-        rows[DOUBTFUL] = counts.doubtful
-    lines = [(reason, f"{number:,}") for reason, number in rows.items()]
-    console.print(TextTable(["", ""], lines, "lr", f"{manifest['set']} from {manifest['source']}", framed=True))
-    named = manifest["rows"]
-    assert isinstance(named, dict)
-    for row in named.get("unparsable_gold", [])[:MOST_NAMED]:
-        print(f"left out, answer not readable: {shown(row)}")
-    described = DATA_SETS.get(str(manifest["set"]))
-    if described is not None and described.sizes and counts.read not in described.sizes:
-        sizes = " or ".join(f"{size:,}" for size in described.sizes)
-        print(f"{manifest['set']} is published with {sizes} rows, this source has {counts.read:,}: is it incomplete?")
-    print(out)
-
-
-@contextmanager
-def _shown_reading(console: Console) -> Iterator[Callable[[Counts], None]]:
-    """A function to call after each row. On a terminal it updates a line, and in a log it sometimes prints one."""
-    if not console.is_terminal:
-
-        def tell(counts: Counts) -> None:
-            if counts.read % LINE_EVERY == 0:
-                print(f"{counts.read:,} rows read", flush=True)
-
-        yield tell
+        if out or split or exclude or own != NOT_OWN:
+            raise ConfigError(
+                f"the task of {name} states its folders, splits and exclusions: leave out --out, --split, --exclude "
+                "and the options for columns, or prepare one set by its name"
+            )
+        options = DataOptions(source or (), replace, processes, test_all, allow_loss, tokenizer, max_prompt_tokens)
+        prepare_for(load_spec(find_spec(name)), options, open_console())
         return
-    with console.status("reading") as status:
-
-        def show(counts: Counts) -> None:
-            if counts.read % SHOW_EVERY == 0:
-                status.update(f"{counts.read:,} rows read, {counts.no_answer:,} without an answer")
-
-        yield show
+    described = data_set(name, own)
+    if not source or out is None:
+        raise ConfigError(f"one set needs --source and --out, as in --source {described.hub} --out data/{name}")
+    request = Request(
+        name=name,
+        source=source[-1],
+        out=local_path(out, "--out"),
+        split=split,
+        exclude=[local_path(folder, "--exclude") for folder in exclude or []],
+        tokenizer=tokenizer,
+        max_prompt_tokens=max_prompt_tokens,
+        processes=processes,
+        allow_loss=MOST_LOST if allow_loss is None else allow_loss,
+        own=own,
+        test_all=test_all,
+    )
+    prepare_and_show(request, open_console())

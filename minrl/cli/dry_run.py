@@ -13,7 +13,7 @@ from minrl.sweeps.bases import describe_bases
 from minrl.sweeps.estimate.machine_plan import print_machine_plan
 from minrl.sweeps.estimate.needs import gpu_hours, no_gpus, print_disk, print_estimates, print_needs
 from minrl.sweeps.plan import Trial, bases_of, differences, of_what, read_plan
-from minrl.sweeps.preparation import Submission
+from minrl.sweeps.preparation import Submission, check_all_data
 from minrl.sweeps.program.plan import command_of
 from minrl.sweeps.progress.matrix import matrix
 from minrl.sweeps.progress.pace import at_once
@@ -33,6 +33,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     there = machine_of(machine) if machine is not None else None
     missing: list[str] = []
     trials = submission.trials(missing)
+    check_all_data(submission, trials, console)
     rows = submission.rows(trials)
     title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
     console.print(title, style="bold")

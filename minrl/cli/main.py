@@ -24,6 +24,7 @@ from typer.core import TyperGroup
 _FIRST, _RESULTS, _SWEEPS = "Start here", "More on results", "Manage sweeps"
 # command: its module and function, its panel, and its line in `minrl --help`
 COMMANDS = {
+    "init": ("init:init_command", _FIRST, "Write a sweep file from a built-in sweep."),
     "sweep": ("sweep:sweep_command", _FIRST, "Train every variant of a sweep file with every seed."),
     "compare": ("compare:compare_command", _FIRST, "Compare variants: of a sweep, or of your own logs."),
     "report": ("report:report_command", _FIRST, "Write the results as one HTML file, to read or send."),

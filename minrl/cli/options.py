@@ -139,3 +139,20 @@ class Consent:
 
     allow_code: AllowCode = None
     allow_command: AllowCommand = False
+
+
+SweepSettings = Annotated[
+    list[str] | None,
+    typer.Argument(help="Settings for all trials as key=value, e.g. trainer.steps=20.", show_default=False),
+]
+
+
+@dataclass(frozen=True)
+class Changing:
+    """What replaces the values of a sweep file."""
+
+    scale: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Preset of model, data and machine; `minrl init` lists them.")
+    ] = None
+    seeds: Annotated[str | None, typer.Option(metavar="0-2", help="Seeds in place of the sweep's own.")] = None
+    variants: Annotated[str | None, typer.Option(metavar="A,B", help="Only these variants.")] = None

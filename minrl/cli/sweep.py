@@ -8,11 +8,15 @@ from typing import Annotated
 import typer
 
 from minrl.cli.option_groups import values_of, with_option_groups
-from minrl.cli.options import Consent, DryRun, Location, Reporting, Scheduling
+from minrl.cli.options import Changing, Consent, DryRun, Location, Reporting, Scheduling, SweepSettings
+from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 
 File = Annotated[
     str | None, typer.Argument(help="Sweep file, or name of a built-in sweep; without it, lists the built-in sweeps.")
+]
+Rehearse = Annotated[
+    bool, typer.Option("--rehearse", help="Try in minutes what could end a trial late, and measure time and memory.")
 ]
 ReuseStale = Annotated[
     bool, typer.Option("--reuse-stale", hidden=True, help="No effect: finished trials are always kept.")
@@ -64,8 +68,11 @@ class SweepOptions:
 @with_option_groups
 def sweep_command(
     file: File = None,
+    settings: SweepSettings = None,
     dry_run: DryRun = False,
+    rehearse: Rehearse = False,
     *,
+    changing: Changing,
     options: SweepOptions,
     scheduling: Scheduling,
     location: Location,
@@ -78,6 +85,8 @@ def sweep_command(
     [bold]minrl sweep demo[/]                                     run a built-in sweep
     [bold]minrl sweep my_ablation.yaml --dry-run[/]               list the trials and what they need
     [bold]minrl sweep my_ablation.yaml --dry-run --machine 8xH100[/]
+    [bold]minrl sweep my_ablation.yaml --rehearse[/]              will it survive on this machine?
+    [bold]minrl sweep paper --seeds 0-2 trainer.steps=20[/]       change a sweep without editing it
     [bold]minrl sweep paper_ablation --add-seeds 10-14[/]         train five more seeds
     [bold]minrl sweep clipping --add-seeds 10-19 --confirm 4[/]   test claim 4 on new seeds
     [bold]minrl sweep clipping --until-decided 4 --max-seeds 15[/]
@@ -85,15 +94,21 @@ def sweep_command(
     Run the same command again to resume after Ctrl-C, a crash or a used-up
     budget. Finished trials are skipped. A failed trial does not stop the others.
 
-    Exit codes: 0 success, 1 a trial failed, 2 invalid input, 130 after Ctrl-C,
-    143 after SIGTERM.
+    Exit codes: 0 success, 1 a trial or the rehearsal failed, 2 invalid input,
+    130 after Ctrl-C, 143 after SIGTERM.
     """
-    from minrl.api.sweeping import SweepRequest, run_sweep
+    from minrl.api.sweeping import SweepRequest, run_rehearsal, run_sweep
+    from minrl.sweeps.templates.changes import Changes
 
     if file is None:
-        _print_built_in_sweeps()
+        print_built_in_sweeps()
         return
-    request = SweepRequest(file=file, **values_of(options, scheduling, location, reporting, consent))
+    changes = Changes.of(settings, changing.scale, changing.seeds, changing.variants)
+    request = SweepRequest(file=file, changes=changes, **values_of(options, scheduling, location, reporting, consent))
+    if rehearse and dry_run:
+        raise ConfigError("--dry-run trains nothing, and --rehearse trains a little: give one of them")
+    if rehearse:
+        raise typer.Exit(0 if run_rehearsal(request).passed else 1)
     if dry_run:
         from minrl.cli.dry_run import print_plan
 
@@ -104,7 +119,7 @@ def sweep_command(
         raise typer.Exit(code)
 
 
-def _print_built_in_sweeps() -> None:
+def print_built_in_sweeps() -> None:
     from rich.text import Text
 
     from minrl.sweeps.spec import find_spec, shipped_specs, what_for

@@ -11,11 +11,14 @@ def clock(seconds: float) -> str:
 
 
 def duration(seconds: float | None) -> str:
-    """``40 s``, ``14 min`` or ``2 h 05 min``; "" for None."""
+    """``40 s``, ``14 min``, ``2 h 05 min`` or ``4.2 days``; "" for None."""
     if seconds is None:
         return ""
     if seconds < 60:
         return f"{seconds:.0f} s"
+    days = seconds / (24 * 3600)
+    if days >= 2:
+        return f"{days:,.1f} days"
     minutes = round(seconds / 60)
     return f"{minutes // 60} h {minutes % 60:02d} min" if minutes >= 60 else f"{minutes} min"
 

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from minrl.core.durations import duration
 from minrl.core.values import plural
 from minrl.sweeps.estimate.needs import print_disk, print_needs, variant_of, warn
+from minrl.sweeps.estimate.totals import gpus_of
 from minrl.sweeps.plan import Trial
 from minrl.sweeps.progress.pace import in_turn
 from minrl.sweeps.spec_values import Price
-from minrl.trainer.config import MissingError, TrialConfig
+from minrl.trainer.config import MissingError, is_given
 from minrl.trainer.config.accelerators import Machine
 from minrl.trainer.config.machine import check_model
+from minrl.trainer.config.preset_files import presets
 from minrl.trainer.forecast.estimate import TrialEstimate
 from minrl.trainer.forecast.placement import at_a_time, to_reserve, trials_on_one_gpu
+from minrl.trainer.trial.preflight import check_task
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -25,6 +29,11 @@ ASSUMED = (
     "These are estimates from published figures of the GPU. minrl has not been tested on a GPU. Responses of another "
     "length than assumed change the time most."
 )
+
+
+def paper_scales() -> list[str]:
+    """The scales with the paper's data."""
+    return [name for name in presets("scale") if name.startswith("paper_")]
 
 
 def print_machine_plan(
@@ -40,10 +49,16 @@ def print_machine_plan(
     Returns the estimates (`group_by_need`).
     """
     there = [_on(machine, trial) for trial in trials]
-    grouped = print_needs(there, _no_models(trials), console, machine)
+    if any(gpus_of(trial.config) > machine.gpus * machine.nodes for trial in there):
+        warn(f"{_too_few(there, machine)}. The memory below is for that many", console)
+        return print_needs([_with_ranks_of(machine, trial) for trial in there], _not_checked(trials), console, machine)
+    grouped = print_needs(there, _not_checked(trials), console, machine)
     needs = {name: found for found, names in grouped.items() for name in names}
     if not any(trial.config.resources.gpus for trial in there):
-        warn(f"the trials do not use the GPUs of {machine}: set resources: {{gpus: 1}} in the sweep file", console)
+        advice = "set resources: {gpus: 1} in the sweep file"
+        if not any(is_given(trial.config.model) for trial in there):
+            advice = f"they train toy models. For a real model, add --scale with one of {', '.join(paper_scales())}"
+        warn(f"the trials do not use the GPUs of {machine}: {advice}", console)
         return grouped
     if not needs:
         return grouped
@@ -91,27 +106,30 @@ def _on(machine: Machine, trial: Trial) -> Trial:
     return replace(trial, config=replace(trial.config, resources=resources))
 
 
+def _with_ranks_of(machine: Machine, trial: Trial) -> Trial:
+    engine = replace(trial.config.engine, ranks=min(trial.config.engine.ranks, machine.gpus * machine.nodes))
+    return replace(trial, config=replace(trial.config, engine=engine))
+
+
 def _kinds(trials: Sequence[Trial]) -> dict[str, Trial]:
     """One trial for each variant and value of the axes."""
     return {variant_of(trial): trial for trial in trials}
 
 
 def _too_few(trials: Sequence[Trial], machine: Machine) -> str:
-    config = max((trial.config for trial in trials), key=_gpus)
+    config = max((trial.config for trial in trials), key=gpus_of)
     there = machine.gpus * machine.nodes
-    return f"a trial needs {_gpus(config):g} GPUs, and {machine} has {there}: set engine.ranks={there}"
+    return f"a trial needs {gpus_of(config):g} GPUs, and {machine} has {there}: set engine.ranks={there}"
 
 
-def _gpus(config: TrialConfig) -> float:
-    return config.resources.gpus * config.engine.ranks
-
-
-def _no_models(trials: Sequence[Trial]) -> list[str]:
-    """Error messages for models that are neither on this machine nor on the Hub, so another one lacks them too."""
+def _not_checked(trials: Sequence[Trial]) -> list[str]:
+    """Error messages for models and data that are not here. Without them, the plan rests on assumptions."""
     found: dict[str, None] = {}
-    for trial in trials:
-        try:
-            check_model(trial.config)
-        except MissingError as error:
-            found[str(error)] = None
+    passed: set[str] = set()
+    for trial in _kinds(trials).values():
+        for check in (check_model, partial(check_task, passed=passed)):
+            try:
+                check(trial.config)
+            except MissingError as error:
+                found[str(error)] = None
     return list(found)

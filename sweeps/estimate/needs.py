@@ -19,7 +19,7 @@ from minrl.trainer.config.cautions import cautions
 from minrl.trainer.config.machine import check_gpus
 from minrl.trainer.config.model import at_step
 from minrl.trainer.display.tables import count, estimate_table, size
-from minrl.trainer.forecast.estimate import TrialEstimate, estimate, share_of_gpu
+from minrl.trainer.forecast.estimate import Disk, TrialEstimate, estimate, share_of_gpu
 from minrl.trainer.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
 from minrl.trainer.trial.preflight import heldout_problems, longest_prompt
 
@@ -83,7 +83,7 @@ def print_disk(
     if not disks:
         return
     after = sum(disk.after for disk in disks)
-    most = after + together * max(disk.peak - disk.after for disk in disks)
+    most = peak_disk(disks, together)
     console.print(f"they write {size(after)} in all, and up to {size(most)} while they run")
     if runs_dir is None:
         return
@@ -93,6 +93,11 @@ def print_disk(
         without = after - sum(disk.state for disk in disks) + together * max(disk.checkpoints for disk in disks)
         other = f", or set trainer.keep_state=false ({size(without)})" if without < most else ""
         warn(f"the disk of {runs_dir} has {size(free)} left: choose another with --runs-dir{other}", console)
+
+
+def peak_disk(disks: Sequence[Disk], together: int) -> float:
+    """The most bytes that these trials take if so many run `together`."""
+    return sum(disk.after for disk in disks) + together * max(disk.peak - disk.after for disk in disks)
 
 
 def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | None = None) -> float | None:

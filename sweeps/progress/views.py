@@ -176,7 +176,8 @@ class PlainView:
         _warn(self._console, self._following)
         if time.monotonic() - self._summed_up_at >= SUMMARY_EVERY_S:
             self._summed_up_at = time.monotonic()
-            self.notice(" · ".join(filter(None, (self._following.headline(), doing, self._following.of))))
+            phase = doing or _phases(self._following.rows())
+            self.notice(" · ".join(filter(None, (self._following.headline(), phase, self._following.of))))
 
     def notice(self, text: str) -> None:
         self._console.print(text, soft_wrap=True)
@@ -207,6 +208,12 @@ def watch(console: Console, following: SweepProgress, runs: Callable[[], bool]) 
 def _warn(console: Console, following: SweepProgress) -> None:
     for line in following.new_warnings():
         console.print(line, soft_wrap=True)
+
+
+def _phases(rows: Sequence[TrialRow]) -> str:
+    """What the first running trials are doing, such as loading the model."""
+    running = [row for row in rows if row.standing is TrialState.running and row.doing]
+    return "; ".join(f"{row.name}: {row.doing}" for row in running[:2])
 
 
 def _kind(doing: str) -> str:

@@ -11,10 +11,9 @@ from minrl.analysis.runs.tuning import TUNED
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.values import read_yaml
-from minrl.sweeps.spec import SPECS_DIR, SweepSpec
+from minrl.sweeps.spec import SweepSpec, built_in_modules
 from minrl.sweeps.spec_values import Tuned
 from minrl.trainer.config.compose import key_of
-from minrl.trainer.custom_code import module_file
 
 
 def place(spec: SweepSpec) -> Path:
@@ -22,24 +21,17 @@ def place(spec: SweepSpec) -> Path:
 
     Raises `ConfigError` if it, or a module that it needs, would replace a file that `minrl tune` has not written.
     """
-    folder = Path() if spec.folder == SPECS_DIR else spec.folder
+    folder = Path() if spec.is_built_in else spec.folder
     file = folder / f"{Path(spec.source).stem}{TUNED}.yaml"
     if file.exists() and "tuned" not in (read_yaml(file) or {}):
         raise ConfigError(f"{file} was not written by `minrl tune`, which would overwrite it: rename it")
-    for module in _built_in_modules(spec):
+    for module in built_in_modules(spec):
         if (copy := folder / module.name).exists() and copy.read_bytes() != module.read_bytes():
             raise ConfigError(
                 f"{copy} differs from the module of the built-in sweep {spec.name}, and {file} would run it: "
                 f"tune in another folder, or copy {spec.source} here and tune the copy"
             )
     return file
-
-
-def _built_in_modules(spec: SweepSpec) -> list[Path]:
-    """The modules next to a built-in sweep that it names. The tuned file is elsewhere, so it needs copies."""
-    if spec.folder != SPECS_DIR:
-        return []
-    return sorted({file for name in spec.code_names if (file := module_file(name.partition(":")[0], SPECS_DIR))})
 
 
 def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]], tuned: Tuned) -> None:
@@ -53,7 +45,7 @@ def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]]
     content["tuned"] = tuned.plain()
     about = f"# {spec.about}\n" if spec.about else ""
     text = yaml.safe_dump(content, sort_keys=False, allow_unicode=True, width=120, default_flow_style=None)
-    for module in _built_in_modules(spec):
+    for module in built_in_modules(spec):
         write_atomically(file.with_name(module.name), module.read_bytes())
     write_atomically(
         file, f"{about}# Each variant has its best {' and '.join(tuned.over)}, chosen by `minrl tune`.\n{text}"

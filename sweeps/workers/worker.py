@@ -24,7 +24,7 @@ from minrl.sweeps.bases import BaseTraining
 from minrl.sweeps.estimate.gpu_sharing import gpus_to_reserve
 from minrl.sweeps.ledger import FINISHED, CachedLedger, TrialRow, TrialState
 from minrl.sweeps.plan import PLAN_FILE, Trial, bases_of, entries, first_wanted, of_what, read_plan, write_plan
-from minrl.sweeps.preparation import Submission, check_machine, job_of, plan_of, settle_changed, tracked
+from minrl.sweeps.preparation import Submission, check_all_data, check_machine, job_of, plan_of, settle_changed, tracked
 from minrl.sweeps.progress.notice import tell
 from minrl.sweeps.progress.views import LiveView, PlainView, SweepProgress, view
 from minrl.sweeps.repair.leftovers import joined
@@ -64,6 +64,7 @@ def work(submission: Submission, console: Console) -> int:
     check_machine(submission, trials)
     if missing:
         raise ConfigError(f"{spec.source}: {missing[0]}")
+    check_all_data(submission, trials, console)
     of = of_what(trials)
     with joined(sweep_dir), shared.followed():
         tracking = _announce(submission, shared, trials, of)

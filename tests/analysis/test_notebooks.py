@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -57,7 +58,7 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
             assert shown.data, cell.source
         if "study.claims(" in cell.source:
             assert "badge" in shown._repr_html_()
-    assert opened == [([source], "runs")]
+    assert opened == [([source], None)]
 
 
 @pytest.mark.thorough
@@ -144,3 +145,17 @@ def test_a_notebook_trains_a_sweep_and_leaves_nothing_in_its_kernel(tmp_path: Pa
     assert "6 trials" in printed
     assert "soft_negatives" in (tmp_path / "idea.html").read_text()
     assert "soft_negatives" in (tmp_path / "runs/idea/explain/explanation.json").read_text()
+
+
+@pytest.mark.parametrize("source", ["pair", "pair.yaml"])
+def test_a_notebook_finds_a_sweep_in_a_folder_above_its_own(source, store, tmp_path, monkeypatch):
+    (tmp_path / "analysis" / "notebooks" / "runs" / "other").mkdir(parents=True)
+    shutil.copytree(store.runs_dir, tmp_path / "runs")
+    (tmp_path / "runs" / "pair").mkdir(exist_ok=True)
+    (tmp_path / "pair.yaml").write_text("name: pair\nvariants: {grpo: []}\nseeds: [0]\n")
+    monkeypatch.chdir(tmp_path / "analysis" / "notebooks")
+    monkeypatch.delenv("MINRL_RUNS_DIR", raising=False)
+    settings, opening, *_ = _code_cells("01_positive_only")
+    names = {}
+    _run(f'{settings.source}\nSWEEPS = ["{source}"]', names)
+    assert "pair: 4 done" in _run(opening.source, names)._repr_html_()

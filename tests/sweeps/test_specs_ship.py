@@ -15,6 +15,7 @@ from minrl.trainer.config.preset_files import presets
 TRIALS = {  # variants x axis values x seeds
     "demo": 2 * 1 * 5,
     "quickstart": 5 * 1 * 5,
+    "paper": 11 * 1 * 10,
     "paper_ablation": 7 * 1 * 10,
     "positive_only": 5 * 1 * 10,
     "normalization": 4 * 3 * 10,
@@ -51,7 +52,7 @@ TRIALS = {  # variants x axis values x seeds
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
 STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies")
 FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "gallery", *STUDIES, *OTHER_TRAINERS)
-AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null"}
+AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null", "evaluation.mean_of_sets=true"}
 
 
 def test_all_shipped_files_are_counted_here() -> None:

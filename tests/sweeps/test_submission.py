@@ -114,7 +114,7 @@ def test_what_other_code_has_done_elsewhere_is_not_taken_over(sweep: Callable[..
 
 def test_a_dry_run_shows_a_prompt_and_escapes_it(minrl: Minrl, write_spec: WriteSpec, recorded_here: Path) -> None:
     data = recorded_here.parent / "rows.jsonl"
-    rows = [{"system": "[red]\x1b[2J", "question": f"What is {n}+0?", "answer": n} for n in range(2)]
+    rows = [{"system": "[red]\x1b[2J", "question": f"What is {n}+0?", "answer": n} for n in range(60)]
     data.write_text("".join(json.dumps(row) + "\n" for row in rows))
     pytest.importorskip("math_verify", reason="needs Math-Verify")
     overrides = ["task=math", f"task.params.train={data}", "task.params.chat=false"]

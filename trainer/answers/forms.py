@@ -37,6 +37,14 @@ _SUM = re.compile(r"(?<=[\w})!' ])\s*(?=[+-](?!\s*\\infty))")
 _FRACTION = re.compile(r"\\frac\{")
 
 
+def tests_of(reference: Reference) -> list[tuple[str, bool]]:
+    """Answers, each with whether it is right. With a tolerance, similar answers may be right, and are not included."""
+    tests = [(text, True) for text in other_forms(reference)]
+    if not reference.tolerance:
+        tests += [(text, False) for text in near_misses(reference)]
+    return tests
+
+
 def other_forms(reference: Reference) -> list[str]:
     """Texts that mean the same as the reference, without its own text. At least two if it can be read."""
     text = _first(reference.text)

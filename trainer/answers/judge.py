@@ -8,11 +8,14 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
+from sympy import ShapeError
+
 from minrl.trainer.answers import Expects, Reference, formulas
 from minrl.trainer.answers.boxed import last_boxed
 from minrl.trainer.answers.compare import same
 from minrl.trainer.answers.compare_numbers import Slack
-from minrl.trainer.answers.latex import UnreadableError
+from minrl.trainer.answers.forms import tests_of
+from minrl.trainer.answers.latex import UncommonError, UnreadableError, only_common_formulas
 from minrl.trainer.answers.notation import clean, without_text
 from minrl.trainer.answers.quantities import in_a_sentence
 from minrl.trainer.answers.reader import read, read_reference
@@ -88,6 +91,23 @@ def can_judge(reference: Reference) -> bool:
     return any(_is_readable(each) for each in readings)
 
 
+def try_quickly(reference: Reference) -> Verdict:
+    """Tests a reference with `forms.tests_of`: correct if it can be used, and unparsable if not.
+
+    The verdict is timed_out if the test would need the slow, general parser.
+    """
+    try:
+        with only_common_formulas():
+            if not can_judge(reference):
+                return Verdict.unparsable
+            for text, is_right in tests_of(reference):
+                if (judge(reference, text) is Verdict.correct) != is_right:
+                    return Verdict.unparsable
+    except UncommonError:
+        return Verdict.timed_out
+    return Verdict.correct
+
+
 def _is_readable(reading: Reading) -> bool:
     """Whether every formula in the reading can be parsed, and any words are an answer, not a sentence."""
     match reading:
@@ -139,7 +159,7 @@ def _verdict(reference: Reference, right: Reading, given: Reading, slack: Slack)
         if isinstance(given_value, Formula) and _asks_for_more(right, given_value):
             return Verdict.wrong
         return Verdict.correct if same(right, given, slack) else Verdict.wrong
-    except UnreadableError:
+    except (UnreadableError, TypeError, ShapeError):  # SymPy raises the others for a matrix minus a number, for example
         return Verdict.unparsable
 
 

@@ -6,7 +6,9 @@ Imported only by the process that compares answers, because SymPy takes a second
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -62,6 +64,23 @@ class UnreadableError(ValueError):
     """The parser cannot read this text."""
 
 
+class UncommonError(Exception):
+    """Within `only_common_formulas`, a formula needs the general parser."""
+
+
+_only_common = ContextVar("only_common", default=False)
+
+
+@contextmanager
+def only_common_formulas() -> Iterator[None]:
+    """Makes `parsed` raise `UncommonError` instead of calling the general parser, which can take a second."""
+    before = _only_common.set(True)
+    try:
+        yield
+    finally:
+        _only_common.reset(before)
+
+
 @dataclass(frozen=True, slots=True)
 class Parsed:
     """A parsed formula. `decimal`: a number in it has a decimal point, so it may stand for one without a last digit."""
@@ -79,9 +98,11 @@ def parsed(latex: str) -> Parsed:
         raise UnreadableError(latex)
     try:
         found = common_latex.read(latex)
+        if found is None and _only_common.get():
+            raise UncommonError(latex)
         if found is None:
             found = latex2sympy(latex, normalization_config=None, conversion_config=_CONFIG)
-    except (MemoryError, RecursionError):
+    except (MemoryError, RecursionError, UncommonError):
         raise
     except Exception as error:  # the parser may raise anything
         raise UnreadableError(latex) from error

@@ -57,6 +57,11 @@ class CheckerPool:
         }
         return [known[pair] for pair in pairs]
 
+    def try_quickly(self, references: Sequence[Reference]) -> list[Verdict]:
+        """`trainer.answers.judge.try_quickly` for each reference."""
+        requests = [json.dumps(((each.text, each.expects, each.tolerance), None, True)) for each in references]
+        return [Verdict.timed_out if reply is None else Verdict(reply) for reply in self._pool.ask(requests)]
+
     def close(self) -> None:
         self._pool.close()
 

@@ -2,7 +2,8 @@ r"""The script of the process that compares answers with references. `trainer.an
 
 It imports only other files of this package, so it starts as fast as SymPy. For each line ``[[<text>, <expects>,
 <tolerance>], <answer>]`` it writes the verdict. An answer of null asks whether the reference itself can be used:
-``correct`` or ``unparsable``. `trainer.answers.guard` enforces the limits.
+``correct`` or ``unparsable``. A third value, true, asks for `judge.try_quickly`.
+`trainer.answers.guard` enforces the limits.
 """
 
 from __future__ import annotations
@@ -19,14 +20,16 @@ ROOT = str(Path(__file__).absolute().parents[3])
 Check = Callable[[Sequence[str], str | None], str]
 
 
-def check(reference: Sequence[str], answer: str | None) -> str:
+def check(reference: Sequence[str], answer: str | None, quickly: bool = False) -> str:
     """The name of the verdict. For an answer of None, whether the reference can be used: correct or unparsable."""
     # Imported here, so that `main` can report a missing or broken Math-Verify.
     from minrl.trainer.answers import Expects, Reference
-    from minrl.trainer.answers.judge import can_judge, judge
+    from minrl.trainer.answers.judge import can_judge, judge, try_quickly
 
     text, expects, tolerance = reference
     wanted = Reference(text, Expects(expects), tolerance)
+    if quickly:
+        return str(try_quickly(wanted))
     if answer is None:
         return "correct" if can_judge(wanted) else "unparsable"
     return str(judge(wanted, answer))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from minrl.trainer.config.backslashes import literal_backslash
 from minrl.trainer.config.choices import Dtype
 from minrl.trainer.config.machine import slow_arithmetic
 from minrl.trainer.config.model import LORA_LR
@@ -14,7 +15,11 @@ def cautions(config: TrialConfig) -> list[str]:
     """One line per warning. A custom trainer gets none, because it has its own settings."""
     if config.program.command is not None:
         return []
-    lines = (slow_arithmetic(config), _learning_rate(config), _rounded_fine_tuning(config))
+    lines = [slow_arithmetic(config), _learning_rate(config), _rounded_fine_tuning(config)]
+    for name in ("instruction", "system"):
+        text = config.task.params.get(name)
+        if isinstance(text, str):
+            lines.append(literal_backslash(f"task.params.{name}", text))
     return [line for line in lines if line is not None]
 
 

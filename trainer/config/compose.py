@@ -16,6 +16,7 @@ from minrl.core import former
 from minrl.core.encodings import encodable
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.limits import check_setting
+from minrl.trainer.config.backslashes import refuse_lost_backslash
 from minrl.trainer.config.model import LORA_LR
 from minrl.trainer.config.preset_files import GROUPS, composed, note_former, presets
 from minrl.trainer.config.pretrained import ON_THE_HUB
@@ -315,6 +316,7 @@ def _check_key(override: str) -> None:
     if match is None or ("=" not in override and not (override.startswith("~") and inside)):
         raise ConfigError(f"override {override!r} is not of the form key=value, e.g. algorithm=grpo or rollout.n=8")
     key = match.group(1)
+    refuse_lost_backslash(override)
     if override.startswith("~") and not inside:
         places = f"{', '.join(FREE_FORM[:-1])} or {FREE_FORM[-1]}"
         raise ConfigError(f"override {override!r}: only entries of {places} can be taken out")
@@ -390,7 +392,7 @@ def _one_line(error: Exception) -> str:
 FREE_FORM = (
     *("task.params", "trainer.stop_at", "trainer.stop_below", "task.reward_params"),
     *("algorithm.advantage_params", "algorithm.loss_params", "model.chat_template_kwargs"),
-    *("algorithm.step_params", "optim.optimizer_params", "model.others"),
+    *("algorithm.step_params", "optim.optimizer_params", "model.others", "task.data"),
 )
 
 

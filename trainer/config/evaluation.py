@@ -33,6 +33,8 @@ class EvaluationConfig:
     """The final evaluation also measures an average of the weights over the steps. Higher is later; null for none."""
     tuning: bool = False
     """Evaluate on a part of the training problems, which is then not trained on. `minrl tune` sets it."""
+    mean_of_sets: bool = False
+    """In the overall accuracy, such as `val/all`, each held-out set has the same weight. Otherwise each problem has."""
 
 
 def average_power(evaluation: EvaluationConfig) -> float | None:

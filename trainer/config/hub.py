@@ -5,7 +5,12 @@ The Hub is asked only once, because its own client retries for a minute. Its pac
 
 from __future__ import annotations
 
+import atexit
 import re
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
 from http import HTTPStatus
 from pathlib import Path
 from typing import Literal
@@ -83,6 +88,39 @@ def download_config(name: str, folder: Path) -> Path | None:
         return Path(hf_hub_download(name, "config.json", local_dir=folder))
     except Exception:  # from the HTTP library, which depends on the client's version
         return None
+
+
+@cache
+def files_without_weights(name: str) -> Path | None:
+    """A folder with the configuration and tokenizer of the model `name`; None if the Hub does not give them.
+
+    These few megabytes are kept until this process ends. In the Hub's cache, the model would seem to be downloaded.
+    """
+    if not is_hub_name(name) or why_not_on_hub("models", name) is not None:
+        return None
+    from huggingface_hub import snapshot_download
+
+    folder = tempfile.TemporaryDirectory(prefix="minrl-model-", ignore_cleanup_errors=True)
+    atexit.register(folder.cleanup)
+    patterns = [pattern for pattern in LOADED if pattern != "*.safetensors"]
+    try:
+        with _without_progress_bars():
+            return Path(snapshot_download(name, allow_patterns=patterns, ignore_patterns="*/*", local_dir=folder.name))
+    except Exception:  # from the HTTP library, which depends on the client's version
+        return None
+
+
+@contextmanager
+def _without_progress_bars() -> Iterator[None]:
+    from huggingface_hub.utils.tqdm import are_progress_bars_disabled, disable_progress_bars, enable_progress_bars
+
+    were_disabled = are_progress_bars_disabled()
+    disable_progress_bars()
+    try:
+        yield
+    finally:
+        if not were_disabled:
+            enable_progress_bars()
 
 
 def is_cached(name: str, file: str) -> bool:

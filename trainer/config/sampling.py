@@ -11,11 +11,12 @@ from minrl.trainer.config.schema import TrialConfig
 class Sampling:
     """Samples from softmax(logits / temperature), limited to the most likely tokens with total probability `top_p`.
 
-    Temperature 0 takes the most likely token.
+    Temperature 0 takes the most likely token. Without `stops`, every response reaches its length limit, for rehearsals.
     """
 
     temperature: float = 1.0
     top_p: float = 1.0
+    stops: bool = True
 
     @property
     def is_greedy(self) -> bool:

@@ -187,6 +187,11 @@ class TaskConfig:
     `file.py:function`, or `task` for the task's answer checker; null for `acc` if returned, else `score`."""
     correct_from: float = 1.0
     """A response is correct if that value is at least this."""
+    clean: bool = False
+    """Clean data files as `minrl data prepare` does, unless there is a reward function. `task=math` sets it."""
+    data: dict[str, Any] = field(default_factory=dict, metadata=OPERATIONAL)
+    """Where each prepared set comes from, by the name of its folder: `task.data.NAME.source`, `.split`, `.exclude`,
+    `.set` and `.allow_loss`."""
 
 
 REWARD_SETTINGS = ("reward", "reward_weights", "reward_params", "correct_by", "correct_from")  # of `TaskConfig`

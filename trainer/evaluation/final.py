@@ -13,7 +13,7 @@ from minrl.trainer.evaluation.size import Size
 from minrl.trainer.record.directory import MetricLine, TrialRecord
 from minrl.trainer.record.reevaluation import write
 from minrl.trainer.rollout import Group
-from minrl.trainer.tasks.accuracy import accuracy, mean_scores, pass_curve
+from minrl.trainer.tasks.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve
 
 
 @dataclass(frozen=True)
@@ -38,16 +38,22 @@ def keep_final(
     averaged: Averaged | None = None,
 ) -> MetricLine:
     """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics."""
-    metrics = final_metrics(groups, size.k) | {keys.timing("final"): seconds}
+    by_set = record.config().evaluation.mean_of_sets
+    metrics = final_metrics(groups, size.k, keys.final, by_set) | {keys.timing("final"): seconds}
     if averaged is not None:
-        metrics |= final_metrics(averaged.groups, size.k, keys.averaged) | {keys.AVERAGE_POWER: averaged.power}
+        metrics |= final_metrics(averaged.groups, size.k, keys.averaged, by_set) | {keys.AVERAGE_POWER: averaged.power}
     line = MetricLine(step, time.time_ns() // 1_000_000, metrics)
     write(record, line, size.plain(), groups, () if averaged is None else averaged.groups)
     return line
 
 
-def final_metrics(groups: Sequence[Group], k: int, named: Callable[[str, str], str] = keys.final) -> dict[str, float]:
-    """The metrics of verified groups of k responses, by set and by difficulty. `named` makes their keys."""
+def final_metrics(
+    groups: Sequence[Group], k: int, named: Callable[[str, str], str] = keys.final, by_set: bool = False
+) -> dict[str, float]:
+    """The metrics of verified groups of k responses, by set and by difficulty. `named` makes their keys.
+
+    by_set: the overall metrics are means over the sets (`evaluation.mean_of_sets`).
+    """
     parts = parted(groups)
     sets = {keys.VAL_ALL: range(len(groups)), **{keys.own_set(name): rows for name, rows in parts["sets"].items()}}
     metrics = {named(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
@@ -55,6 +61,8 @@ def final_metrics(groups: Sequence[Group], k: int, named: Callable[[str, str], s
         members = [groups[row] for row in rows]
         values = accuracy(members, k) | pass_curve(members, k) | mean_scores(members)
         metrics |= {named(name, key): value for key, value in values.items()}
+    if by_set:
+        metrics |= {named(keys.VAL_ALL, key): value for key, value in mean_of_sets(groups, k).items()}
     for difficulty, rows in parts["difficulties"].items():
         average = accuracy([groups[row] for row in rows], k)[keys.average_at(k)]
         metrics[named(keys.level(difficulty), keys.average_at(k))] = average

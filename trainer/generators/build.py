@@ -40,8 +40,8 @@ def build_generator(
             shared, dtype = policy is not None, compute_dtype(config.engine, device)
             sampled = (policy or load_policy(base, dtype)).to(device=device)
             if _native(config, sampled):
-                return NativeGenerator(sampled, tokenizer, config.rollout, dtype, shared)
-            return TransformersGenerator(sampled, tokenizer, config.rollout, shared)
+                return NativeGenerator(sampled, tokenizer, config.rollout, dtype, shared, prompt_tokens)
+            return TransformersGenerator(sampled, tokenizer, config.rollout, shared, prompt_tokens)
         case GeneratorBackend.vllm:
             check_installed(config)
             # Imported here because most runs do not need it, and many machines have no vLLM.

@@ -40,6 +40,7 @@ class NativeGenerator:
         config: RolloutConfig,
         dtype: torch.dtype,
         shared: bool = True,
+        prompt_tokens: int = 0,
     ) -> None:
         self._policy = policy
         self._shared = shared
@@ -48,7 +49,9 @@ class NativeGenerator:
         self._tokenizer = tokenizer
         self._config = config
         self._ends = ends_of(policy.generation_config, policy.config, tokenizer)
-        self._room = prompt_room(config, positions_of(policy.config), tokenizer.name_or_path or "the model")
+        self._room = prompt_room(
+            config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
+        )
 
     @torch.no_grad()
     def sample(
@@ -58,11 +61,12 @@ class NativeGenerator:
             return []
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        longest = max(map(len, prompts)) + self._config.max_response_length
+        longest = max(len(prompt) + self._room.response_limit(len(prompt)) for prompt in prompts)
+        ends = self._ends if sampling is None or sampling.stops else ()
         network = Network(self._policy, self._dtype, longest)
         at_once = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // longest))
         decoding = Decoding(
-            *(network, self._ends, at_once, longest, self._config.max_response_length, self._policy.device),
+            *(network, ends, at_once, longest, self._config.max_response_length, self._policy.device),
             entropies=self._as_engine and sampling is None,
             sampling=sampling or Sampling(self._config.temperature),
         )

@@ -28,7 +28,12 @@ class TransformersGenerator:
     """
 
     def __init__(
-        self, policy: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: RolloutConfig, shared: bool = True
+        self,
+        policy: PreTrainedModel,
+        tokenizer: PreTrainedTokenizerBase,
+        config: RolloutConfig,
+        shared: bool = True,
+        prompt_tokens: int = 0,
     ) -> None:
         self._policy = policy
         self._shared = shared
@@ -36,7 +41,9 @@ class TransformersGenerator:
         self._config = config
         self._ends = ends_of(policy.generation_config, policy.config, tokenizer)
         self._pad = self._ends[0] if tokenizer.pad_token_id is None else tokenizer.pad_token_id
-        self._room = prompt_room(config, positions_of(policy.config), tokenizer.name_or_path or "the model")
+        self._room = prompt_room(
+            config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
+        )
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
@@ -46,9 +53,10 @@ class TransformersGenerator:
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
-        room = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
-        for number, rows in enumerate(pack(room, self._config.max_tokens_in_flight)):
-            rows = sorted(rows)
+        for number, rows in enumerate(self._chunks(prompts, n)):
+            settings.max_new_tokens = self._room.response_limit(len(prompts[rows[0]]))
+            if not how.stops:
+                settings.min_new_tokens = settings.max_new_tokens
             responses = self._generate([prompts[row] for row in rows], n, derive(seed, "chunk", number), settings)
             for row in rows:
                 sampled[row] = [self._rollout(problems[row], prompts[row], i, next(responses)) for i in range(n)]
@@ -63,6 +71,15 @@ class TransformersGenerator:
 
     def close(self) -> None:
         """There is nothing to release."""
+
+    def _chunks(self, prompts: Sequence[tuple[int, ...]], n: int) -> Iterator[list[int]]:
+        """The rows that are sampled together. They have the same limit on the length of responses."""
+        room = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
+        for rows in pack(room, self._config.max_tokens_in_flight):
+            by_limit: dict[int, list[int]] = {}
+            for row in sorted(rows):
+                by_limit.setdefault(self._room.response_limit(len(prompts[row])), []).append(row)
+            yield from by_limit.values()
 
     @torch.no_grad()
     def _generate(

@@ -84,8 +84,8 @@ class VllmGenerator:
         self._asleep: set[str] = set()
         shape = load_shape(base)
         self._ends = ends_of(read_generation(base, shape), shape, tokenizer)
-        self._room = prompt_room(config, positions_of(shape), str(base))
-        length = self._room.tokens + config.max_response_length
+        self._room = prompt_room(config, positions_of(shape), str(base), prompt_tokens)
+        length = self._room.tokens + self._room.response_limit(self._room.tokens)
         check_sleep(config.sleep, on_cpu)
         check_layout(shape.to_dict(), on_cpu)
         check_heads(_head_dim(shape), on_cpu, of_toy=False)
@@ -132,7 +132,11 @@ class VllmGenerator:
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
         how = sampling or Sampling(self._config.temperature)
-        params = [self._params(derive(seed, problem.id, i), how) for problem in problems for i in range(n)]
+        params = [
+            self._params(derive(seed, problem.id, i), how, len(prompt))
+            for problem, prompt in zip(problems, prompts, strict=True)
+            for i in range(n)
+        ]
         with self._guest():
             self._wake(*SLEEPING)
             # Also needed without new weights: leftovers of an earlier call would change the last bits of a resumed
@@ -171,15 +175,16 @@ class VllmGenerator:
             del self._llm
             cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
 
-    def _params(self, seed: int, how: Sampling) -> SamplingParams:
+    def _params(self, seed: int, how: Sampling, prompt_tokens: int) -> SamplingParams:
         from vllm import SamplingParams
 
         return SamplingParams(
             temperature=how.temperature,
             top_p=how.top_p,
             top_k=0,
-            max_tokens=self._config.max_response_length,
-            stop_token_ids=list(self._ends),
+            max_tokens=self._room.response_limit(prompt_tokens),
+            stop_token_ids=list(self._ends) if how.stops else [],
+            ignore_eos=not how.stops,
             seed=seed,
             logprobs=0,  # only for the sampled token
             detokenize=False,

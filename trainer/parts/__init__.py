@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
 import torch
 
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.data_check import CheckedData
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.generators import Generator
+from minrl.trainer.rollout import Group
 from minrl.trainer.tasks import Task
 from minrl.trainer.tasks.order import ProblemOrder
 
@@ -28,3 +31,5 @@ class Parts:
     dtype: torch.dtype = torch.float32  # in which the generator and the engine compute
     frozen: FrozenModels | None = None
     state: dict[Any, Any] = field(default_factory=dict)  # of a step function
+    data: CheckedData | None = None
+    regrade: Callable[[list[Group]], list[Group]] | None = None  # a rehearsal chooses the verdicts of training with it

@@ -2,37 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import logging
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
 import torch
 
-from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
 from minrl.trainer.config import TrialConfig, every_rank_samples
 from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import ask_for_same_bits, pick_device
 from minrl.trainer.config.machine import check_installed, other_model
+from minrl.trainer.data_check import check_data
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.generators.build import build_generator
 from minrl.trainer.parts import Parts
 from minrl.trainer.policy.attention import compute_dtype
-from minrl.trainer.policy.lengths import Fitting, fit_prompts, positions_of, prompt_room
 from minrl.trainer.policy.lora import add_adapters, load_models
-from minrl.trainer.policy.model import load_policy, load_shape, load_tokenizer
+from minrl.trainer.policy.model import load_policy
 from minrl.trainer.policy.recompute import enable_recompute
 from minrl.trainer.policy.value_model import Critic
 from minrl.trainer.ranks.controller import Controller
 from minrl.trainer.ranks.launch import Launcher, Seat
-from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks import Task, load_task
 from minrl.trainer.tasks.order import ProblemOrder
-from minrl.trainer.tasks.overlap import refuse_overlap
-from minrl.trainer.tasks.sample import evaluated_in_training, split
 from minrl.trainer.tasks.verify import close as close_task
+
+log = logging.getLogger(__name__)
 
 
 def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Mapping[str, Path] | None = None) -> Parts:
@@ -62,19 +61,25 @@ def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
     ask_for_same_bits(config)
     device = pick_device(config)
     task = load_task(config.task)
-    try:
-        train, heldout = split(task, config.evaluation.tuning)
-        if not heldout:
-            raise ConfigError(f"task {config.task.name} has no held-out problems: evaluation needs at least one")
-        refuse_overlap(config.task.name, train, heldout)
-        evaluated = evaluated_in_training(task, config.evaluation.problems, config.evaluation.tuning)
-        fitting = _fit(config, base, train, evaluated)
-        order = ProblemOrder(fitting.training, config.rollout.prompts_per_step, config.seed)
-    except ConfigError:
-        raise
-    except ValueError as error:
-        raise ConfigError(str(error)) from error
-    longest, dtype = fitting.longest, compute_dtype(config.engine, device)
+    data = check_data(config, task, base)  # before anything large is loaded
+    for note in data.notes:
+        log.info("%s", note)
+    order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
+    assert data.prompts is not None  # the base model has a tokenizer
+    return replace(_with_models(config, base, launcher, task, order, device, data.prompts.longest), data=data)
+
+
+def _with_models(
+    config: TrialConfig,
+    base: Path,
+    launcher: Launcher,
+    task: Task,
+    order: ProblemOrder,
+    device: torch.device,
+    longest: int,
+) -> Parts:
+    """longest: the tokens of the longest prompt."""
+    dtype = compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
         return _with_deepspeed(config, base, launcher, task, order, device, longest)
     if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
@@ -87,12 +92,6 @@ def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
     engine = _torch_engine(config, base, device)
     generator = build_generator(config, base, engine.policy, device, longest)
     return Parts(config, task, order, generator, engine, dtype=dtype)
-
-
-def _fit(config: TrialConfig, base: Path | str, train: Sequence[Problem], heldout: Sequence[Problem]) -> Fitting:
-    """`fit_prompts` before anything large is loaded. Otherwise a later step with a long problem would fail."""
-    room = prompt_room(config.rollout, positions_of(load_shape(base)), str(base))
-    return fit_prompts(load_tokenizer(base, config.model.chat_template_kwargs), room, train, heldout)
 
 
 def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import heapq
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import RolloutConfig, TrialConfig, every_rank_samples
 from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.policy.prompts import encode_prompts, encode_texts, prompt_texts
+from minrl.trainer.policy.prompts import TEXTS_AT_ONCE, encode_prompts, one_of_each_kind, prompt_texts
 from minrl.trainer.rollout import Problem
 
 if TYPE_CHECKING:
@@ -19,38 +20,55 @@ if TYPE_CHECKING:
 
 SPECIALS = 16  # more than any tokenizer adds to a text by itself
 LEFT_OUT = 0.01  # share of training problems that may be too long for the model
+ALL_UP_TO = 10_000  # problems; a set of this size is tokenized completely
 LONGEST = 256  # texts with the most characters, which are always tokenized: the longest prompt is among them
 
 
 @dataclass(frozen=True, slots=True)
 class PromptRoom:
-    """The most tokens that a prompt may have, and a text on what limits them and what to change."""
+    """The most `tokens` that a prompt may have. `bound` says what limits them, and what to change.
+
+    response: `rollout.max_response_length`. positions: the model's limit for prompt and response together, if any.
+    """
 
     tokens: int
     bound: str
+    response: int
+    positions: int | None
+
+    def response_limit(self, prompt_tokens: int) -> int:
+        """The most tokens of a response. A long held-out prompt gets the positions that remain."""
+        if self.positions is None:
+            return self.response
+        return min(self.response, self.positions - prompt_tokens)
 
 
-def prompt_room(config: RolloutConfig, positions: int | None, model: str) -> PromptRoom:
+def prompt_room(config: RolloutConfig, positions: int | None, model: str, longest: int = 0) -> PromptRoom:
     """How long prompts may be, by `rollout.max_prompt_length` and by the positions that the longest response leaves.
 
+    longest: the tokens of the longest held-out prompt, which a sampler must take even if it is beyond both limits.
     Raises `ConfigError` if the longest response leaves nothing.
     """
-    left = None if positions is None else positions - config.max_response_length
-    if left is not None and left < 1:
-        raise ConfigError(
-            f"rollout.max_response_length={config.max_response_length} leaves no room for a prompt in the "
-            f"{positions} positions of {model}: set it lower"
-        )
-    if left is None or config.max_prompt_length <= left:
-        upto = "" if left is None else f" (up to {left}, for the model's positions)"
-        bound = f"rollout.max_prompt_length allows {config.max_prompt_length}: raise it{upto}"
-        return PromptRoom(config.max_prompt_length, f"{bound}, or leave long problems out")
-    bound = f"the {positions} positions of {model} leave {left} after rollout.max_response_length"
-    return PromptRoom(
-        left,
-        f"{bound}={config.max_response_length}: lower that, shorten the instruction, or leave "
-        "long problems out (`minrl data prepare` with --max-prompt-tokens)",
-    )
+    tokens, response = config.max_prompt_length, config.max_response_length
+    bound = f"rollout.max_prompt_length allows {tokens}: raise it"
+    if positions is not None:
+        left = positions - response
+        if left < 1:
+            raise ConfigError(
+                f"rollout.max_response_length={response} leaves no room for a prompt in the {positions} positions of "
+                f"{model}: set it lower"
+            )
+        if tokens < left:
+            bound += f" (up to {left}, for the model's positions)"
+        else:
+            both = " and raise rollout.max_prompt_length" if tokens == left else ""
+            bound = (
+                f"the {positions} positions of {model} leave {left} after rollout.max_response_length={response}: "
+                f"lower that{both}, shorten the instruction"
+            )
+        tokens, longest = min(tokens, left), min(longest, positions - 1)
+    bound += ", or leave long problems out (`minrl data prepare` with --max-prompt-tokens)"
+    return PromptRoom(max(tokens, longest), bound, response, positions)
 
 
 def positions_of(config: PreTrainedConfig) -> int | None:
@@ -81,65 +99,111 @@ def tokens_at_once(config: TrialConfig, prompt_tokens: int) -> int:
 def encode_within(tokenizer: PreTrainedTokenizerBase, room: PromptRoom, problems: Sequence[Problem]) -> list[list[int]]:
     """`encode_prompts`, but raises `ConfigError` if a prompt is longer than `room` allows."""
     encoded = encode_prompts(tokenizer, problems)
-    _refuse_longer(room, {"": list(zip(map(len, encoded), problems, strict=True))})
+    _refuse_longer(room, "problems", [len(prompt) for prompt in encoded], problems)
     return encoded
 
 
 @dataclass(frozen=True, slots=True)
 class Fitting:
-    """The training problems whose prompts fit, the approximate length of the longest, and a note on the others."""
+    """The training problems whose prompts fit, and notes on long prompts.
+
+    longest: the approximate number of tokens in the longest prompt that is used.
+    longest_training, longest_heldout: the problems with the longest prompts that are used, the longest first.
+    """
 
     training: Sequence[Problem]
     longest: int
-    left_out: str | None
+    notes: Sequence[str]
+    longest_training: Sequence[Problem]
+    longest_heldout: Sequence[Problem]
 
 
 def fit_prompts(
-    tokenizer: PreTrainedTokenizerBase, room: PromptRoom, training: Sequence[Problem], heldout: Sequence[Problem]
+    tokenizer: PreTrainedTokenizerBase | None, room: PromptRoom, training: Sequence[Problem], heldout: Sequence[Problem]
 ) -> Fitting:
-    """Leaves out training problems whose prompts are too long for the model.
+    """Leaves out training problems whose prompts are too long. Held-out problems stay, so a benchmark is complete.
 
-    Raises `ConfigError` if more than `LEFT_OUT` of the training problems are too long, or any held-out problem:
-    accuracy on a part of them would not be comparable.
+    tokenizer: None for the toy model, which has a token for each character.
+    Raises `ConfigError` if more than `LEFT_OUT` of the training problems are too long, and if a held-out prompt leaves
+    no position for a response.
     """
-    measured = {"training": _lengths(tokenizer, room, training), "held-out": _lengths(tokenizer, room, heldout)}
-    long = [row for row, length in enumerate(measured["training"]) if length > room.tokens]
-    problems = {"training": training, "held-out": heldout}
-    if len(long) > LEFT_OUT * len(training) or max(measured["held-out"], default=0) > room.tokens:
-        _refuse_longer(room, {kind: list(zip(measured[kind], problems[kind], strict=True)) for kind in measured})
-    longest = max((length for lengths in measured.values() for length in lengths if length <= room.tokens), default=0)
-    if not long:
-        return Fitting(training, longest, None)
-    bound = room.bound.partition(":")[0]  # without the advice
-    said = f"leaving out {len(long)} of {len(training)} training problems with too long a prompt: {bound}"
-    rows = set(long)
-    return Fitting([problem for row, problem in enumerate(training) if row not in rows], longest, said)
+    lengths, held_lengths = _lengths(tokenizer, room, training), _lengths(tokenizer, room, heldout)
+    too_long = sum(length > room.tokens for length in lengths)
+    if too_long > LEFT_OUT * len(training):
+        _refuse_longer(room, "training problems", lengths, training)
+    notes = []
+    if too_long:
+        limit = room.bound.partition(":")[0]  # without the advice
+        notes.append(f"leaving out {too_long} of {len(training)} training problems with too long a prompt: {limit}")
+        training = [problem for problem, length in zip(training, lengths, strict=True) if length <= room.tokens]
+        lengths = [length for length in lengths if length <= room.tokens]
+    if max(held_lengths, default=0) > room.tokens:
+        notes.append(_describe_long_heldout(room, held_lengths, heldout))
+    longest = max(lengths + held_lengths, default=0)
+    return Fitting(training, longest, notes, _longest(lengths, training), _longest(held_lengths, heldout))
 
 
-def _lengths(tokenizer: PreTrainedTokenizerBase, room: PromptRoom, problems: Sequence[Problem]) -> list[int]:
+def _describe_long_heldout(room: PromptRoom, lengths: Sequence[int], heldout: Sequence[Problem]) -> str:
+    longest = max(lengths)
+    problem, limit = heldout[lengths.index(longest)], room.response_limit(longest)
+    if limit < 1:
+        raise ConfigError(
+            f"held-out problem {problem.id} has too long a prompt: its {longest} tokens leave none of the model's "
+            f"{room.positions} positions for a response. Take a model with more positions, or leave the problem out "
+            "(`minrl data prepare` with --max-prompt-tokens)"
+        )
+    count = sum(length > room.tokens for length in lengths)
+    kept = f"keeping {count} of {len(heldout)} held-out problems with a prompt above {room.tokens} tokens"
+    if limit == room.response:
+        return f"{kept}: the longest, {problem.id}, has {longest}, and the model has enough positions"
+    return (
+        f"{kept}: responses get the positions that remain, {limit} instead of {room.response} tokens for the longest "
+        f"({problem.id}, {longest} tokens)"
+    )
+
+
+def _longest_rows(sizes: Sequence[int]) -> list[int]:
+    return heapq.nlargest(LONGEST, range(len(sizes)), key=sizes.__getitem__)
+
+
+def _longest(lengths: Sequence[int], problems: Sequence[Problem]) -> list[Problem]:
+    return [problems[row] for row in _longest_rows(lengths)]
+
+
+def _lengths(tokenizer: PreTrainedTokenizerBase | None, room: PromptRoom, problems: Sequence[Problem]) -> list[int]:
     """The number of tokens of each prompt; 0 for prompts that certainly fit and are not among the longest texts.
 
-    An ASCII text never has more tokens than characters, so only long texts need tokenizing. For 40,000 problems with a
-    chat template, this takes 1.2 s of processor time instead of 6.6 s.
+    A text has no more tokens than bytes, and a chat template adds the same to all problems of a kind. So only long
+    problems need the template and the tokenizer, which would take minutes for a million.
     """
-    prompts = prompt_texts(tokenizer, problems)
-    order = sorted(range(len(prompts)), key=lambda row: -len(prompts[row].text))
-    doubtful = [*order[:LONGEST], *(row for row in order[LONGEST:] if not _surely_fits(prompts[row].text, room))]
-    encoded = dict(zip(doubtful, encode_texts(tokenizer, [prompts[row] for row in doubtful]), strict=True))
-    return [len(encoded.get(row, ())) for row in range(len(problems))]
+    if tokenizer is None:
+        return [len(problem.prompt) for problem in problems]
+    sizes = [_bytes(problem) for problem in problems]
+    rows = set(_longest_rows(sizes))
+    examples = one_of_each_kind(problems) + [problems[row] for row in rows]
+    texts = prompt_texts(tokenizer, examples)
+    added = [len(each.text.encode()) - _bytes(problem) for each, problem in zip(texts, examples, strict=True)]
+    surely_fits = room.tokens - max(added, default=0) - SPECIALS
+    doubtful = [row for row, size in enumerate(sizes) if size > surely_fits or row in rows or len(sizes) <= ALL_UP_TO]
+    lengths = [0] * len(problems)
+    for start in range(0, len(doubtful), TEXTS_AT_ONCE):
+        batch = doubtful[start : start + TEXTS_AT_ONCE]
+        for row, tokens in zip(batch, encode_prompts(tokenizer, [problems[row] for row in batch]), strict=True):
+            lengths[row] = len(tokens)
+    return lengths
 
 
-def _surely_fits(text: str, room: PromptRoom) -> bool:
-    return text.isascii() and len(text) + SPECIALS <= room.tokens
+def _bytes(problem: Problem) -> int:
+    earlier = "".join(content for _, content in problem.turns)
+    return len(f"{problem.system or ''}{earlier}{problem.prompt}".encode())
 
 
-def _refuse_longer(room: PromptRoom, kinds: Mapping[str, Sequence[tuple[int, Problem]]]) -> None:
-    """Raises `ConfigError` for prompts that are too long. `kinds` has their lengths and problems."""
-    longer = {kind: [each for each in lengths if each[0] > room.tokens] for kind, lengths in kinds.items()}
-    counts = [f"{len(longer[kind])} of {len(kinds[kind])} {kind}".rstrip() for kind in kinds if longer[kind]]
-    if counts:
-        length, problem = max((each for long in longer.values() for each in long), key=lambda each: each[0])
+def _refuse_longer(room: PromptRoom, kind: str, lengths: Sequence[int], problems: Sequence[Problem]) -> None:
+    """Raises `ConfigError` if prompts with these lengths are too long."""
+    count = sum(length > room.tokens for length in lengths)
+    if count:
+        longest = max(lengths)
         raise ConfigError(
-            f"{' and '.join(counts)} problems have too long a prompt; the longest, of problem {problem.id}, has "
-            f"{length} tokens, and {room.bound}"
+            f"{count} of {len(problems)} {kind} have too long a prompt; the longest, of problem "
+            f"{problems[lengths.index(longest)].id}, has {longest} tokens, and {room.bound}"
         )

@@ -88,7 +88,7 @@ def prompt_texts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]
     framed = [is_framed(problem, has_template, model) for problem in problems]
     if problems and not any(framed) and getattr(tokenizer, _KWARGS, None):
         raise ConfigError(_PLAIN)
-    for problem in _one_of_each_kind(problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat):
+    for problem in one_of_each_kind(problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat):
         _check_told(problem, model, lambda changed: _frame(tokenizer, changed, model))
     return [
         PromptText(_frame(tokenizer, problem, model), True) if is_chat else PromptText(problem.prompt, False)
@@ -162,7 +162,7 @@ def check_framing(folder: Path, problems: Sequence[Problem], kwargs: Mapping[str
     """
     text, given = template(folder), kwargs or {}
     check_template_kwargs(text, given, str(folder))
-    framed = [problem for problem in _one_of_each_kind(problems) if is_framed(problem, text is not None, str(folder))]
+    framed = [problem for problem in one_of_each_kind(problems) if is_framed(problem, text is not None, str(folder))]
     if problems and given and not framed:
         raise ConfigError(_PLAIN)
     for problem in framed:
@@ -179,7 +179,7 @@ def prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any])
         raise _refused(problem, str(folder), str(error)) from error
 
 
-def _one_of_each_kind(problems: Iterable[Problem]) -> list[Problem]:
+def one_of_each_kind(problems: Iterable[Problem]) -> list[Problem]:
     """The first problem for each sequence of roles."""
     kinds: dict[object, Problem] = {}
     for problem in problems:

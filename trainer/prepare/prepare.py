@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import hashlib
-import re
-import unicodedata
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -18,12 +15,14 @@ from minrl.core.former import hint
 from minrl.trainer.answers.pool import CheckerPool, require_math_verify
 from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
 from minrl.trainer.policy.prompts import encode_prompt
-from minrl.trainer.prepare.counts import Counts, Ledger
-from minrl.trainer.prepare.judge import Judge, versions
 from minrl.trainer.prepare.rows import Reading, Unusable, choose_columns, problem_of
-from minrl.trainer.prepare.sets import MOST_LOST, NOT_OWN, OWN, DataSet, OwnColumns, data_set
+from minrl.trainer.prepare.sets import NOT_OWN, OWN, DataSet, OwnColumns, data_set
 from minrl.trainer.prepare.sources import Source, open_source
 from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks.cleaning.counts import MOST_LOST, Counts, Ledger
+from minrl.trainer.tasks.cleaning.filters import cleaned, frequent_words, not_too_long, whole_text, without_overlap
+from minrl.trainer.tasks.cleaning.judge import MOST_SLOW, Judge, OnProgress, versions
+from minrl.trainer.tasks.data_files import is_raw, read_data_file
 from minrl.trainer.tasks.layouts import mostly_decimal_commas, report_total
 from minrl.trainer.tasks.math import INSTRUCTION
 from minrl.trainer.tasks.prepared import (
@@ -31,9 +30,9 @@ from minrl.trainer.tasks.prepared import (
     NUMBER,
     PROBLEMS,
     PreparedProblem,
-    leak_keys,
     read_manifest,
     read_prepared,
+    sha256_of,
     write_prepared,
 )
 
@@ -42,9 +41,11 @@ OnRow = Callable[[Counts], None]  # called after every row
 
 @dataclass(frozen=True)
 class Request:
-    """What to prepare. `exclude` are prepared folders. A limit on tokens needs a tokenizer to count them.
+    """What to prepare. `exclude` are prepared folders or data files. A limit on tokens needs a tokenizer.
 
     `allow_loss` is the share of rows that may be lost for reasons other than duplicates, length and `exclude`.
+    `test_all` tests every reference, however slow. With `split_if_any`, files that name no split are taken as they are.
+    `keep_all` keeps answers that cannot be read, as a benchmark always does.
     """
 
     name: str
@@ -57,32 +58,32 @@ class Request:
     processes: int = 2
     allow_loss: float = MOST_LOST
     own: OwnColumns = NOT_OWN
+    test_all: bool = False
+    split_if_any: bool = False
+    keep_all: bool = False
 
 
-def prepare(request: Request, on_row: OnRow = lambda counts: None) -> dict[str, Any]:
+def prepare(
+    request: Request, on_row: OnRow = lambda counts: None, on_progress: OnProgress = lambda text: None
+) -> dict[str, Any]:
     """Writes the prepared set to `request.out`, and returns its manifest. Raises `ConfigError` for unreadable input."""
     described = data_set(request.name, request.own)
     if (request.tokenizer is None) != (request.max_prompt_tokens is None):
         raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are counted with a tokenizer")
     _refuse_other_folder(request.out)
     require_math_verify()
-    evaluation = {folder.name: read_prepared(folder) for folder in request.exclude}
+    evaluation = {folder.name: _held_out(folder) for folder in request.exclude}
     if len(evaluation) < len(request.exclude):
         raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
-    source = open_source(request.source, described, request.split)
+    source = open_source(request.source, described, request.split, request.split_if_any)
     reading = choose_columns(request.name, described, source.columns, source.name, source.shown)
     ledger = Ledger()
     with CheckerPool(request.processes) as pool:
-        judge = Judge(pool, described.expects)
+        judge = Judge(pool, described.expects, None if request.test_all else MOST_SLOW, on_progress)
         problems = without_overlap(_problems(request, described, source, reading, ledger, on_row), evaluation, ledger)
         if request.tokenizer is not None and request.max_prompt_tokens is not None:
             problems = not_too_long(problems, _token_counter(request.tokenizer), request.max_prompt_tokens, ledger)
-        if not described.keep_all:
-            problems = with_readable_answer(problems, judge, ledger)
-        kept = _with_unique_ids(without_unclear_separators(without_repeats(problems, judge, ledger), ledger))
-        if described.keep_all:
-            name_doubtful(kept, judge, ledger)
-    ledger.counts.kept = len(kept)
+        kept = _with_unique_ids(cleaned(problems, judge, ledger, described.keep_all or request.keep_all))
     if kept and described.is_own:
         report_total(Path(source.name), kept[-1].prompt)
         if described.expects != NUMBER and mostly_decimal_commas([each.answer for each in kept]):
@@ -92,6 +93,9 @@ def prepare(request: Request, on_row: OnRow = lambda counts: None) -> dict[str, 
             f"{request.name} is published with {max(described.sizes):,} rows at most, {source.name} has "
             f"{ledger.counts.read:,}: is it another set? One that has no name here is prepared as {OWN}"
         )
+    if note := frequent_words(kept):
+        hint(f"in {source.name}, {note}")
+    source = _with_known_split(source, described, request, ledger.counts.read)
     ledger.refuse_if_lost(request.allow_loss, source.name)
     manifest = {**_origin(request, described, source, reading), **ledger.told(), **_composition(kept)}
     try:
@@ -99,6 +103,20 @@ def prepare(request: Request, on_row: OnRow = lambda counts: None) -> dict[str, 
     except OSError as error:
         raise ConfigError(f"--out {request.out} cannot be written: {error.strerror or error}") from error
     return read_manifest(request.out) or {}
+
+
+def _held_out(path: Path) -> list[PreparedProblem]:
+    return read_data_file(path).problems if is_raw(path) else read_prepared(path)
+
+
+def _with_known_split(source: Source, described: DataSet, request: Request, rows: int) -> Source:
+    """The source with the split that its size shows, if its files name none. Raises `ConfigError` for a wrong one."""
+    split = source.split or described.split_with(rows)
+    if source.split is None and split is not None and request.split not in (None, split):
+        raise ConfigError(
+            f"{source.name} has {rows:,} rows, like the {split} split of {request.name}: give its {request.split} split"
+        )
+    return replace(source, split=split)
 
 
 def _problems(
@@ -140,13 +158,7 @@ def _with_unique_ids(problems: Sequence[PreparedProblem]) -> list[PreparedProble
     """Keeps the ids of a data set if they are unique, and otherwise replaces them by hashes of the questions."""
     if len({problem.id for problem in problems}) == len(problems):
         return list(problems)
-    return [replace(problem, id=hashlib.sha256(_whole(problem).encode()).hexdigest()[:16]) for problem in problems]
-
-
-def _whole(problem: PreparedProblem) -> str:
-    """The question after all earlier messages, as one text."""
-    system = [] if problem.system is None else [("system", problem.system)]
-    return "".join(f"{role}\0{content}\0" for role, content in (*system, *problem.turns)) + problem.prompt
+    return [replace(problem, id=hashlib.sha256(whole_text(problem).encode()).hexdigest()[:16]) for problem in problems]
 
 
 def _origin(request: Request, described: DataSet, source: Source, reading: Reading) -> dict[str, Any]:
@@ -159,7 +171,7 @@ def _origin(request: Request, described: DataSet, source: Source, reading: Readi
         "expects": described.expects,
         "tokenizer": request.tokenizer,
         "max_prompt_tokens": request.max_prompt_tokens,
-        "excluded": {folder.name: (read_manifest(folder) or {}).get("sha256") for folder in request.exclude},
+        "excluded": {folder.name: sha256_of(folder) for folder in request.exclude},
         "judge": versions(),
     }
 
@@ -177,103 +189,3 @@ def _refuse_other_folder(out: Path) -> None:
         raise ConfigError(f"--out {out} is a file: give a folder")
     if out.is_dir() and {file.name for file in out.iterdir()} - {PROBLEMS, MANIFEST}:
         raise ConfigError(f"--out {out} holds other files: give a folder that is new, empty, or an earlier preparation")
-
-
-# --- clean ------------------------------------------------------------------------------------------------------------
-# Filters problems: removes held-out questions, long ones, answers that cannot be checked, and duplicates.
-
-
-BATCH = 1024  # problems whose answers are checked at once
-
-_MARKUP = re.compile(r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])|[\s$]")
-
-_GROUPED = re.compile(r"[-+]?\d{1,3}(?:[.,]\d{3})+")
-
-
-def normalized(text: str) -> str:
-    """The text for comparing questions: lower case, without spaces, dollar signs, and commands for spacing and size."""
-    return _MARKUP.sub("", unicodedata.normalize("NFKC", text)).casefold()
-
-
-def without_overlap(
-    problems: Iterable[PreparedProblem], evaluation: Mapping[str, Sequence[PreparedProblem]], ledger: Ledger
-) -> Iterator[PreparedProblem]:
-    """Leaves out questions of the held-out sets (name -> their problems), by `leak_keys`.
-
-    Questions are the same if their `normalized` texts are; a reworded question is not found.
-    """
-    overlap = ledger.counts.overlap = dict.fromkeys(evaluation, 0)
-    asked = {key: name for name, held in evaluation.items() for each in held for key in leak_keys(each, normalized)}
-    for problem in problems:
-        name = next((asked[key] for key in leak_keys(problem, normalized) if key in asked), None)
-        if name is None:
-            yield problem
-        else:
-            overlap[name] += 1
-
-
-def not_too_long(
-    problems: Iterable[PreparedProblem], tokens: Callable[[PreparedProblem], int], most: int, ledger: Ledger
-) -> Iterator[PreparedProblem]:
-    for problem in problems:
-        if tokens(problem) <= most:
-            yield problem
-        else:
-            ledger.counts.too_long += 1
-
-
-def with_readable_answer(
-    problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger
-) -> Iterator[PreparedProblem]:
-    """Leaves out problems whose reference the answer checker cannot read, because no response could be graded."""
-    remaining = iter(problems)
-    while batch := list(islice(remaining, BATCH)):
-        for problem, readable in zip(batch, judge.readable(batch), strict=True):
-            if readable:
-                yield problem
-            else:
-                ledger.name("unparsable_gold", problem.id, problem.answer)
-
-
-def without_unclear_separators(problems: Sequence[PreparedProblem], ledger: Ledger) -> list[PreparedProblem]:
-    """Leaves out ambiguous references. If another one has a decimal comma (0,5), then 1.250 may be 1250 or 1.25."""
-    if not ledger.has_decimal_commas:
-        return list(problems)
-    kept = []
-    for problem in problems:
-        if _GROUPED.fullmatch(problem.answer):
-            ledger.name("unparsable_gold", problem.id, problem.answer)
-        else:
-            kept.append(problem)
-    return kept
-
-
-def name_doubtful(problems: Sequence[PreparedProblem], judge: Judge, ledger: Ledger) -> None:
-    """Counts the unreadable references of a benchmark, which is kept complete nevertheless.
-
-    Without these problems, accuracy would not be comparable with published results.
-    """
-    for problem, readable in zip(problems, judge.readable(problems), strict=True):
-        if not readable:
-            ledger.name("doubtful", problem.id, problem.answer)
-
-
-def without_repeats(problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger) -> list[PreparedProblem]:
-    """Keeps the first copy of each question. If the copies have different answers, all are left out: one must be wrong.
-
-    Two answers are the same if the answer checker accepts the second for the first.
-    """
-    prints: dict[str, list[PreparedProblem]] = {}
-    for problem in problems:
-        prints.setdefault(normalized(_whole(problem)), []).append(problem)
-    pairs = [(first, other) for first, *others in prints.values() for other in others if other.answer != first.answer]
-    doubted = {id(first) for (first, _), same in zip(pairs, judge.same(pairs), strict=True) if not same}
-    kept = []
-    for first, *others in prints.values():
-        if id(first) in doubted:
-            for problem in (first, *others):
-                ledger.name("contradictory", problem.id, problem.answer)
-        else:
-            ledger.counts.duplicates += len(others)
-            kept.append(first)
-    return kept

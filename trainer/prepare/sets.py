@@ -13,7 +13,6 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.tasks.prepared import EXPRESSION, NUMBER, check_expects
 
 OWN = "own"
-MOST_LOST = 0.1  # share of a source's rows; a set that loses more is another set, or is read wrongly
 
 # Plain numbers as data sets of word problems write them: 18, -3, 1,080, 2.5, .5, $5, 40%, 5/2.
 PLAIN = r"-?\$?(\d[\d,]*(\.\d*)?|\.\d+)(/\d+)?\s*\\?%?"
@@ -36,6 +35,7 @@ class DataSet:
       response may have exactly its text.
     - `sizes`: the published numbers of rows. A source with more rows is another data set.
     - `split`: the part to use by default
+    - `splits`: the number of rows in each split, if known. Empty for a set that has only one, whatever its name.
     - `config`: the subset of the hub repository; None for all
     - `hub`: where the data set is published
     - `is_own`: a user's data set, whose columns are found by their usual names if the user gives none
@@ -59,6 +59,11 @@ class DataSet:
     sizes: tuple[int, ...] = ()
     config: str | None = None
     is_own: bool = False
+    splits: Mapping[str, int | None] = field(default_factory=dict)
+
+    def split_with(self, rows: int) -> str | None:
+        """The split that is published with this number of rows, if there is one."""
+        return next((split for split, size in self.splits.items() if size == rows), None)
 
 
 DATA_SETS = {
@@ -70,6 +75,7 @@ DATA_SETS = {
         source=("source",),
         difficulty=("source",),  # the set has only the competition
         needs=("source",),
+        splits={"train": None, "test": None},
     ),
     "math": DataSet(
         hub="EleutherAI/hendrycks_math",
@@ -80,6 +86,7 @@ DATA_SETS = {
         difficulty=("level",),
         needs=("level",),
         sizes=(7500, 5000, 12000, 12500),
+        splits={"train": 7500, "test": 5000},
     ),
     "math500": DataSet(
         hub="HuggingFaceH4/MATH-500",
@@ -129,6 +136,7 @@ DATA_SETS = {
         needs=("data_topic",),
         keep_all=True,
         sizes=(2818, 1281),
+        splits={"train": 1281, "test": 2818},
     ),
     "aime24": DataSet(
         hub="HuggingFaceH4/aime_2024",
@@ -161,6 +169,7 @@ DATA_SETS = {
         form=PLAIN,
         expects=NUMBER,
         sizes=(7473, 1319, 8792),
+        splits={"train": 7473, "test": 1319},
     ),
     "svamp": DataSet(
         hub="ChilleD/SVAMP",
@@ -172,6 +181,7 @@ DATA_SETS = {
         source=("Type", "type"),
         expects=NUMBER,
         sizes=(1000, 700, 300),
+        splits={"train": 700, "test": 300},
     ),
     "mawps": DataSet(
         hub="MU-NLPC/Calc-mawps",
@@ -179,6 +189,7 @@ DATA_SETS = {
         split="test",
         question=(("input",), ("question",)),
         answer=("target", "result"),
+        splits={"train": None, "test": None},
         form=PLAIN,
         id=("id",),
         source=("type",),

@@ -74,12 +74,22 @@ def _name_in(table: Table, column: str) -> str:
     return column if "." in column else resolve(column, table.columns) or column
 
 
-def open_source(name: str, described: DataSet, split: str | None) -> Source:
-    """Opens a path if `name` is one, and otherwise a data set of the hub. Raises `ConfigError` if it is neither."""
+def open_source(name: str, described: DataSet, split: str | None, if_any: bool = False) -> Source:
+    """Opens a path if `name` is one, and otherwise a data set of the hub. Raises `ConfigError` if it is neither.
+
+    if_any: files that name no split are taken as they are. So are those of a set with one split, which copies call
+    train or test.
+    """
     wanted = split or described.split
     path = local_path(name, "--source")
     if path.exists():
-        files = _of_split(path, _files(path), wanted, asked=split is not None)
+        files: Sequence[Path] = _files(path)
+        named = {_told_split(_relative(file, path)) for file in files}
+        has_one_split = len(named) == 1 and not described.splits and not described.is_own
+        if if_any and (named == {None} or has_one_split):
+            split = None
+        else:
+            files = _of_split(path, files, wanted, asked=split is not None)
         expected = [*described.question[0], *described.answer] if described.is_own else []
         columns, shown = _columns(files[0], expected)
         return Source(str(path), split or _split_of(path, files), files, columns, shown, expected)

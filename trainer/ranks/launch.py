@@ -104,13 +104,13 @@ def read_seat() -> Seat:
     """
     for number in REQUESTS:
         signal.signal(number, signal.SIG_IGN)
-    threading.Thread(target=_die_with, args=(int(sys.argv[1]),), daemon=True).start()
+    threading.Thread(target=die_with, args=(int(sys.argv[1]),), daemon=True).start()
     seat = pickle.load(sys.stdin.buffer)
     assert isinstance(seat, Seat)
     return seat
 
 
-def _die_with(parent: int) -> None:
+def die_with(parent: int) -> None:
     """Polls, because a process that computes does not notice a closed pipe or connection."""
     while os.getppid() == parent:
         time.sleep(0.5)

@@ -18,7 +18,7 @@ def once_dropped(config: TrialConfig) -> bool:
     params, tuned = config.task.params, config.model.sft.steps > 0
     match module_of(config.task.name):
         case "trainer.tasks.math":
-            from minrl.trainer.tasks.math import has_chats  # here, because it brings pyarrow
+            from minrl.trainer.tasks.data_files import has_chats  # here, because it brings pyarrow
 
             heldout = params.get("eval") or ()
             paths = [params.get("train"), *(heldout.values() if isinstance(heldout, Mapping) else heldout)]

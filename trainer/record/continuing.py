@@ -48,7 +48,7 @@ def same_experiment(one: TrialConfig, other: TrialConfig) -> bool:
     """
     counts = one.rollout.refresh_every is None or one.optim.schedule is not Schedule.constant
     fixed = {"trainer.steps"} if counts else set()
-    return changed(one, other).keys() <= operational_settings() - fixed
+    return all(_is_in(tuple(key.split(".")), operational_settings() - fixed) for key in changed(one, other))
 
 
 def changed(before: TrialConfig, after: TrialConfig) -> dict[str, tuple[object, object]]:
@@ -147,10 +147,10 @@ def _resumed(record: TrialRecord, config: TrialConfig, given: Sequence[str]) -> 
     presets = next((each.presets for each in VERSIONS if each.label == environment.get("code_hash")), {})
     named, now = {key_of(override) for override in given}, flatten(config)
     for key, (then, _) in changed(recorded, config).items():
-        by_release = key not in named and then in presets.get(key, ())
-        if not by_release and key not in operational_settings():
+        by_release = key not in named and (then in presets.get(key, ()) or key == "task.clean")
+        if not by_release and not _is_in(tuple(key.split(".")), operational_settings()):
             return None
-    return with_values(recorded, {key: now[key] for key in operational_settings() & named})
+    return with_values(recorded, {key: now[key] for key in operational_settings() & named & now.keys()})
 
 
 def with_values(config: TrialConfig, values: Mapping[str, object]) -> TrialConfig:

@@ -13,7 +13,7 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.moved import stored_name
-from minrl.trainer.config import SCHEMA_VERSION, ModelConfig, ProgramConfig, TrialConfig, is_trained_first
+from minrl.trainer.config import SCHEMA_VERSION, ModelConfig, ProgramConfig, TaskConfig, TrialConfig, is_trained_first
 from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.machine import model_folder, named_as_other
 from minrl.trainer.config.pretrained import COPIES, COPY_RECORD
@@ -33,7 +33,17 @@ from minrl.trainer.record.task_sources import (
     task_packages,
     task_source_hash,
 )
-from minrl.trainer.tasks import base_parameters, data_parameters, foreign_modules, module_of, one_name
+from minrl.trainer.tasks import (
+    CleaningTask,
+    base_parameters,
+    cleans_files,
+    data_parameters,
+    data_paths,
+    foreign_modules,
+    load_task,
+    module_of,
+    one_name,
+)
 
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
 # list of what they open: many kinds of tokenizers, shards named in an index, code named in a configuration.
@@ -249,12 +259,35 @@ def _content(config: TrialConfig) -> dict[str, Any]:
     _drop(content, "optim.optimizer_params", [{}])
     _drop(content, "program.values", [{}])
     _drop(content, "trainer.stop_below", [{}])
+    _drop(content, "task.data", None)
     task = content["task"]
+    task.pop("clean", None)
     task["name"] = one_name(config.task.name)
     for name in data_parameters(config.task.name):
         if name in task["params"]:
             task["params"][name] = _with_contents(task["params"][name], f"task.params.{name}")
+    if cleaned := _cleaning_hash(config.task, task["params"]):
+        task["cleaned"] = cleaned
     return content
+
+
+_cleaning_hashes: dict[str, str | None] = {}  # by the task's parameters, with the hashes of its data
+
+
+def _cleaning_hash(config: TaskConfig, hashed_params: Mapping[str, Any]) -> str | None:
+    """The hash of what cleaning leaves out of a task's files. None if nothing, so that sound files keep their ids."""
+    paths = [path for name in data_parameters(config.name) for path in data_paths(config, name).values()]
+    if not cleans_files(config) or not any(path.is_file() for path in paths):
+        return None
+    key = repr((config.name, hashed_params))
+    if key not in _cleaning_hashes:
+        try:
+            task = load_task(config)
+            changed = task.cleaned_away() if isinstance(task, CleaningTask) else []
+        except ConfigError:  # no trial can start with these data, and `check_data` reports why
+            return None
+        _cleaning_hashes[key] = digest(changed) if any(changed) else None
+    return _cleaning_hashes[key]
 
 
 def _drop(content: dict[str, Any], key: str, values: Sequence[object] | None) -> None:

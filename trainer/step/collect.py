@@ -127,7 +127,8 @@ class Collector:
     def checked(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         with self.clock("verify"):
             state = TrainerState(self.number - 1, self._config.trainer.steps)
-            return verify(self._parts.task, sampled, self._config.task, state)
+            groups = verify(self._parts.task, sampled, self._config.task, state)
+        return groups if self._parts.regrade is None else self._parts.regrade(groups)
 
     def refresh(self) -> None:
         """Gives the sampler the policy's weights."""

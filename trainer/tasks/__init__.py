@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.files import local_path
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import attribute_of, custom_errors, load_custom
@@ -114,6 +115,35 @@ class SupervisedTask(Task, Protocol):
         ...
 
 
+@runtime_checkable
+class CleaningTask(Protocol):
+    """A task that can leave out rows of its data files, as `MathTask` does. It does so on first use."""
+
+    cleans_files: bool
+
+    def data_notes(self) -> list[str]: ...
+
+    def cleaned_away(self) -> list[list[str]]: ...
+
+
+def cleans_files(config: TaskConfig) -> bool:
+    """Whether data files are cleaned. A reward function may read answers that the answer checker cannot."""
+    return config.clean and config.reward is None
+
+
+def data_paths(config: TaskConfig, parameter: str) -> dict[str, Path]:
+    """The files or folders that a parameter in the task's `DATA` names, by their key or else by their own name."""
+    given = config.params.get(parameter)
+    if isinstance(given, Mapping):
+        named = dict(given)
+    elif isinstance(given, list | tuple):
+        named = {Path(str(each)).name: each for each in given}
+    else:
+        named = {Path(str(given)).name: given}
+    where = f"task.params.{parameter}"
+    return {name: local_path(path, where) for name, path in named.items() if path and isinstance(path, str)}
+
+
 def load_task(config: TaskConfig) -> Task:
     """The task that `config` names, created with its parameters.
 
@@ -128,6 +158,8 @@ def load_task(config: TaskConfig) -> Task:
             raise MissingError(f"task {config.name}: {error}") from error
         except (TypeError, ValueError) as error:
             raise ConfigError(f"task.params of {config.name}: {error}") from error
+    if isinstance(task, CleaningTask):
+        task.cleans_files = cleans_files(config)
     assert isinstance(task, Task)
     return task
 

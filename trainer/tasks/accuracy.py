@@ -49,6 +49,18 @@ def pass_curve(groups: Sequence[Group], k: int) -> dict[str, float]:
     return {keys.pass_at(size): _passed(groups, size) for size in keys.pass_sizes(k)}
 
 
+def mean_of_sets(groups: Sequence[Group], k: int) -> dict[str, float]:
+    """`accuracy`, `pass_curve` and `mean_scores` as means over the held-out sets, whatever their sizes."""
+    sets: dict[str, list[Group]] = {}
+    for group in groups:
+        sets.setdefault(group.problem.split_set, []).append(group)
+    values: dict[str, list[float]] = {}
+    for members in sets.values():
+        for name, value in (accuracy(members, k) | pass_curve(members, k) | mean_scores(members)).items():
+            values.setdefault(name, []).append(value)
+    return {name: sum(of_sets) / len(of_sets) for name, of_sets in values.items()}
+
+
 def _passed(groups: Sequence[Group], k: int) -> float:
     return sum(pass_at(len(group.verdicts), group.num_correct, k) for group in groups) / len(groups)
 

@@ -16,8 +16,9 @@ from minrl.core.files import local_path
 from minrl.core.tables import open_table
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks import layouts
+from minrl.trainer.tasks.data_files import TOP
 from minrl.trainer.tasks.layouts import choose, field, has_solutions, read_chat, with_nested
-from minrl.trainer.tasks.math import HELD_BACK, TOP, named_sets
+from minrl.trainer.tasks.math import HELD_BACK, named_sets
 from minrl.trainer.tasks.prepared import COLUMNS, PROBLEMS, PreparedProblem, read_prepared
 from minrl.trainer.tasks.reward_forms import NO_REWARD, Row, prompt_of
 from minrl.trainer.tasks.sample import held_back

@@ -13,56 +13,33 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from functools import cache
-from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.seeds import derive
-from minrl.core.tables import open_table
+from minrl.core.values import plural
 from minrl.trainer.answers import Checker, Expects, Reference, Take
 from minrl.trainer.answers.canonical import canonical
 from minrl.trainer.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
 from minrl.trainer.answers.take import taken
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.layouts import (
-    ANSWERS,
-    DECIMAL_COMMA,
-    MOSTLY,
-    QUESTIONS,
-    Chat,
-    choose,
-    damage,
-    field,
-    first_rows,
-    has_solutions,
-    mostly_decimal_commas,
-    names_a_number,
-    read_chat,
-    reference_text,
-    report_total,
-    system_column,
-    with_nested,
-    without_frame,
-)
+from minrl.trainer.tasks.cleaned_files import clean_file
+from minrl.trainer.tasks.cleaning.filters import normalized
+from minrl.trainer.tasks.data_files import first_copies, is_raw, read_data_file
 from minrl.trainer.tasks.prepared import (
-    COLUMNS,
-    EXPRESSION,
-    NUMBER,
-    PROBLEMS,
-    SYSTEM,
-    TURNS,
     PreparedProblem,
     check_prepared,
     is_tolerance,
     leak_keys,
     read_expects,
     read_prepared,
+    was_excluded,
 )
 from minrl.trainer.tasks.sample import held_back
 
@@ -79,6 +56,7 @@ class MathTask:
 
     DATA = ("train", "eval")
     heldout_is_mixed = True
+    cleans_files = True  # `load_task` sets it from `task.clean`
 
     def __init__(
         self,
@@ -94,7 +72,7 @@ class MathTask:
         processes: int = 2,
         checker: str = Checker.minrl,
     ) -> None:
-        """`train` is one data set: a folder of `minrl data prepare`, or a data file as it is.
+        """`train` is one data set: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
 
         - `eval`: held-out sets by name, or a list of folders, whose names are then used. Without it, a part of `train`
           is held out.
@@ -111,8 +89,9 @@ class MathTask:
         """
         self._train = _path("train", train)
         self._eval = {name: _path(f"eval {name}", path) for name, path in named_sets(eval).items()}
-        self._raw = {path: read_raw(path, expects) for path in (self._train, *self._eval.values()) if is_raw(path)}
-        for path in (self._train, *self._eval.values()):
+        paths = dict.fromkeys([self._train, *self._eval.values()])
+        self._raw = {path: read_data_file(path, expects) for path in paths if is_raw(path)}
+        for path in paths:
             if path not in self._raw:
                 check_prepared(path)
         if not chat and system is not None:
@@ -124,7 +103,9 @@ class MathTask:
         self._expects = None if expects is None else _word("expects", expects, Expects)
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
-        self._tolerance = tolerance
+        self._tolerance, self._processes = tolerance, processes
+        self._training: list[Problem] | None = None
+        self._notes: list[str] = []
         self._held: list[Problem] | None = None
         self._prepared: dict[Path, list[PreparedProblem]] = {}
         self._known: dict[tuple[Path, str | None], list[Problem]] = {}
@@ -134,19 +115,28 @@ class MathTask:
 
     def train(self) -> Sequence[Problem]:
         """The training problems, in the data set's order. Raises `ConfigError` if a held-out question is among them."""
-        problems = self._problems(self._train, None)
-        if not self._eval:
-            held = {problem.id for problem in self._held_back()}
-            return [problem for problem in problems if problem.id not in held]
-        asked = {key for row in self._rows(self._train) for key in leak_keys(row)}
-        for name, path in self._eval.items():
-            shared = sum(not asked.isdisjoint(leak_keys(row)) for row in self._rows(path))
-            if shared:
-                raise ConfigError(
-                    f"{shared} questions of {name} are in the training set {self._train}: "
-                    f"prepare it again with --exclude {path}"
-                )
-        return problems
+        if self._training is None:
+            self._training = self._without_held_out()
+        if not self._training and self._notes:
+            raise ConfigError(
+                f"no training problem remains ({'; '.join(self._notes)}). To keep answers that cannot be checked, set "
+                "task.clean=false. To train on few problems, give a held-out set with other questions"
+            )
+        return self._training
+
+    def data_notes(self) -> list[str]:
+        """What was left out of the sets that have been read, and leaks in them."""
+        return list(self._notes)
+
+    def cleaned_away(self) -> list[list[str]]:
+        """For each data file, the ids of the problems that are used only with cleaning, or only without it."""
+        changed = []
+        for path, file in self._raw.items():
+            kept = {row.id for row in self._rows(path)}
+            if path == self._train and self._eval:
+                kept = {problem.id for problem in self._without_held_out()}
+            changed.append(sorted(kept ^ {row.id for row in first_copies(file.problems)}))
+        return changed
 
     def heldout(self) -> Sequence[Problem]:
         """All held-out sets, mixed, so that the first problems include some of each. The difficulty names the set.
@@ -217,15 +207,63 @@ class MathTask:
     def _rows(self, path: Path) -> list[PreparedProblem]:
         """The rows of a data set, with the system message that the model gets."""
         if path not in self._prepared:
-            rows = self._raw[path][0] if path in self._raw else read_prepared(path)
+            rows = self._file_rows(path) if path in self._raw else read_prepared(path)
             if self._system is not None:
                 rows = _with_system(rows, self._system, path)
             self._prepared[path] = rows if self._chat else [_as_plain_text(row, path) for row in rows]
         return self._prepared[path]
 
+    def _file_rows(self, path: Path) -> list[PreparedProblem]:
+        file = self._raw[path]
+        if not self.cleans_files:
+            return file.uncleaned()
+        cleaned = clean_file(file, self._expects or file.expects, path in self._eval.values(), self._processes)
+        self._notes += [f"{path}: {note}" for note in cleaned.notes]
+        return cleaned.problems
+
+    def _without_held_out(self) -> list[Problem]:
+        """The training problems. A file that is cleaned loses held-out questions. In other sets, these are named."""
+        rows, problems = self._rows(self._train), self._problems(self._train, None)
+        if not self._eval:
+            held = {problem.id for problem in self._held_back()}
+            if self._train in self._raw and not self.cleans_files:
+                trained = [row for row in rows if row.id not in held]
+                self._name_leak(HELD_BACK, [row for row in rows if row.id in held], trained)
+            return [problem for problem in problems if problem.id not in held]
+        if self._train not in self._raw or not self.cleans_files:
+            self._check_leaks(rows)
+            return problems
+        leaked: set[str] = set()
+        for name, path in self._eval.items():
+            if shared := _also_in(self._rows(path), rows, normalized):
+                self._notes.append(f"{self._train}: left out, question of {name}: {plural(len(shared), 'row')}")
+                leaked.update(row.id for row in shared)
+        return [problem for problem in problems if problem.id not in leaked]
+
+    def _check_leaks(self, rows: Sequence[PreparedProblem]) -> None:
+        """Raises `ConfigError` for held-out questions among the rows. Those with other spacing only get a note."""
+        for name, path in self._eval.items():
+            if was_excluded(path, self._train):  # comparing a million questions again would take a minute
+                continue
+            twins = _also_in(self._rows(path), rows, normalized)
+            if shared := _also_in(twins, self._rows(path), str):
+                raise ConfigError(
+                    f"{len(shared)} questions of {name} are in the training set {self._train}: "
+                    f"prepare it again with --exclude {path}"
+                )
+            self._name_leak(name, self._rows(path), twins)
+
+    def _name_leak(self, name: str, held: Sequence[PreparedProblem], trained: Sequence[PreparedProblem]) -> None:
+        if shared := _also_in(trained, held, normalized):
+            remedy = "set task.clean=true" if self._train in self._raw else "prepare it again with --exclude"
+            self._notes.append(
+                f"{len(shared)} of the {len(held)} problems of {name} leak into the training set {self._train}, which "
+                f"has them with other spacing or case, such as {shared[0].id}. For new trials without them, {remedy}"
+            )
+
     def _read(self, path: Path, split_set: str | None) -> list[Problem]:
         rows = self._rows(path)
-        expects = self._expects or (self._raw[path][1] if path in self._raw else read_expects(path))
+        expects = self._expects or (self._raw[path].expects if path in self._raw else read_expects(path))
         return [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
@@ -241,6 +279,14 @@ class MathTask:
             )
             for row in rows
         ]
+
+
+def _also_in(
+    others: Sequence[PreparedProblem], rows: Sequence[PreparedProblem], spelling: Callable[[str], str]
+) -> list[PreparedProblem]:
+    """Those of the `rows` whose question is among the `others`."""
+    asked = {key for row in others for key in leak_keys(row, spelling)}
+    return [row for row in rows if not asked.isdisjoint(leak_keys(row, spelling))]
 
 
 def _with_system(rows: Sequence[PreparedProblem], system: str, path: Path) -> list[PreparedProblem]:
@@ -291,91 +337,3 @@ def _path(what: str, path: object) -> Path:
             f"{what}={path!r} is not a prepared data set: give task.params.{what.replace(' ', '.')}=<folder>"
         )
     return local_path(path, f"task.params.{what.replace(' ', '.')}")
-
-
-# --- raw --------------------------------------------------------------------------------------------------------------
-# Reads problems from data files directly, without `minrl data prepare`: verl's Parquet files, GSM8K, similar tables.
-#
-# Preparing a data set also checks each reference answer, and removes questions of held-out sets.
-
-
-TOP = 20  # first rows, whose nested fields become columns
-
-
-def is_raw(path: Path) -> bool:
-    """Whether `path` is a data file that was not prepared."""
-    return path.is_file() and not set(COLUMNS) <= set(open_table(path).columns)
-
-
-def read_raw(path: Path, expects: str | None = None) -> tuple[list[PreparedProblem], str]:
-    """The problems of a file, without duplicate questions, and what they ask for.
-
-    expects: what the user says that they ask for.
-    Raises `ConfigError` if it is unclear which columns to use, and for a row without a question or a usable answer.
-    """
-    table = open_table(path)
-    top = [row for _, row in islice(table.rows(), TOP)]
-    columns = with_nested(table.columns, top)
-    question, answer = (_only(what, choose(columns, names), path, first_rows(table.columns, top)) for what, names in
-                        (("question", QUESTIONS), ("answer", ANSWERS)))  # fmt: skip
-    system, solved = system_column(table.columns), has_solutions(question)
-    found: dict[Chat, tuple[int, str]] = {}
-    for number, row in table.rows():
-        try:
-            chat = read_chat(field(row, question), row.get(system) if system else None, solved=solved)
-            asked, reference = without_frame(chat.question), reference_text(field(row, answer))
-        except TypeError as error:
-            raise ConfigError(f"{path}, row {number}: {error}: correct the file") from None
-        if not asked or not reference:
-            raise ConfigError(f"{path}, row {number} has no {'answer' if asked else 'question'}: {_prepare(path)}")
-        found.setdefault(chat._replace(question=asked), (number, reference))
-    if not found:
-        raise ConfigError(f"{path} has no rows below its header: add problems, or name another file")
-    report_total(path, [*found][-1].question or "")
-    others = [(number, text) for number, text in found.values() if not names_a_number(text)]
-    if expects != EXPRESSION and mostly_decimal_commas([text for _, text in found.values()]):
-        number, text = next(each for each in others if DECIMAL_COMMA in damage(each[1]))
-        raise ConfigError(
-            f"{path}, row {number}: {text!r} seems to have {damage(text)}. If such answers are lists, add "
-            "task.params.expects=expression"
-        )
-    expects = NUMBER if len(others) <= (1 - MOSTLY) * len(found) else EXPRESSION
-    if expects == NUMBER and others:
-        number, text = others[0]
-        cause = damage(text) or "the other answers are numbers"
-        raise ConfigError(f"{path}, row {number}: {text!r} is no number ({cause}): {_prepare(path)}")
-    problems = [
-        PreparedProblem(f"row-{number}", chat.question or "", text, "data", "data", "", chat.system, chat.turns)
-        for chat, (number, text) in found.items()
-    ]
-    return problems, expects
-
-
-@cache
-def has_chats(path: Path) -> bool:
-    """Whether a row of a data set has a system message or earlier turns. False for a missing or unusable one."""
-    try:
-        table = open_table(path / PROBLEMS if path.is_dir() else path)
-        if set(COLUMNS) <= set(table.columns):
-            return not {SYSTEM, TURNS}.isdisjoint(table.columns)
-        top = [row for _, row in islice(table.rows(), TOP)]
-        [question], system = choose(with_nested(table.columns, top), QUESTIONS), system_column(table.columns)
-        solved = has_solutions(question)
-        chats = (
-            read_chat(field(row, question), row.get(system) if system else None, solved=solved)
-            for _, row in table.rows()
-        )
-        return any(chat.system is not None or chat.turns for chat in chats)
-    except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
-        return False
-
-
-def _only(what: str, found: list[str], path: Path, shown: str) -> str:
-    if len(found) != 1:
-        why = f"both {' and '.join(found[:2])} may hold" if found else "no column has a usual name for"
-        raise ConfigError(f"{path}: {why} the {what}: {_prepare(path)} --{what}-column NAME. Its first rows: {shown}")
-    return found[0]
-
-
-def _prepare(path: Path) -> str:
-    return f"correct the file, or run minrl data prepare own --source {path} --out FOLDER"

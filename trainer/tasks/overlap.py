@@ -10,7 +10,8 @@ from minrl.trainer.rollout import Problem
 
 def overlap(train: Sequence[Problem], heldout: Sequence[Problem]) -> list[Problem]:
     """The held-out problems with exactly the same messages as a training problem."""
-    asked = {problem.asked for problem in train}
+    prompts = {problem.prompt for problem in heldout}
+    asked = {problem.asked for problem in train if problem.prompt in prompts}
     return [problem for problem in heldout if problem.asked in asked]
 
 

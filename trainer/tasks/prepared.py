@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import math
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -29,6 +30,7 @@ SCHEMA = pa.schema([(name, pa.string()) for name in (*COLUMNS, TOLERANCE)])
 SYSTEM, TURNS = "system", "turns"
 KNOWN = (*SCHEMA.names, SYSTEM, TURNS)
 NUMBER, EXPRESSION = "number", "expression"  # the kinds of answers that a data set asks for
+BATCH = 8192  # rows that are read at a time
 AGAIN = "make it with `minrl data prepare`"
 UNREADABLE = (pa.ArrowException, OSError, UnicodeDecodeError)  # raised for a damaged Parquet file
 
@@ -103,27 +105,33 @@ def read_prepared(path: Path) -> list[PreparedProblem]:
     manifest = read_manifest(path)
     if manifest is not None and manifest.get("sha256") != _sha256(file):
         raise ConfigError(f"{file} is not the file that its {MANIFEST} describes: {AGAIN} once more")
+    problems: list[PreparedProblem] = []
     try:
         there = [name for name in KNOWN if name in pq.read_schema(file).names]
-        rows = pq.read_table(file, columns=there, partitioning=None).to_pylist()
+        for batch in pq.ParquetFile(file).iter_batches(batch_size=BATCH, columns=there):
+            for row in batch.to_pylist():
+                problems.append(_problem(row, file, len(problems)))
     except UNREADABLE as error:
         raise ConfigError(f"{file} is damaged ({first_line(error)}): {AGAIN}") from error
-    for number, row in enumerate(rows):
-        if not (row["id"] and row["prompt"] and row["answer"]):
-            raise ConfigError(f"{file}, row {number}: id, prompt and answer must not be empty")
-        if row.get(TOLERANCE) and not is_tolerance(row[TOLERANCE]):
-            raise ConfigError(
-                f"{file}, row {number}: {row[TOLERANCE]!r} is no tolerance: 1e-1 is one, 2% too, empty is none"
-            )
-    return [
-        PreparedProblem(
-            **{name: row[name] or "unknown" for name in COLUMNS},
-            tolerance=row.get(TOLERANCE) or "",
-            system=row.get(SYSTEM),
-            turns=_turns(row[TURNS], f"{file}, row {number}") if row.get(TURNS) else (),
-        )
-        for number, row in enumerate(rows)
-    ]
+    return problems
+
+
+def _problem(row: Mapping[str, Any], file: Path, number: int) -> PreparedProblem:
+    if not (row["id"] and row["prompt"] and row["answer"]):
+        raise ConfigError(f"{file}, row {number}: id, prompt and answer must not be empty")
+    tolerance = row.get(TOLERANCE) or ""
+    if tolerance and not is_tolerance(tolerance):
+        raise ConfigError(f"{file}, row {number}: {tolerance!r} is no tolerance: 1e-1 is one, 2% too, empty is none")
+    return PreparedProblem(
+        id=row["id"],
+        prompt=row["prompt"],
+        answer=row["answer"],
+        source=sys.intern(row["source"] or "unknown"),  # a million rows share a few of these texts
+        difficulty=sys.intern(row["difficulty"] or "unknown"),
+        tolerance=tolerance,
+        system=row.get(SYSTEM),
+        turns=_turns(row[TURNS], f"{file}, row {number}") if row.get(TURNS) else (),
+    )
 
 
 def _turns(text: str, where: str) -> tuple[Turn, ...]:
@@ -140,6 +148,20 @@ def leak_keys(problem: PreparedProblem, spelling: Callable[[str], str] = str) ->
     """
     asked = (*((role, spelling(content)) for role, content in problem.turns), spelling(problem.prompt))
     return (asked, SYSTEM, problem.system), (asked, "answer", problem.answer)
+
+
+def sha256_of(path: Path) -> str | None:
+    """The hash of a data file or of a prepared set; None if there is neither."""
+    if path.is_file():
+        return _sha256(path)
+    return (read_manifest(path) or {}).get("sha256")
+
+
+def was_excluded(held_out: Path, training: Path) -> bool:
+    """Whether the set `training` was prepared without the questions that the set `held_out` has now."""
+    sha256 = sha256_of(held_out)
+    excluded = (read_manifest(training) or {}).get("excluded")
+    return sha256 is not None and isinstance(excluded, dict) and sha256 in excluded.values()
 
 
 def read_expects(path: Path) -> str:

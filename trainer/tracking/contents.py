@@ -22,6 +22,7 @@ from minrl.trainer.record.directory import (
     HELDOUT,
     MIRROR,
     MODEL_CONTENTS,
+    REHEARSALS,
     MetricLine,
     State,
     TrialIdentity,
@@ -149,7 +150,7 @@ def tags_from(
     """`tags_of` a trial with this flattened configuration, environment.json and identity."""
     names = names_of(settings, environment.get(HELDOUT))
     tags = {
-        keys.TAG_KIND: "trial",
+        keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS else "trial",  # readers take only trials
         keys.TAG_SWEEP: identity.sweep,
         keys.TAG_VARIANT: identity.variant,
         keys.TAG_POINT: identity.point,

@@ -70,7 +70,7 @@ def _take(parts: Parts, step: int) -> dict[str, float | str]:
         return {"error": str(error)}
     method_state(parts)  # raises an error now if no checkpoint could hold it
     told: dict[str, float | str] = {key: value for key, value in metrics.items() if not keys.is_machine_metric(key)}
-    return {**told, "the weights": _digest(parts)}
+    return {**told, "the weights": weights_digest(parts)}
 
 
 def _put_back(parts: Parts, before: dict[str, Any]) -> None:
@@ -79,7 +79,8 @@ def _put_back(parts: Parts, before: dict[str, Any]) -> None:
     parts.generator.load_weights(parts.engine.weights())
 
 
-def _digest(parts: Parts) -> str:
+def weights_digest(parts: Parts) -> str:
+    """A hash of the policy's weights."""
     found = hashlib.sha256()
     for name, weight in parts.engine.weights():
         found.update(name.encode())

@@ -20,7 +20,7 @@ from minrl.trainer.record.samples import SampleRow
 from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.step.measure import divergence, sample_rows
 from minrl.trainer.tasks import Task
-from minrl.trainer.tasks.accuracy import accuracy, mean_scores, pass_curve, unclosed_thinking
+from minrl.trainer.tasks.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve, unclosed_thinking
 from minrl.trainer.tasks.verify import TrainerState, verify
 
 if TYPE_CHECKING:
@@ -62,7 +62,14 @@ def evaluate(
     scores = engine.score([rollout for group in scored for rollout in group.rollouts])
     of_policy = evaluation_sampling(config) == training_sampling(config)
     diverged = _divergences(scored, scores, k) if of_policy else {}
-    return Evaluation(groups, scored, scores, _accuracies(groups, k) | diverged)
+    metrics = _accuracies(groups, k) | diverged
+    if config.evaluation.mean_of_sets:
+        metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in mean_of_sets(groups, k).items()}
+    if count < min(len(groups), config.evaluation.record_problems):  # recorded samples need scores, too
+        others = [group for group in groups if not any(group is each for each in scored)]
+        scored += others[: config.evaluation.record_problems - count]
+        scores = engine.score([rollout for group in scored for rollout in group.rollouts])
+    return Evaluation(groups, scored, scores, metrics)
 
 
 def recorded_samples(

@@ -1,16 +1,17 @@
 """Checks that run before a trial writes anything.
 
-Imports torch only for a trial that asks for a GPU or starts on this machine.
+Imports torch only for a trial that asks for a GPU, or has a given model or custom code.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, MissingError
 from minrl.core.former import hint
 from minrl.trainer.algorithm.advantage import NO_SCORES
 from minrl.trainer.algorithm.custom import advantage_function, loss_function, step_function
@@ -21,14 +22,17 @@ from minrl.trainer.config.hub import cached_folder
 from minrl.trainer.config.machine import check_gpus, check_installed, check_model, check_peft, check_wandb, model_folder
 from minrl.trainer.config.names import Names, names_of
 from minrl.trainer.config.schema import custom_functions
+from minrl.trainer.custom_code import custom_errors
+from minrl.trainer.data_check import TOY, check_data, model_files
 from minrl.trainer.generators.vllm_limits import check_architecture, check_heads, check_layout, check_sleep
 from minrl.trainer.policy.folder import architectures, check_ends, check_head, head_size, positions, settings
-from minrl.trainer.policy.lengths import Fitting, PromptRoom, fit_prompts, prompt_room
+from minrl.trainer.policy.lengths import PromptRoom, prompt_room
 from minrl.trainer.policy.prompts import check_framing, check_template_kwargs, prompt_from_files
 from minrl.trainer.rollout import Problem
-from minrl.trainer.tasks import GradingTask, Task, load_task
+from minrl.trainer.tasks import GradingTask, Task, data_parameters, load_task
 from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import evaluated_in_training
+from minrl.trainer.tasks.verify import close
 
 log = logging.getLogger(__name__)
 
@@ -64,14 +68,17 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     """Raises `ConfigError` for a task that cannot be trained on.
 
     This covers an unknown task or parameter, a reward that the task does not give, and prompts that do not fit the
-    model's chat template. Checks only held-out problems, and not their lengths: the machine that trains tokenizes all
-    problems.
+    model's chat template. It reads only held-out problems: `summarize_data` checks all.
 
     passed: remembers what has passed, because creating or reading the problems takes longer than all other checks.
     """
     read = repr((config.task, config.model, config.algorithm.reward))
     if passed is not None and read in passed:
         return
+    if data_parameters(config.task.name):
+        from minrl.trainer.prepare.needed import refuse_missing  # only here, because it brings pyarrow
+
+        refuse_missing(config.task)
     task = load_task(config.task)
     if config.algorithm.reward is Reward.score and not (config.task.reward or isinstance(task, GradingTask)):
         raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES}")
@@ -127,40 +134,70 @@ def check_custom(config: TrialConfig) -> None:
         warn_once(line)
 
 
-def check_prompts(config: TrialConfig) -> None:
-    """Raises `ConfigError` for problems whose prompts are too long for the model, or do not fit its chat template.
+@dataclass(frozen=True)
+class DataSummary:
+    """What a plan needs of a trial's data. `longest_prompt` is in tokens, and None without the model's tokenizer."""
 
-    Warns if a few training problems are left out because of their length.
-    """
-    fitting = _fit_prompts(config)
-    if fitting is not None and fitting.left_out:
-        log.warning("%s", fitting.left_out)
+    first_problem: Problem
+    longest_prompt: int | None
+    notes: Sequence[str]
+
+
+_summaries: dict[str, DataSummary] = {}  # of the last check of each kind of trial; large sets take a while to read
+
+
+def data_settings(config: TrialConfig) -> str:
+    """A text that is equal for trials for which `check_data` does the same."""
+    rollout, model = config.rollout, replace(config.model, base_seed=0)
+    sizes = (rollout.prompts_per_step, rollout.max_prompt_length, rollout.max_response_length)
+    return repr((Path.cwd(), config.task, model, sizes, config.evaluation))
+
+
+def summarize_data(config: TrialConfig) -> DataSummary:
+    """Runs `check_data` before a trial, and raises its errors."""
+    task = load_task(config.task)
+    try:
+        with custom_errors():
+            data = check_data(config, task)
+    finally:
+        close(task)
+    longest = None if data.prompts is None else data.prompts.longest
+    summary = _summaries[data_settings(config)] = DataSummary(data.training[0], longest, data.notes)
+    return summary
+
+
+def check_prompts(config: TrialConfig) -> None:
+    """`summarize_data` for a single trial, with its notes as warnings."""
+    for note in summarize_data(config).notes:
+        log.warning("%s", note)
 
 
 def longest_prompt(config: TrialConfig) -> int | None:
-    """The approximate number of tokens in the longest prompt (`fit_prompts`); None without model or task."""
-    try:
-        if is_given(config.model):
-            fitting = _fit_prompts(config)
-            return None if fitting is None else fitting.longest
-        task = load_task(config.task)  # the toy model has one token per character, so no torch is needed to count them
-        problems = [*task.train(), *evaluated_in_training(task, config.evaluation.problems)]
-        return max(len(problem.prompt) for problem in problems)
-    except (ConfigError, ValueError):  # reported by the checks or the trial
-        return None
+    """The approximate number of tokens in the longest prompt; None if the model or the data are not here."""
+    summary = _summary_if_here(config)
+    return None if summary is None else summary.longest_prompt
 
 
 def first_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
     """The first training problem with its whole prompt, which is None without the model's files.
 
-    None if the task cannot load here, which the checks report.
+    None if the data are not here.
     """
-    try:
-        problem, folder = load_task(config.task).train()[0], _files(config.model)
-        if folder is None:
-            return problem, None if is_given(config.model) and problem.chat is not False else problem.prompt
+    summary = _summary_if_here(config)
+    if summary is None:
+        return None
+    problem, folder = summary.first_problem, model_files(config.model)
+    if folder is not None:
         return problem, prompt_from_files(folder, problem, config.model.chat_template_kwargs)
-    except (ConfigError, ValueError, IndexError):
+    if is_given(config.model) and problem.chat is not False:
+        return problem, None
+    return problem, problem.prompt
+
+
+def _summary_if_here(config: TrialConfig) -> DataSummary | None:
+    try:
+        return _summaries.get(data_settings(config)) or summarize_data(config)
+    except MissingError:  # `check_task` names what is missing
         return None
 
 
@@ -172,23 +209,10 @@ def heldout_problems(config: TrialConfig) -> int | None:
         return None
 
 
-def _fit_prompts(config: TrialConfig) -> Fitting | None:
-    """`fit_prompts` of a trial's problems; None if the model is not here."""
-    task, folder = load_task(config.task), _files(config.model)
-    if is_given(config.model) and folder is None:
-        return None
-    # Imported here because it brings torch, which a dry run with toy models does not need.
-    from minrl.trainer.policy.model import character_tokenizer, load_tokenizer
-
-    tokenizer = character_tokenizer() if folder is None else load_tokenizer(folder, config.model.chat_template_kwargs)
-    heldout = evaluated_in_training(task, config.evaluation.problems)
-    return fit_prompts(tokenizer, _room(config, folder), task.train(), heldout)
-
-
 def _room(config: TrialConfig, folder: Path | None) -> PromptRoom:
     """How long prompts may be for the model in `folder`, or for the toy model."""
     if folder is None:
-        return prompt_room(config.rollout, config.model.max_positions, "the toy base (model.max_positions)")
+        return prompt_room(config.rollout, config.model.max_positions, TOY)
     return prompt_room(config.rollout, positions(folder), config.model.fetched or str(config.model.path))
 
 
@@ -210,8 +234,8 @@ def checks(runs_dir: Path | None) -> Checks:
 
 
 def checks_here(runs_dir: Path) -> Checks:
-    """The checks of a trial that starts on this machine."""
-    return check_gpus, *checks(runs_dir), check_prompts
+    """The checks of a trial that starts on this machine. Call `check_prompts` next, with its final settings."""
+    return check_gpus, *checks(runs_dir)
 
 
 def names_before(config: TrialConfig) -> Names:

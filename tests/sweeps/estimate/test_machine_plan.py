@@ -61,7 +61,12 @@ def test_trials_that_share_a_gpu_are_as_many_as_fit(minrl: Minrl, write_spec: Wr
 @pytest.mark.parametrize(
     ("overrides", "resources", "says"),
     [
-        ([], {}, "the trials do not use the GPUs of 2 x l4-24gb: set resources: {gpus: 1} in the sweep file"),
+        ([], {}, "they train toy models. For a real model, add --scale with one of paper_24gb"),
+        (
+            ["model.path=org/model"],
+            {},
+            "the trials do not use the GPUs of 2 x l4-24gb: set resources: {gpus: 1} in the sweep file",
+        ),
         (
             ["engine=deepspeed", "engine.ranks=4"],
             {"gpus": 1},

@@ -9,6 +9,8 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.policy.ends import decode_response, ends_of
 from minrl.trainer.policy.model import character_tokenizer
 
+pytestmark = pytest.mark.both_transformers
+
 EOS = 1  # of the character tokenizer
 
 

@@ -23,7 +23,7 @@ def problems(*lengths: int) -> list[Problem]:
     [
         (10, 5, None, 10, r"rollout.max_prompt_length allows 10: raise it, or"),
         (10, 5, 100, 10, r"rollout.max_prompt_length allows 10: raise it \(up to 95, for the model's positions\)"),
-        (10, 90, 100, 10, r"rollout.max_prompt_length allows 10"),
+        (10, 90, 100, 10, r"max_response_length=90: lower that and raise rollout.max_prompt_length"),
         (10, 91, 100, 9, r"the 100 positions of toy leave 9 after rollout.max_response_length=91: lower that"),
         (10, 99, 100, 1, r"the 100 positions of toy leave 1"),
     ],
@@ -51,8 +51,8 @@ def test_how_many_are_too_long_of_which_kind_and_the_longest_are_told() -> None:
     with pytest.raises(ConfigError) as error:
         fit_prompts(character_tokenizer(), room, problems(3, 11, 14, 10), problems(4, 20))
     assert str(error.value).startswith(
-        "2 of 4 training and 1 of 2 held-out problems have too long a prompt; the longest, of problem p20, "
-        "has 20 tokens, and rollout.max_prompt_length allows 10: raise it"
+        "2 of 4 training problems have too long a prompt; the longest, of problem p14, "
+        "has 14 tokens, and rollout.max_prompt_length allows 10: raise it"
     )
     with pytest.raises(ConfigError, match=r"^1 of 2 problems have too long a prompt"):
         encode_within(character_tokenizer(), room, problems(4, 20))
@@ -63,7 +63,7 @@ def test_a_text_that_may_have_more_tokens_than_characters_is_tokenized() -> None
     wide = Problem("wide", "11" + "é" * 20, "", "set", "level")
     assert len(wide.prompt) == 22
     with pytest.raises(ConfigError, match="problem wide, has 42 tokens"):
-        fit_prompts(character_tokenizer(), room, problems(3), [wide])
+        fit_prompts(character_tokenizer(), room, [wide], [])
 
 
 def test_what_a_template_adds_counts() -> None:
@@ -87,11 +87,27 @@ def test_a_few_long_training_problems_are_left_out_and_reported() -> None:
     found = fit_prompts(character_tokenizer(), room, problems(*[8] * 99, 12), problems(9))
     assert (len(found.training), found.longest) == (99, 9)
     said = "leaving out 1 of 100 training problems with too long a prompt: rollout.max_prompt_length allows 10"
-    assert found.left_out == said
+    assert found.notes == [said]
     with pytest.raises(ConfigError, match="1 of 99 training problems have too long a prompt"):
         fit_prompts(character_tokenizer(), room, problems(*[8] * 98, 12), [])
-    with pytest.raises(ConfigError, match="1 of 1 held-out problems have too long a prompt"):
-        fit_prompts(character_tokenizer(), room, problems(*[8] * 100), problems(12))
+
+
+def test_a_long_held_out_prompt_gets_the_positions_that_remain() -> None:
+    room = prompt_room(rollout(10, 5), 15, "toy")
+    found = fit_prompts(character_tokenizer(), room, problems(8), problems(4, 12))
+    assert found.longest == 12
+    assert "3 instead of 5 tokens" in found.notes[0]
+    with pytest.raises(ConfigError, match="p15 has too long a prompt"):
+        fit_prompts(character_tokenizer(), room, problems(8), problems(15))
+
+
+def test_a_large_set_loses_exactly_the_prompts_that_tokenizing_all_would_find() -> None:
+    tokenizer = character_tokenizer()
+    tokenizer.chat_template = "{{ 'x' * 30 }}{{ messages[0].content }}"
+    wide = Problem("wide", "é" * 36, "", "set", "level")  # two tokens for each character
+    training = [*problems(*[5] * 40_000, 70, *[71] * 300), wide]
+    found = fit_prompts(tokenizer, prompt_room(rollout(100, 5), None, "toy"), training, [])
+    assert found.training == training[:40_001]
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,8 @@ from minrl.trainer.policy.model import character_tokenizer, load_tokenizer
 from minrl.trainer.policy.prompts import added_text, check_framing, encode_prompt, encode_prompts, frame_of
 from minrl.trainer.rollout import Problem
 
+pytestmark = pytest.mark.both_transformers
+
 TEMPLATE = (
     "{% for message in messages %}[{{ message.role }}]{{ message.content }}{% endfor %}"
     "{% if add_generation_prompt %}[assistant]{% endif %}"

@@ -23,6 +23,8 @@ from minrl.trainer.policy.model import build_model, character_tokenizer, load_po
 from minrl.trainer.policy.saving import copy_settings, save_model
 from minrl.trainer.rollout import Problem
 
+pytestmark = pytest.mark.both_transformers
+
 # As an instruction model has it: two ends, and settings for users that no sample of a training may take.
 GENERATION = {"eos_token_id": [1, 40], "pad_token_id": 1, "do_sample": True, "temperature": 0.6, "top_k": 1}
 SHAPE = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_heads=1)

@@ -114,8 +114,9 @@ def test_a_set_without_them_has_no_further_columns(tmp_path: Path) -> None:
 def test_another_system_message_does_not_hide_a_held_out_question(tmp_path: Path) -> None:
     train = written(tmp_path / "rows.jsonl", ROWS)
     held = written(tmp_path / "held.jsonl", [{"prompt": chat(("system", "Be kind."), ASKED), "answer": "2"}])
-    with pytest.raises(ConfigError, match=r"^1 questions of held"):
-        MathTask(train, {"held": held}).train()
+    task = MathTask(train, {"held": held})
+    assert "2" not in [problem.answer for problem in task.train()]
+    assert "question of held: 1 row" in task.data_notes()[-1]
 
 
 @pytest.mark.parametrize(("rows", "is_same"), [(ROWS[:1], True), (ROWS[:2], False), (ROWS[3:], False)])

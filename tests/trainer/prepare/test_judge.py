@@ -7,8 +7,7 @@ from importlib.metadata import version
 import pytest
 
 from minrl.trainer.answers.pool import CheckerPool
-from minrl.trainer.prepare import judge as judging
-from minrl.trainer.prepare.judge import Judge, versions
+from minrl.trainer.tasks.cleaning.judge import Judge, versions
 from minrl.trainer.tasks.prepared import EXPRESSION, PreparedProblem
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
@@ -31,17 +30,21 @@ def test_a_reference_that_no_parser_reads_is_none(pool: CheckerPool) -> None:
     assert judge.readable(problems[::-1]) == [True, False, False, True, True], "as it was said before"
 
 
+@pytest.mark.usefixtures("checked_here")
 def test_a_reference_is_read_only_if_its_other_forms_are(pool: CheckerPool, monkeypatch: pytest.MonkeyPatch) -> None:
-    forms = {"0.5": [r"\frac{1}{2}", "1/2"], "7": ["8"], r"\frac{1}{3}": ["1/3", "0.3"]}
-    monkeypatch.setattr(judging, "other_forms", lambda reference: forms[reference.text])
+    forms = {"0.5": [r"\frac{1}{2}", "1/2"], "7.5": ["8"], r"\frac{1}{3}": ["1/3", "0.3"]}
+    monkeypatch.setattr("minrl.trainer.answers.forms.other_forms", lambda reference: forms[reference.text])
     assert Judge(pool, EXPRESSION).readable([problem(answer) for answer in forms]) == [True, False, False]
 
 
+@pytest.mark.usefixtures("checked_here")
 def test_a_reference_that_what_is_close_to_it_answers_is_none(
     pool: CheckerPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(judging, "near_misses", lambda reference: [{"7": "8", "5": "5.0"}[reference.text]])
-    assert Judge(pool, EXPRESSION).readable([problem("7"), problem("5")]) == [True, False]
+    monkeypatch.setattr(
+        "minrl.trainer.answers.forms.near_misses", lambda reference: [{"7.5": "8", "0.5": "1/2"}[reference.text]]
+    )
+    assert Judge(pool, EXPRESSION).readable([problem("7.5"), problem("0.5")]) == [True, False]
 
 
 def test_two_references_are_the_same_if_one_answers_the_other(pool: CheckerPool) -> None:
@@ -51,3 +54,11 @@ def test_two_references_are_the_same_if_one_answers_the_other(pool: CheckerPool)
 
 def test_what_judges_is_named_with_its_versions() -> None:
     assert versions()["antlr4-python3-runtime"] == version("antlr4-python3-runtime")
+
+
+@pytest.mark.long
+def test_only_so_many_slow_references_are_tested() -> None:
+    problems = [problem(text) for text in (r"\lfloor x \rfloor", "x + 1", r"\int_0^1 y \, dy + z", "x + 25")]
+    with CheckerPool(1) as fresh:
+        assert Judge(fresh, EXPRESSION, most_slow=1).readable(problems) == [True, True, None, True]
+        assert None not in Judge(fresh, EXPRESSION, most_slow=None).readable(problems)

@@ -21,8 +21,9 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.policy.model import character_tokenizer
-from minrl.trainer.prepare.prepare import Request, normalized, prepare
+from minrl.trainer.prepare.prepare import Request, prepare
 from minrl.trainer.prepare.sets import OwnColumns
+from minrl.trainer.tasks.cleaning.filters import normalized
 from minrl.trainer.tasks.prepared import MANIFEST, PROBLEMS, SCHEMA, judged_by, read_expects, read_prepared
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
@@ -93,6 +94,7 @@ def test_every_row_is_kept_or_counted_under_one_reason(tmp_path: Path, evaluatio
         "unparsable_gold": 1,
         "kept": 2,
         "doubtful": 0,
+        "untested": 0,
     }
     assert manifest["rows"] == {
         "no_question": [{"id": "numina_math-10", "answer": r"So it is $\boxed{5}$.", "place": "row 11"}],

@@ -187,7 +187,8 @@ def test_a_long_instruction_plans_a_sweep(minrl: Minrl, tmp_path: Path) -> None:
         "overrides": [
             "task=math",
             f"task.params.train={prepared(tmp_path / 'train')}",
-            "task.params.eval.own=train",
+            "rollout.prompts_per_step=2",
+            "trainer.updates_per_step=1",
             f"task.params.instruction='{'Think step by step. ' * 500}'",
             "task.params.system='~nobody answers like you'",
             "model.path=org/model",

@@ -285,5 +285,8 @@ def test_a_data_file_is_trained_on_as_it_is_and_a_part_of_it_is_held_out(tmp_pat
     damaged = [*rows, {"prompt": rows[0]["prompt"], "reward_model": {"ground_truth": "5-Jan"}}]
     damaged[30]["prompt"] = [{"role": "user", "content": "Which?"}]
     pq.write_table(pa.Table.from_pylist(damaged), tmp_path / "damaged.parquet")
+    cleaned = MathTask(str(tmp_path / "damaged.parquet"))
+    assert cleaned.train() == train
+    assert "'5-Jan' in row 31 (a date" in cleaned.data_notes()[0]
     with pytest.raises(ConfigError, match=r"row 31: '5-Jan' is no number \(a date: .*run minrl data prepare own"):
-        MathTask(str(tmp_path / "damaged.parquet"))
+        MathTask(str(tmp_path / "train.parquet"), {"test": str(tmp_path / "damaged.parquet")}).heldout()

@@ -127,7 +127,7 @@ def test_prompts_that_are_too_long_are_told_before_the_first_step(
     overrides = [*task, f"model.path={model}", setting, "trainer.steps=1", "rollout.prompts_per_step=4"]
     overrides += ["trainer.updates_per_step=1", "--offline"]
     line = told(minrl("train", *overrides, f"+task.params.longest={longest}"))
-    assert "1 of 24 training and 1 of 6 held-out problems have too long a prompt" in line
+    assert "1 of 24 training problems have too long a prompt" in line
     assert f"of problem train5, has {longest} tokens" in line
     assert bound in line
     assert not (tmp_path / "runs").exists()
@@ -137,7 +137,7 @@ def test_prompts_that_are_too_long_are_told_before_the_first_step(
 def test_a_trial_of_a_sweep_tells_it_too_before_it_loads_a_model(task: list[str], model: Path) -> None:
     (model / "model.safetensors").unlink()
     config = compose([*task, "+task.params.longest=70", f"model.path={model}", "rollout.prompts_per_step=4"])
-    with pytest.raises(ConfigError, match="1 of 24 training and 1 of 6 held-out problems"):
+    with pytest.raises(ConfigError, match="1 of 24 training problems"):
         build_parts(config, model, LocalLauncher())
 
 

@@ -55,7 +55,7 @@ class Decoding:
     ) -> None:
         self._network = network
         self._ends = frozenset(ends)
-        self._at_once, self._length = at_once, length
+        self._at_once, self._length, self._positions = at_once, length, positions
         self._device = device
         self._entropies, self._sampling = entropies, sampling
         self._cache = Cache(
@@ -115,12 +115,13 @@ class Decoding:
         drawn = zip(rows, *self._draw(states, rows), strict=True)
         for number, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
             by_token: dict[int, list[Response]] = {}
+            limit = min(self._length, self._positions - len(row[0].prompt))
             for response, token, logprob in zip(row, tokens, logprobs, strict=False):  # shorter rows are padded
                 response.tokens.append(token)
                 response.logprobs.append(logprob)
                 if entropies:
                     response.entropies.append(entropies[0][0])
-                if token in self._ends or len(response.tokens) == self._length:
+                if token in self._ends or len(response.tokens) == limit:
                     self._free.append(response.slot)
                 else:
                     by_token.setdefault(token, []).append(response)

@@ -3,8 +3,9 @@
 #   task=math task.params.train=data/numina_math task.params.eval.math500=data/math500
 # chat=true needs a chat template; chat=false sends plain text. The instruction is that of arXiv 2504.11343. Its released
 # scripts add a system message:
-#   'task.params.system="Please reason step by step, and put your final answer within \\boxed{}."'
+#   'task.params.system="Please reason step by step, and put your final answer within \boxed{}."'
 name: math
+clean: true
 params:
   train: null
   eval: {}

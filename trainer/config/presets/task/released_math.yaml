@@ -6,3 +6,10 @@ params:
   eval: {math: data/math}
   system: "Please reason step by step, and put your final answer within \\boxed{}."
   processes: 8
+data:
+  math: {source: EleutherAI/hendrycks_math, split: test}
+  numina_math:
+    source: AI-MO/NuminaMath-CoT
+    split: train
+    exclude: [math]
+    allow_loss: 0.3  # many of its problems are proofs

@@ -9,6 +9,7 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.trainer.tasks.layouts import DECIMAL_COMMA, damage
 
+MOST_LOST = 0.1  # share of a source's rows; a set that loses more is another set, or is read wrongly
 MOST_NAMED = 100  # rows per reason in the manifest; these are enough to see what a set is like
 MOST_SHOWN = 80  # characters of an answer in a message
 
@@ -21,6 +22,7 @@ LOSSES = {
     "contradictory": "repeated with another answer",
 }
 DOUBTFUL = "kept, answer not readable"
+UNTESTED = "slow answer, taken without a test"
 
 
 @dataclass
@@ -28,7 +30,8 @@ class Counts:
     """Numbers of rows in the source.
 
     `read` is the sum of `kept` and the rows left out; `overlap` counts per held-out set. `doubtful` rows are part of
-    `kept`: only a response with exactly the text of their reference can be correct.
+    `kept`: only a response with exactly the text of their reference can be correct. The references of `untested` rows
+    were taken as readable (`Judge.readable`).
     """
 
     read: int = 0
@@ -42,6 +45,7 @@ class Counts:
     duplicates: int = 0
     kept: int = 0
     doubtful: int = 0
+    untested: int = 0
 
 
 class Ledger:
@@ -53,7 +57,7 @@ class Ledger:
         self._named: dict[str, list[dict[str, str]]] = {}
 
     def name(self, why: str, id: str, answer: str, place: str = "") -> None:
-        """Counts a row under `why`, a key of LOSSES or ``doubtful``, and keeps the row with its place in the source."""
+        """Counts a row under `why`, a field of `Counts`, and keeps the row with its place in the source."""
         setattr(self.counts, why, getattr(self.counts, why) + 1)
         self.has_decimal_commas |= why == "unparsable_gold" and DECIMAL_COMMA in damage(answer)
         named = self._named.setdefault(why, [])

@@ -1,0 +1,48 @@
+r"""Finds settings whose backslashes do not mean what the user wanted.
+
+Between double quotes, YAML and Python read ``\boxed`` as a backspace and "oxed". Hydra does the opposite: it leaves
+``\n`` as two characters.
+"""
+
+from __future__ import annotations
+
+import re
+
+from minrl.core.errors import ConfigError
+
+# The letter after the backslash from which YAML makes each character.
+_LETTERS = {"\a": "a", "\b": "b", "\x1b": "e", "\f": "f", "\v": "v", "\t": "t", "\r": "r", "\n": "n"}
+# Tabs and line ends have their uses. They count only before the rest of a usual LaTeX command.
+_LOST_COMMAND = re.compile(
+    r"[\a\x08\x1b\f\v][a-zA-Z]*"
+    r"|\t(?:ext(?:bf|it|rm|tt)?|imes|heta|frac|riangle)\b"
+    r"|\r[a-z]+"
+    r"|\n(?:eq|abla|otin)\b"
+)
+_WRITTEN_LINE_END = re.compile(r"(?<!\\)\\n(?![a-z])")
+_DOUBLED = re.compile(r"\\(\\(?:boxed|frac|text))")
+
+
+def refuse_lost_backslash(override: str) -> None:
+    """Raises `ConfigError` if a backslash and a letter of the override have become a control character."""
+    key, _, value = override.partition("=")
+    found = _LOST_COMMAND.search(value)
+    if found is None:
+        return
+    command = _LETTERS[found[0][0]] + found[0][1:]
+    raise ConfigError(
+        f"{key} has a control character where \\{command} was probably meant: between double quotes, write "
+        f"\\\\{command}"
+    )
+
+
+def literal_backslash(key: str, text: str) -> str | None:
+    """A warning if the model will read a backslash that was meant as an escape."""
+    if _WRITTEN_LINE_END.search(text):
+        return (
+            f"{key} has a backslash and an n, and the model reads both. For a line end, put the setting between "
+            "double quotes in a sweep file, or use $'...' in a shell"
+        )
+    if found := _DOUBLED.search(text):
+        return f"{key} has {found[0]}, and the model reads both backslashes: write {found[1]}"
+    return None

@@ -1,0 +1,136 @@
+"""The one check of a trial's data. Dry runs, sweeps, rehearsals and trials all call `check_data`.
+
+It imports torch only for a given model, whose tokenizer it needs.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import ModelConfig, TrialConfig, is_given
+from minrl.trainer.config.hub import cached_folder, files_without_weights
+from minrl.trainer.config.machine import model_folder
+from minrl.trainer.policy.lengths import Fitting, fit_prompts, positions_of, prompt_room
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks import CleaningTask, Task, data_parameters
+from minrl.trainer.tasks.overlap import refuse_overlap
+from minrl.trainer.tasks.sample import evaluated_in_training, fixed_sample, split
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+TOY = "the toy base (model.max_positions)"
+
+
+@dataclass(frozen=True)
+class CheckedData:
+    """The problems that a trial trains on, those that any of its evaluations uses, and what the user should know.
+
+    prompts: None if their lengths could not be checked, because the model's tokenizer is not available.
+    """
+
+    training: Sequence[Problem]
+    evaluated: Sequence[Problem]
+    prompts: Fitting | None
+    notes: Sequence[str]
+
+
+def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> CheckedData:
+    """Checks every problem that the trial will use. `base` is its base model, if that is already there.
+
+    Raises `ConfigError` for a set of the wrong split, for held-out problems that are trained on, for too few problems,
+    and for prompts that the model cannot take.
+    """
+    notes = _notes_on_splits(config)
+    try:
+        training, heldout = split(task, config.evaluation.tuning)
+    except ConfigError:
+        raise
+    except ValueError as error:
+        raise ConfigError(str(error)) from error
+    if not heldout:
+        raise ConfigError(f"task {config.task.name} has no held-out problems: evaluation needs at least one")
+    refuse_overlap(config.task.name, training, heldout)
+    if isinstance(task, CleaningTask):
+        notes += task.data_notes()
+    evaluated = _evaluated(config, task, heldout)
+    files, prompts = base or model_files(config.model), None
+    if files is None and is_given(config.model):
+        notes.append("the lengths of the prompts are not checked yet, because the model's tokenizer is not available")
+    else:
+        prompts = _check_prompts(config, files, training, evaluated)
+        training = prompts.training
+        notes += prompts.notes
+    _refuse_too_few(config, task, len(training))
+    return CheckedData(training, evaluated, prompts, notes)
+
+
+def model_files(model: ModelConfig) -> Path | None:
+    """A folder with the configuration and tokenizer of a given model; None if they are not available."""
+    if model.path is None:
+        return None
+    return model_folder(model.path) or cached_folder(model.path) or files_without_weights(model.path)
+
+
+def _notes_on_splits(config: TrialConfig) -> list[str]:
+    if not data_parameters(config.task.name):
+        return []
+    from minrl.trainer.prepare.needed import check_splits  # only here, because it brings pyarrow
+
+    return check_splits(config.task)
+
+
+def _evaluated(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> list[Problem]:
+    """The problems of the evaluations during training, and the further ones of the final evaluation."""
+    settings = config.evaluation
+    during = evaluated_in_training(task, settings.problems, settings.tuning)
+    if settings.final_k is None:
+        return during
+    known = {(problem.id, problem.prompt) for problem in during}
+    final = fixed_sample(heldout, settings.final_problems)
+    return during + [problem for problem in final if (problem.id, problem.prompt) not in known]
+
+
+def _check_prompts(
+    config: TrialConfig, files: Path | None, training: Sequence[Problem], evaluated: Sequence[Problem]
+) -> Fitting:
+    """files: None for a toy model that is not trained yet."""
+    if files is None:
+        return fit_prompts(None, prompt_room(config.rollout, config.model.max_positions, TOY), training, evaluated)
+    from minrl.trainer.policy.model import load_shape, load_tokenizer  # only here, because it brings torch
+
+    shape, tokenizer = load_shape(files), load_tokenizer(files, config.model.chat_template_kwargs)
+    room = prompt_room(config.rollout, positions_of(shape), "the model" if is_given(config.model) else TOY)
+    prompts = fit_prompts(tokenizer, room, training, evaluated)
+    _refuse_unknown_tokens(tokenizer, shape.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated])
+    return prompts
+
+
+def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, embeddings: int, problems: Sequence[Problem]) -> None:
+    """Raises `ConfigError` for a prompt with a token that was added to the tokenizer, but not to the model."""
+    unknown = [token.content for number, token in tokenizer.added_tokens_decoder.items() if number >= embeddings]
+    if not unknown:
+        return
+    pattern = re.compile("|".join(map(re.escape, unknown)))
+    for problem in problems:
+        for message in problem.messages:
+            if found := pattern.search(message["content"]):
+                raise ConfigError(
+                    f"problem {problem.id} has the token {found[0]!r}, for which the model has no embedding: remove "
+                    "it from the data, or resize the model's embeddings"
+                )
+
+
+def _refuse_too_few(config: TrialConfig, task: Task, problems: int) -> None:
+    per_step = config.rollout.prompts_per_step
+    if problems >= per_step:
+        return
+    message = f"{problems} training problems are fewer than rollout.prompts_per_step={per_step}: lower it"
+    if isinstance(task, CleaningTask):
+        message += ". Copies of a question count once: raise rollout.n instead, or keep them with task=data"
+    raise ConfigError(message)

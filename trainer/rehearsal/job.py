@@ -1,0 +1,65 @@
+"""What the process of a rehearsal gets, and how it reports. Imports no torch."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TextIO
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.record.directory import TrialIdentity
+from minrl.trainer.tracking.store import Tracking
+
+
+@dataclass(frozen=True)
+class RehearsalJob:
+    """One short trial.
+
+    - config: its settings. It stops after the step `pause`, and resumes in a new process.
+    - real_steps: the steps of the real trial
+    - variants: the real settings of each variant that it stands for, by label
+    - is_shrunk: the machine lacks the GPUs, so the model is a stand-in and every batch is small
+    - folder: for all that it writes, except a toy base model, which goes to `runs_dir` for the sweep to use
+    """
+
+    config: TrialConfig
+    identity: TrialIdentity
+    pause: int
+    real_steps: int
+    variants: Mapping[str, TrialConfig]
+    is_shrunk: bool
+    folder: Path
+    runs_dir: Path
+    tracking: Tracking | None
+
+    @property
+    def trial_path(self) -> Path:
+        return self.folder / "trial"
+
+
+class Events:
+    """Writes a line of JSON for each event, at once: the process may be killed at any moment."""
+
+    def __init__(self, file: TextIO) -> None:
+        self._file = file
+
+    def send(self, kind: str, value: Any) -> None:
+        """kind: begin, passed, doing, measured, warning, not_checked, error or end."""
+        print(json.dumps({"kind": kind, "value": value}), file=self._file, flush=True)
+
+    def measured(self, **values: float) -> None:
+        self.send("measured", values)
+
+    @contextmanager
+    def check(self, name: str) -> Iterator[None]:
+        """The check has passed if the block ends without an error."""
+        self.send("begin", name)
+        yield
+        self.send("passed", name)
+
+
+class RehearsalError(RuntimeError):
+    """A check has found a wrong result, which would raise no error in a trial."""

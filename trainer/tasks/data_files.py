@@ -1,0 +1,177 @@
+"""Reads problems from data files directly, without `minrl data prepare`: verl's Parquet files, GSM8K and others."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cache
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+from minrl.core.errors import ConfigError
+from minrl.core.tables import open_table
+from minrl.trainer.tasks.cleaning.counts import MOST_LOST
+from minrl.trainer.tasks.layouts import (
+    ANSWERS,
+    DECIMAL_COMMA,
+    MOSTLY,
+    QUESTIONS,
+    choose,
+    damage,
+    field,
+    first_rows,
+    has_solutions,
+    mostly_decimal_commas,
+    names_a_number,
+    read_chat,
+    reference_text,
+    report_total,
+    system_column,
+    with_nested,
+    without_frame,
+)
+from minrl.trainer.tasks.prepared import (
+    COLUMNS,
+    EXPRESSION,
+    NUMBER,
+    PROBLEMS,
+    SYSTEM,
+    TURNS,
+    PreparedProblem,
+)
+
+TOP = 20  # first rows, whose nested fields become columns
+
+
+def is_raw(path: Path) -> bool:
+    """Whether `path` is a data file that was not prepared."""
+    return path.is_file() and not set(COLUMNS) <= set(open_table(path).columns)
+
+
+class BadRow(NamedTuple):
+    """A row that cannot become a problem. `why` is a field of `Counts`, and `message` is the error for the user."""
+
+    why: str
+    id: str
+    answer: str
+    message: str
+
+
+@dataclass(frozen=True)
+class DataFile:
+    """The rows of a file, with repeated ones, and what their questions ask for."""
+
+    path: Path
+    problems: list[PreparedProblem]
+    bad_rows: list[BadRow]
+    expects: str
+
+    def uncleaned(self) -> list[PreparedProblem]:
+        """The problems with ``task.clean=false``. Raises `ConfigError` for a bad row, unless it repeats a question."""
+        problems = first_copies(self.problems)
+        repeats = {problem.id for problem in self.problems} - {problem.id for problem in problems}
+        for row in self.bad_rows:
+            if row.id not in repeats:
+                raise ConfigError(row.message)
+        return problems
+
+
+def read_data_file(path: Path, expects: str | None = None) -> DataFile:
+    """Reads a file. expects: what the user says that its questions ask for.
+
+    Raises `ConfigError` if it is unclear which columns to use, and if many rows lack a question or an answer.
+    """
+    problems, bad_rows = _read_rows(path)
+    if len(bad_rows) > MOST_LOST * (len(problems) + len(bad_rows)):
+        raise ConfigError(bad_rows[0].message)
+    if not problems:
+        raise ConfigError(f"{path} has no rows below its header: add problems, or name another file")
+    distinct = first_copies(problems)
+    report_total(path, distinct[-1].prompt)
+    numbers = set(filter(names_a_number, {problem.answer for problem in problems}))
+    others = [problem for problem in distinct if problem.answer not in numbers]
+    with_comma = next((problem for problem in others if DECIMAL_COMMA in damage(problem.answer)), None)
+    if with_comma and expects != EXPRESSION and mostly_decimal_commas([problem.answer for problem in distinct]):
+        raise ConfigError(
+            f"{_place(path, with_comma)}: {with_comma.answer!r} seems to have {damage(with_comma.answer)}. If such "
+            "answers are lists, add task.params.expects=expression"
+        )
+    if len(others) > (1 - MOSTLY) * len(distinct):
+        return DataFile(path, problems, bad_rows, EXPRESSION)
+    if expects != EXPRESSION:
+        bad_rows += [_no_number(path, problem) for problem in problems if problem.answer not in numbers]
+    return DataFile(path, problems, bad_rows, NUMBER)
+
+
+def _read_rows(path: Path) -> tuple[list[PreparedProblem], list[BadRow]]:
+    """The rows that have a question and an answer, and the others."""
+    table = open_table(path)
+    top = [row for _, row in islice(table.rows(), TOP)]
+    columns, shown = with_nested(table.columns, top), first_rows(table.columns, top)
+    question = _only("question", choose(columns, QUESTIONS), path, shown)
+    answer = _only("answer", choose(columns, ANSWERS), path, shown)
+    system, solved = system_column(table.columns), has_solutions(question)
+    problems, bad_rows = [], []
+    for number, row in table.rows():
+        try:
+            chat = read_chat(field(row, question), row.get(system) if system else None, solved=solved)
+            asked, reference = without_frame(chat.question), reference_text(field(row, answer))
+        except TypeError as error:
+            raise ConfigError(f"{path}, row {number}: {error}: correct the file") from None
+        id = f"row-{number}"
+        if asked and reference:
+            problems.append(PreparedProblem(id, asked, reference, "data", "data", "", chat.system, chat.turns))
+        else:
+            lacking = "answer" if asked else "question"
+            message = f"{path}, row {number} has no {lacking}: {_prepare(path)}"
+            bad_rows.append(BadRow(f"no_{lacking}", id, reference or "", message))
+    return problems, bad_rows
+
+
+def first_copies(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
+    """The first problem of those with exactly the same messages."""
+    first: dict[object, PreparedProblem] = {}
+    for problem in problems:
+        first.setdefault((problem.system, problem.turns, problem.prompt), problem)
+    return list(first.values())
+
+
+def _no_number(path: Path, problem: PreparedProblem) -> BadRow:
+    cause = damage(problem.answer) or "the other answers are numbers"
+    message = f"{_place(path, problem)}: {problem.answer!r} is no number ({cause}): {_prepare(path)}"
+    return BadRow("unparsable_gold", problem.id, problem.answer, message)
+
+
+def _place(path: Path, problem: PreparedProblem) -> str:
+    return f"{path}, {problem.id.replace('-', ' ')}"
+
+
+@cache
+def has_chats(path: Path) -> bool:
+    """Whether a row of a data set has a system message or earlier turns. False for a missing or unusable one."""
+    try:
+        table = open_table(path / PROBLEMS if path.is_dir() else path)
+        if set(COLUMNS) <= set(table.columns):
+            return not {SYSTEM, TURNS}.isdisjoint(table.columns)
+        top = [row for _, row in islice(table.rows(), TOP)]
+        [question], system = choose(with_nested(table.columns, top), QUESTIONS), system_column(table.columns)
+        solved = has_solutions(question)
+        chats = (
+            read_chat(field(row, question), row.get(system) if system else None, solved=solved)
+            for _, row in table.rows()
+        )
+        return any(chat.system is not None or chat.turns for chat in chats)
+    except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
+        return False
+
+
+def _only(what: str, found: list[str], path: Path, shown: str) -> str:
+    if len(found) != 1:
+        why = f"both {' and '.join(found[:2])} may hold" if found else "no column has a usual name for"
+        raise ConfigError(f"{path}: {why} the {what}: {_prepare(path)} --{what}-column NAME. Its first rows: {shown}")
+    return found[0]
+
+
+def _prepare(path: Path) -> str:
+    return f"correct the file, or run minrl data prepare own --source {path} --out FOLDER"
