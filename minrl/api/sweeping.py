@@ -129,9 +129,9 @@ def run_rehearsal(request: SweepRequest) -> Rehearsal:
     """Rehearses the sweep on this machine, and prints what it finds."""
     from minrl.sweeps.rehearsal.run import rehearse  # only here, because other commands do not need it
 
-    for option in ("machine", "address", "storage"):
+    for option in ("machine", "address"):
         if getattr(request, option) is not None:
-            raise ConfigError(f"--rehearse runs on this machine and its disk: leave out --{option}")
+            raise ConfigError(f"--rehearse runs on this machine: leave out --{option}")
     return rehearse(request.submission(), open_console())
 
 

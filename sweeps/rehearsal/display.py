@@ -29,10 +29,11 @@ def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     yield "peak memory", f"{memory}, with the stand-in" if trial.is_shrunk else memory
     trained, sampled = measured["longest_trained_tokens"], measured["longest_sampled_tokens"]
     yield "longest sequence", f"{trained:,.0f} tokens in an update, {sampled:,.0f} in the sampler"
-    difference = f"{measured['float32_logprob_difference']:.1g} nats a token"
-    if "float32_gradient_difference" in measured:
-        difference += f", and by {measured['float32_gradient_difference']:.1g} of the gradient's norm"
-    yield "plain float32", f"differs by {difference}"
+    if "float32_logprob_difference" in measured:
+        difference = f"{measured['float32_logprob_difference']:.1g} nats a token"
+        if "float32_gradient_difference" in measured:
+            difference += f", and by {measured['float32_gradient_difference']:.1g} of the gradient's norm"
+        yield "plain float32", f"differs by {difference}"
     if trial.is_shrunk:
         yield "responses", "their length, and the shares of cut-off ones and all-wrong groups, need the real model"
         return

@@ -31,8 +31,13 @@ def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
     result = RehearsedTrial(list(job.variants), job.is_shrunk)
     job.folder.mkdir()
     for stage in STAGES:
+        _Stage(stage, result, console).run(job, log)
         if result.failure is None:
-            _Stage(stage, result, console).run(job, log)
+            continue
+        if stage == "reload" and result.failure.out_of_memory:  # no trial loads the plain model
+            result.failure = None
+            result.not_checked.append("the comparison with plain float32, which needs more memory")
+        break
     return result
 
 

@@ -164,6 +164,8 @@ def _concluded(
     unchecked = [*not_checked, *(line for each in rehearsed for line in each.not_checked), NEVER_CHECKED]
     if submission.uri is None:
         unchecked.append("MLflow, because of --offline")
+    if submission.storage is not None:
+        unchecked.append("the object storage")
     if failures:
         unchecked.append("all that comes after a failed check")
     to_run = [trial for trial, row in zip(trials, submission.rows(trials), strict=True) if submission.has_to_run(row)]

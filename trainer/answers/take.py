@@ -12,8 +12,10 @@ from minrl.trainer.answers.thinking import without_thinking
 OPENS, CLOSES = "<answer>", "</answer>"
 _MENTION = re.compile(f"{OPENS}{PLACEHOLDER}{CLOSES}")
 # How a response continues if the model does not stop: with the next question of an exercise, or the next chat turn.
-_HEADING = r"(?:(?:Question|Problem|Exercise)(?: #?\d{1,4})?|Human|User|Q)"
-_NEXT = re.compile(rf"\n[ \t]{{0,9}}(?:#+ *|\*\*)?(?:{_HEADING}(?:\*\*)? ?:|<\|im_start\|>)")
+_LINE_START = r"\n[ \t]{0,9}(?:#+ *|\*\*)?"
+_NEXT = re.compile(_LINE_START + r"(?:(?:Question|Problem|Exercise|Human|User|Q)(?:\*\*)? ?:|<\|im_start\|>)")
+# A heading with a number may also be a step of the solution. So it counts only after a box, and not after any number.
+_NEXT_AFTER_BOX = re.compile(rf"{_NEXT.pattern}|{_LINE_START}(?:Question|Problem|Exercise) #?\d{{1,4}}(?:\*\*)? ?:")
 
 
 def taken(response: str, take: Take) -> str | None:
@@ -23,8 +25,9 @@ def taken(response: str, take: Take) -> str | None:
     answers and continues with another question of its own, the text from there on does not count.
     """
     earlier, last = without_thinking(response)
+    heading = _NEXT_AFTER_BOX if take is Take.last_box else _NEXT
     for text in (*earlier, last or ""):
-        following = _NEXT.search(text) if not _NEXT.match(f"\n{text.lstrip()}") else None
+        following = heading.search(text) if not heading.match(f"\n{text.lstrip()}") else None
         if following and take is not Take.whole and (answer := _taken(text[: following.start()], take)):
             return answer
     return None if last is None else _taken(last, take)

@@ -255,7 +255,7 @@ class MathTask:
 
     def _name_leak(self, name: str, held: Sequence[PreparedProblem], trained: Sequence[PreparedProblem]) -> None:
         if shared := _also_in(trained, held, normalized):
-            remedy = "set task.clean=true" if self._train in self._raw else "prepare it again with --exclude"
+            remedy = "use `minrl data prepare`" if self._train in self._raw else "prepare it again with --exclude"
             self._notes.append(
                 f"{len(shared)} of the {len(held)} problems of {name} leak into the training set {self._train}, which "
                 f"has them with other spacing or case, such as {shared[0].id}. For new trials without them, {remedy}"

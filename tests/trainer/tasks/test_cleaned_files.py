@@ -73,6 +73,8 @@ def test_verls_layout_in_several_row_groups(tmp_path):
 def test_a_numbered_problem_that_the_model_invents_is_not_graded(tmp_path):
     task = MathTask(str(write_rows(tmp_path / "mine.jsonl", sums(range(3)))))
     assert task.answer("It is \\boxed{7}.\nProblem 2: What is 2 + 2?\n\\boxed{4}") == "7"
+    by_number = MathTask(str(tmp_path / "mine.jsonl"), take="last_number")
+    assert by_number.answer("It takes 2 steps.\nQuestion 1: How many are left?\nThere are 7") == "7"
 
 
 def test_a_ground_truth_with_several_fields(tmp_path):
