@@ -23,7 +23,9 @@ from minrl.trainer.rehearsal.job import RehearsalJob
 
 STAGES = ("start", "resume", "reload")
 POLL_S, REMINDER_S = 0.25, 60.0
-LEAST_FREE_BYTES = 2**28  # below this, the system would soon kill some process, perhaps another one
+# Available memory includes the code of running programs. Once the system drops that, the machine stalls, and this
+# process with it. So a stage is stopped well before memory is used up.
+LEAST_FREE_BYTES, LEAST_FREE_SHARE = 2**30, 0.05
 
 
 def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
@@ -86,7 +88,7 @@ class _Stage:
             *lines, unfinished = (unfinished + events.read()).split("\n")
             for line in lines:
                 self._take(**json.loads(line))
-            if is_gone or psutil.virtual_memory().available < LEAST_FREE_BYTES:
+            if is_gone or _is_memory_short():
                 return
             if self._name != "reload":  # no trial loads the plain model
                 self._take("measured", {"host_memory_bytes": _memory_of(process.pid)})
@@ -129,6 +131,11 @@ class _Stage:
     def _print(self, line: str) -> None:
         self._printed = time.monotonic()
         self._console.print(line, soft_wrap=True)
+
+
+def _is_memory_short() -> bool:
+    memory = psutil.virtual_memory()
+    return bool(memory.available < min(LEAST_FREE_BYTES, LEAST_FREE_SHARE * memory.total))
 
 
 def _memory_of(pid: int) -> int:

@@ -17,7 +17,7 @@ from minrl.core.values import parse_yaml
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.schema import sleeps
 from minrl.trainer.forecast.estimate import estimate
-from minrl.trainer.tasks.math import read_raw
+from minrl.trainer.tasks.data_files import read_data_file
 from minrl.trainer.trial.memory import shortage
 
 
@@ -45,17 +45,17 @@ def test_decimal_commas_are_named_however_many_there_are(tmp_path, whole):
     rows = [f"Q{i};{i}" if i < whole else f"Q{i};{i},5" for i in range(20)]
     (file := tmp_path / "data.csv").write_text("\n".join(["question;answer", *rows]))
     with pytest.raises(ConfigError, match="decimal comma"):
-        read_raw(file)
+        read_data_file(file)
     if whole < 18:
-        assert len(read_raw(file, "expression")[0]) == 20
+        assert len(read_data_file(file, "expression").problems) == 20
 
 
 def test_a_file_without_rows_is_rejected_and_a_total_is_named(tmp_path, capsys):
     (file := tmp_path / "data.csv").write_text("question,answer\n")
     with pytest.raises(ConfigError, match="no rows"):
-        read_raw(file)
+        read_data_file(file)
     file.write_text("question,answer\n1+1?,2\nTotal,2\n")
-    read_raw(file)
+    read_data_file(file)
     assert "'Total'" in capsys.readouterr().err
 
 
