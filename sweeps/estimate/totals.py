@@ -10,7 +10,6 @@ from minrl.sweeps.plan import Trial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.shapes import fetch_config
-from minrl.trainer.prepare.needed import published_heldout
 from minrl.trainer.trial.preflight import heldout_problems
 
 
@@ -26,6 +25,8 @@ class Totals:
 
 def forecast_totals(trials: Sequence[Trial]) -> Totals:
     """The totals if the trials run one after the other, on the GPUs that their settings name."""
+    from minrl.trainer.prepare.needed import published_heldout  # only here, because it brings pyarrow
+
     kinds = {variant_of(trial): trial.config for trial in trials}
     for path in {config.model.path for config in kinds.values()}:
         if path is not None:

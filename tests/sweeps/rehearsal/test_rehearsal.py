@@ -5,6 +5,7 @@ import json
 import sqlite3
 from contextlib import closing
 from textwrap import dedent
+from types import SimpleNamespace
 
 import pytest
 
@@ -63,6 +64,13 @@ def test_variants_share_a_trial_unless_they_take_another_path(write_spec):
     variants |= {"fast": ["optim.lr_scale=3"], "large": ["rollout.n=8"]}
     groups = [list(group) for group in by_path(expand(load_spec(write_spec(variants=variants, seeds=[0, 1]))))]
     assert sorted(groups) == [["cispo"], ["dapo"], ["dpo"], ["fast", "reinforce", "raft"], ["large"], ["ppo"]]
+
+
+@pytest.mark.parametrize(("total", "available", "is_short"), [(24, 0.8, True), (1000, 2, False), (4, 0.8, False)])
+def test_a_stage_is_stopped_before_the_machine_stalls(monkeypatch, total, available, is_short):
+    memory = SimpleNamespace(total=total * 2**30, available=available * 2**30)
+    monkeypatch.setattr(process.psutil, "virtual_memory", lambda: memory)
+    assert process._is_memory_short() is is_short
 
 
 def test_the_time_of_a_trial_by_hand():

@@ -127,7 +127,7 @@ def test_a_step_that_differs_is_a_warning_in_the_log_and_the_trial_goes_on(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     calls = iter(range(100))
-    monkeypatch.setattr("minrl.trainer.trial.determinism_check._digest", lambda parts: str(next(calls)))
+    monkeypatch.setattr("minrl.trainer.trial.determinism_check.weights_digest", lambda parts: str(next(calls)))
     config = tiny_config("trainer.deterministic=true", "trainer.steps=1")
     identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
     with caplog.at_level(logging.WARNING):
