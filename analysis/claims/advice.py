@@ -18,6 +18,7 @@ from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import RESPONSES
 from minrl.analysis.measures.cost import Cost, about, cost_of, later_evaluation
+from minrl.analysis.measures.endpoints import WINDOW_SHARE, early
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_custom, is_imported
 from minrl.analysis.runs.archive import BUILT_IN, ENDING
@@ -26,6 +27,7 @@ from minrl.analysis.runs.names import kinds_of
 from minrl.analysis.runs.replicates import seed_range
 from minrl.trainer.config.names import Names, description_of
 
+FEWEST_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
 FIRST_SEEDS = 4  # added to runs that are too few for a test
 _UNFINISHED = (RunState.missing, RunState.running, RunState.interrupted)
 _BUILT_IN_SCALE = "tiny"
@@ -58,6 +60,8 @@ class Advice:
             if any(each.absent for each in pairs):
                 return "the missing variants in your trainer"
             return "the evaluation that it needs, or make one of your metrics its endpoint"
+        if not any(each.absent for each in pairs) and self._lacks_early_steps(claim):
+            return f"a sweep with at least {FEWEST_STEPS} steps"
         if not all(map(_is_users_sweep, self._sources)):
             return claim.sweep_commands
         labels = self._labels(claim)
@@ -165,6 +169,10 @@ class Advice:
         """The options that repeat a test of these claims on these sweeps."""
         budget = "" if self._budget is XAxis.step else f" --budget {self._budget}"
         return claims_option(self._file, sweeps) + budget + self._extra_options
+
+    def _lacks_early_steps(self, claim: Claim) -> bool:
+        needs_them = any(test.of_one_run.measure is early for test in claim.tests)
+        return needs_them and all(source.metrics["step"].max() < FEWEST_STEPS for source in self._sources)
 
     def _labels(self, claim: Claim) -> set[str]:
         return {self._roles[role] for role in claim.roles}

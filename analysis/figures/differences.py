@@ -24,7 +24,7 @@ from minrl.analysis.figures.caption import caption, is_single_import
 from minrl.analysis.figures.findings import difference_from, names_of
 from minrl.analysis.figures.grid import Grid
 from minrl.analysis.figures.needs import labels_of
-from minrl.analysis.figures.panels import MEASURED_ON, SMOOTHING, Panel, add_curves, compared, drawn_looks
+from minrl.analysis.figures.panels import MEASURED_ON, Panel, add_curves, compared, drawn_looks, smoothing
 from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import INK, Look, is_built_in, looks, variant_of
 from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks
@@ -177,10 +177,13 @@ def _notes(runs: Runs, counts: Mapping[str, int], unmatched: Mapping[str, int], 
         notes.append(f"Line: mean over {units}; band: its 95% interval, at each step by itself")
     if min(counts.values()) < LEAST and not is_single_import(runs):
         notes.append(f"Thin lines: single {units}, where there are fewer than {LEAST}, which have no interval")
-    if not is_imported(runs):
-        notes.append(f"Curves are centred running means over {SMOOTHING} steps, except for held-out accuracy")
+    window, smoothed = smoothing(runs)
+    if window == 1:
+        notes.append(smoothed)
+    elif not is_imported(runs):
+        notes.append(f"Curves are centred running means over {window} steps, except for held-out accuracy")
     elif not all(panel.markers for panel in compared(runs)):
-        notes.append(f"Curves without markers are centred running means over {SMOOTHING} values")
+        notes.append(f"Curves without markers are centred running means over {window} values")
     if x is not XAxis.step:
         notes.append(
             "Between evaluations, curves and bands are interpolated, so they can show a difference that is none"
@@ -202,7 +205,8 @@ def _table(
     The table has means and intervals as from `mean_differences`. For points with few pairs, it has each pair with its
     base model and seed instead. The range contains 0, and ignores single pairs that are far off.
     """
-    single = single_differences(runs, pairs, panel.key, x, 1 if panel.markers else SMOOTHING)
+    window, _ = smoothing(runs)
+    single = single_differences(runs, pairs, panel.key, x, 1 if panel.markers else window)
     few = single["point"].map(counts) < LEAST
     single_rows = single.loc[few, SINGLE].rename(columns={"value": "mean"}).assign(seeds=1)
     table = pd.concat([mean_differences(single[~few], runs.looks), single_rows], ignore_index=True)

@@ -27,6 +27,7 @@ from minrl.analysis.runs.tuning import is_tuning
 from minrl.analysis.statistics.means import LEAST
 
 P = ParamSpec("P")
+MOST_DECIMALS = 8
 SIGNS = f"{PLUS_MINUS} half of the 95% interval"
 TOO_FEW = f"Fewer than {LEAST} pairs of runs a variant: too few to show a difference"
 
@@ -152,7 +153,8 @@ def written(*values: float) -> list[str]:
     if sizes and max(sizes) < TINY / 10:
         return [with_minus(f"{value:.2e}") for value in values]
     digits = 2 if sizes and LARGE <= min(sizes) <= max(sizes) < 1000 else 3
-    while digits < 8 and any(round(size, digits) == 0 for size in sizes):
+    visible = [size for size in sizes if round(size, MOST_DECIMALS) > 0]
+    while any(round(size, digits) == 0 for size in visible):
         digits += 1
     form = ",.0f" if any(size >= 1000 for size in sizes) and digits == 3 else f".{digits}f"
     return [with_minus(f"{value:{form}}") for value in values]

@@ -13,13 +13,12 @@ from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
     MEASURED_ON,
-    SMOOTHED,
-    SMOOTHING,
     curve_panels,
     held_out,
     kl_panel,
     metric_panel,
     names_of_levels,
+    smoothing,
     studied_panels,
 )
 from minrl.analysis.measures.benchmarks import with_mean
@@ -71,7 +70,8 @@ def ablation(runs: Runs, x: XAxis) -> Drawing:
     """Reward, KL and entropy, as in the paper's figure 4. Smoothed, because seven raw curves would be unreadable."""
     heading = Heading("Reward, KL and entropy of every variant", levels(runs, names_of_levels(runs)))
     panels = [REWARD, kl_panel(runs), ENTROPY]
-    return curve_panels("ablation", runs, x, panels, 3, [SMOOTHED, MEASURED_ON], heading, SMOOTHING)
+    window, smoothed = smoothing(runs)
+    return curve_panels("ablation", runs, x, panels, 3, [smoothed, MEASURED_ON], heading, window)
 
 
 def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:

@@ -12,8 +12,6 @@ from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
-    SMOOTHED,
-    SMOOTHING,
     Panel,
     curve_line,
     curves_by_point,
@@ -21,6 +19,7 @@ from minrl.analysis.figures.panels import (
     kl_panel,
     names_of_levels,
     other_kl,
+    smoothing,
 )
 from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
 from minrl.analysis.measures.curves import curves
@@ -39,14 +38,15 @@ def overlay(runs: Runs, x: XAxis) -> Drawing:
     """Two panels against `x`. With more than three points, only the paper's pair is shown: RAFT++ and GRPO."""
     runs = _at_most_three(runs)
     drawn = drawn_looks(runs)
+    window, smoothed = smoothing(runs)
     note = "Solid: training accuracy, left axis; dotted: entropy or KL, right axis"
     entries = [look.name for look in drawn.values()]
     heading = Heading("Accuracy with entropy and KL", levels(runs, names_of_levels(runs)))
-    figure = sheet(TITLES, 2, 310, entries, caption(runs, note, SMOOTHED, band=False), heading, **TWO_AXES)
+    figure = sheet(TITLES, 2, 310, entries, caption(runs, note, smoothed, band=False), heading, **TWO_AXES)
     data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
     finish_x(figure, data, x.label)
     add_legend(figure, drawn, dash="solid")
-    not_shown = tuple(curves(runs, key, x, SMOOTHING) for key in other_kl(runs, [kl_panel(runs)]))
+    not_shown = tuple(curves(runs, key, x, window) for key in other_kl(runs, [kl_panel(runs)]))
     return Drawing("overlay", figure, data, not_shown)
 
 
@@ -67,10 +67,11 @@ def too_many(runs: Runs) -> str | None:
 def overlay_panels(figure: Grid, runs: Runs, x: XAxis, accuracy: Panel, kl: Panel) -> pd.DataFrame:
     """Draws the two panels of the first row. `accuracy` is smoothed too, unless it is measured only every few steps."""
     drawn = drawn_looks(runs)
-    accuracies = curves(runs, accuracy.key, x, 1 if accuracy.markers else SMOOTHING)
+    window, _ = smoothing(runs)
+    accuracies = curves(runs, accuracy.key, x, 1 if accuracy.markers else window)
     tables = [accuracies]
     for column, panel in enumerate((ENTROPY, kl), start=1):
-        table = curves(runs, panel.key, x, SMOOTHING)
+        table = curves(runs, panel.key, x, window)
         for point, part in curves_by_point(accuracies, drawn).items():
             figure.add_trace(curve_line(part, drawn[point], point, "solid", accuracy.markers), 1, column)
         for point, part in curves_by_point(table, drawn).items():

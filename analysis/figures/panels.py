@@ -64,9 +64,15 @@ FEW_STEPS = 20  # a curve with at most so many values gets markers, and is not s
 _DENSE = 0.5  # share of the steps; a metric that is logged less often gets markers
 MOST_BANDS = 4  # curves with bands in a panel; more bands would merge into a grey block
 SMOOTHING = 5  # steps, for figures whose raw curves would be unreadable
-SMOOTHED = f"Every seed's curve is a centred running mean over {SMOOTHING} steps"
 LATE = "the mean over the last quarter of the steps"
 MEASURED_ON = "Training accuracy, entropy and KL are over all sampled responses, before any filter"
+
+
+def smoothing(runs: Runs) -> tuple[int, str]:
+    """The window of running means, and the note for the caption. A window as long as the runs would flatten them."""
+    if runs.metrics["step"].max() <= SMOOTHING:
+        return 1, "Curves are not smoothed"
+    return SMOOTHING, f"Every seed's curve is a centred running mean over {SMOOTHING} steps"
 
 
 def curve_panels(

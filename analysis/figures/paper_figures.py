@@ -28,8 +28,6 @@ from minrl.analysis.figures.panels import (
     LEVELS,
     MEASURED_ON,
     SHARE,
-    SMOOTHED,
-    SMOOTHING,
     add_curves,
     add_panel,
     curve_line,
@@ -38,9 +36,10 @@ from minrl.analysis.figures.panels import (
     curves_caption,
     drawn_looks,
     held_out,
+    smoothing,
 )
 from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, digitised_curves, table_1
-from minrl.analysis.figures.style import Look, looks
+from minrl.analysis.figures.style import Look, looks, variant_of
 from minrl.analysis.measures.benchmarks import benchmarks, is_mean_of_sets
 from minrl.analysis.measures.curves import COLUMNS, curves
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
@@ -78,7 +77,7 @@ def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     key, table = end_key(everything, panel.key), curves(runs, panel.key, x).assign(source=RUNS)
     end = "Late in training" if key == panel.key else "Averaged weights" if is_averaged(key) else "Final evaluation"
     titles = [panel.title, end, "Paper, table 1: average of three sets"]
-    notes = [f"{end}: {LATE if key == panel.key else evaluation_of(key)}, a mark a run"]
+    notes = [f"{end}: {LATE if key == panel.key else evaluation_of(key)}, one mark for each run"]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
     values = runs.runs[["point"]].assign(value=late_by_run(runs, key).to_numpy(), base=bases_of_runs(runs))
@@ -161,7 +160,8 @@ def paper_figure_2(runs: Runs, x: XAxis) -> Drawing:
     ]
     finding = levels(runs, {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy"})
     heading = Heading("What ratio and clip do to RAFT (the paper's figure 2)", finding)
-    return curve_panels("paper_figure_2", runs, x, panels, 3, [SMOOTHED, MEASURED_ON], heading, SMOOTHING)
+    window, smoothed = smoothing(runs)
+    return curve_panels("paper_figure_2", runs, x, panels, 3, [smoothed, MEASURED_ON], heading, window)
 
 
 def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
@@ -180,18 +180,20 @@ def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
     tables = [overlay_panels(figure, runs, x, accuracy, KL).assign(source=RUNS)]
     finish_x(figure, tables[0], x.label, panels=2)
     for row, model in enumerate(models, start=2):
-        tables.append(_add_paper_overlay(figure, row, model, labels))
+        tables.append(_add_paper_overlay(figure, row, model, labels, drawn))
         _finish_paper_row(figure, row, tables[-1])
     add_legend(figure, drawn, dash="solid")
     return Drawing("paper_figure_3", figure, pd.concat(tables, ignore_index=True))
 
 
-def _add_paper_overlay(figure: Grid, row: int, model: str, labels: Mapping[str, str]) -> pd.DataFrame:
+def _add_paper_overlay(
+    figure: Grid, row: int, model: str, labels: Mapping[str, str], drawn: Mapping[str, Look]
+) -> pd.DataFrame:
     tables = [accuracy := _paper_curves(3, model, "accuracy", labels)]
     for column, (metric, panel) in enumerate(_FIGURE_3_PANELS.items(), start=1):
         tables.append(_paper_curves(3, model, metric, labels))
-        _add_paper_curves(figure, accuracy, row, column, "solid")
-        _add_paper_curves(figure, tables[-1], row, column, SECOND_DASH, secondary_y=True)
+        _add_paper_curves(figure, accuracy, drawn, row, column, "solid")
+        _add_paper_curves(figure, tables[-1], drawn, row, column, SECOND_DASH, secondary_y=True)
         figure.update_yaxes(title_text=f"Average@16, {SHARE}", row=row, col=column)
         title = f"{panel.title}, as plotted" if metric == "entropy" else f"KL loss, {panel.unit}"
         figure.update_yaxes(title_text=title, **SECOND_AXIS, row=row, col=column)
@@ -203,8 +205,9 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     labels = labels_of(runs, FIGURE_4_VARIANTS)
     runs = runs.select(list(labels.values()))
     drawn, with_paper, panels = drawn_looks(runs), x is XAxis.step, _FIGURE_4_PANELS
-    of_runs = {metric: curves(runs, panel.key, x, SMOOTHING).assign(source=RUNS) for metric, panel in panels.items()}
-    notes = [SMOOTHED, MEASURED_ON, *([f"{_source(4)}; {_FIGURE_4_LIMITS}"] if with_paper else [])]
+    window, smoothed = smoothing(runs)
+    of_runs = {metric: curves(runs, panel.key, x, window).assign(source=RUNS) for metric, panel in panels.items()}
+    notes = [smoothed, MEASURED_ON, *([f"{_source(4)}; {_FIGURE_4_LIMITS}"] if with_paper else [])]
     titles = [panel.title for panel in panels.values()]
     titles += [f"Paper, {SHORT[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")] if with_paper else []
     heading = Heading("Reinforce with one change each (the paper's figure 4)", levels(runs, LEVELS))
@@ -216,7 +219,7 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
         add_panel(figure, runs, tables[-1], panel, 1, column)
         if with_paper:
             tables.append(_paper_curves(4, LLAMA, metric, labels))
-            _add_paper_curves(figure, tables[-1], 2, column)
+            _add_paper_curves(figure, tables[-1], drawn, 2, column)
             unit = "as plotted" if metric == "entropy" else panel.unit
             figure.update_yaxes(title_text=unit, rangemode=panel.range_mode, row=2, col=column)
     data = pd.concat(tables, ignore_index=True)
@@ -249,12 +252,21 @@ def _source(figure: int) -> str:
 
 
 def _add_paper_curves(
-    figure: Grid, data: pd.DataFrame, row: int, column: int, dash: str | None = None, **axis: bool
+    figure: Grid,
+    data: pd.DataFrame,
+    drawn: Mapping[str, Look],
+    row: int,
+    column: int,
+    dash: str | None = None,
+    **axis: bool,
 ) -> None:
-    """Draws thin lines with markers at the digitised points, in the colours of the variants."""
-    drawn = looks(sorted({*data["point"]}))
-    for point, part in curves_by_point(data, drawn).items():
-        line = curve_line(part, drawn[point], point, dash or drawn[point].dash, markers=True)
+    """Draws thin lines with markers at the digitised points. Each variant looks like its first entry in the legend."""
+    by_variant: dict[str, Look] = {}
+    for point, look in drawn.items():
+        by_variant.setdefault(variant_of(point), look)
+    for variant, part in curves_by_point(data, by_variant).items():
+        look = by_variant[variant]
+        line = curve_line(part, look, variant, dash or look.dash, markers=True)
         update(line, {"line_width": 1.4, "marker_size": 3.5, "hovertemplate": "%{y:.4g} (paper)"})
         figure.add_trace(line, row, column, **axis)
 

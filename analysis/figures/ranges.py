@@ -18,6 +18,7 @@ from minrl.analysis.statistics.means import LEAST, Array
 Ends = tuple[float, float]
 
 FAR = 5.0  # a run is far off if its distance is this many times the span of the calmer half of the runs
+ROUNDING = 1e-6  # the KL of a policy that has not changed varies by less than this
 WORTH = 2.0  # an axis leaves out values only if it becomes at least this many times narrower
 MEANS = 8.0  # the axis may become this many times wider to include means of several runs
 NOTE = "Arrows at an edge: beyond the axis, which fits the other runs; the table has the values"
@@ -27,8 +28,8 @@ def usual_ends(low: ArrayLike, high: ArrayLike) -> Ends | None:
     """The ends of an axis that contains all runs except those far off; None if no run is far off.
 
     low, high: the lowest and highest value of each run [runs]. A run is far off if its distance from the range of the
-    calmer half of the runs is more than `FAR` times the width of this range. If this half does not change at all, there
-    is no scale for the distance.
+    calmer half of the runs is more than `FAR` times the width of this range. If this half changes only by rounding,
+    there is no scale for the distance.
     """
     lows, highs = (np.asarray(each, dtype=np.float64) for each in (low, high))
     has_values = ~(np.isnan(lows) | np.isnan(highs))
@@ -41,7 +42,7 @@ def usual_ends(low: ArrayLike, high: ArrayLike) -> Ends | None:
     start, end = lows[calm].min(), highs[calm].max()
     tolerance = FAR * (end - start)
     is_near = (lows >= start - tolerance) & (highs <= end + tolerance)
-    if is_near.all() or not 0 < tolerance < np.inf:
+    if is_near.all() or not FAR * ROUNDING < tolerance < np.inf:
         return None
     return float(lows[is_near].min()), float(highs[is_near].max())
 

@@ -153,7 +153,7 @@ def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
     for variant in variants:
         if variant not in assigned:
             if len(assigned) < 2 * len(DASHES) * len(_COLOURS):
-                colour = _free_colour(assigned.values())
+                colour = _free_colour(assigned.values(), presets.get(variant))
                 dash = _free_dash(colour, assigned.values())
             else:  # looks repeat anyway, and the search would take quadratic time
                 dash, colour = next(combinations)
@@ -161,11 +161,16 @@ def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
     return assigned
 
 
-def _free_colour(taken: Collection[Look]) -> str:
-    """The least used colour that has a dash to distinguish it, and of those the one that is least like the others."""
+def _free_colour(taken: Collection[Look], preset: Look | None) -> str:
+    """The least used colour that has a dash to distinguish it.
+
+    Of those it is the preset's own, because presets of one colour are rarely in one figure. Otherwise it is the one
+    that is least like the others.
+    """
     colours = Counter(look.colour for look in taken)
     alike = {colour: _dashes_like(colour, taken) for colour in _COLOURS}
-    return min(_COLOURS, key=lambda it: ({*DASHES} <= {*alike[it]}, colours[it], len(alike[it])))
+    own = None if preset is None else preset.colour
+    return min(_COLOURS, key=lambda it: ({*DASHES} <= {*alike[it]}, colours[it], it != own, len(alike[it])))
 
 
 def _free_dash(colour: str, taken: Collection[Look]) -> str:

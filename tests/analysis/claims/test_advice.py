@@ -104,3 +104,10 @@ def test_an_overview_has_a_line_for_each_tested_claim_and_counts_the_others(plan
     assert sorted(numbered) == [each.claim.id for each in tested]
     assert f" of {len(tested)} claim" in lines[0]
     assert sum(line.startswith("Not tested: ") for line in lines) == 1
+
+
+def test_runs_without_early_steps_need_a_longer_sweep(planted, monkeypatch):
+    monkeypatch.setattr(planted, "steps", 3)
+    verdicts = judge([planted({"grpo": {}, "raftpp": {}})], replace(ALL, claims=ALL.claims[5:6]))
+    assert verdicts[0].status is ClaimStatus.not_tested
+    assert "4 steps" in verdicts[0].to_run

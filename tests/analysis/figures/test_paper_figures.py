@@ -9,7 +9,15 @@ import pytest
 
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
 from minrl.analysis.figures.paper import LLAMA, QWEN
-from minrl.analysis.figures.paper_figures import PAPER, RUNS, paper_figure_3
+from minrl.analysis.figures.paper_figures import (
+    FIGURE_2_VARIANTS,
+    FIGURE_4_VARIANTS,
+    PAPER,
+    RUNS,
+    paper_figure_2,
+    paper_figure_3,
+    paper_figure_4,
+)
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load
@@ -98,3 +106,20 @@ def test_the_caption_names_the_source_of_the_papers_curves(ablation: Runs) -> No
     assert "figure 4 of arXiv 2504.11343 v2" in text
     assert "language model read these curves" in text
     assert "Sweep ablation (scale tiny). Mean over seeds 0-1" in text
+
+
+@pytest.mark.parametrize("others", [FIGURE_2_VARIANTS, ("raft",)])
+def test_a_variant_has_one_look_in_all_panels_and_its_own_colour(planted, others):
+    runs = planted({name: {} for name in (*others, *FIGURE_4_VARIANTS)}, seeds=[0])
+    lines = [trace for trace in paper_figure_4(runs, XAxis.step).figure.data if trace.name and trace.line.color]
+    assert len({(trace.name, trace.line.color, trace.line.dash) for trace in lines}) == 7
+    assert len({trace.line.color for trace in lines}) == 7
+
+
+def test_a_run_of_few_steps_is_not_smoothed_into_a_flat_line(planted, monkeypatch):
+    monkeypatch.setattr(planted, "steps", 3)
+    runs = planted({"raft": {}, "raftpp": {}}, seeds=[0])
+    runs.metrics["value"] = runs.metrics["step"] / 10
+    chosen = f"point == 'raftpp' and key == '{keys.ROLLOUT_ENTROPY}'"
+    drawn = paper_figure_2(runs, XAxis.step).data.query(chosen)["mean"]
+    assert drawn.tolist() == [0.1, 0.2, 0.3]

@@ -18,6 +18,7 @@ def test_a_run_far_off_does_not_set_the_ends() -> None:
     assert usual_ends([0, 0.1, 0, 0], [1, 1, 0.9, 50]) == (0, 1)
     assert usual_ends([0, 0.1, 0, 0], [1, 1, 0.9, 5]) is None, "near enough for all to be read on one axis"
     assert usual_ends([0, 0, 0], [0, 0, 50]) is None, "where nothing moves, nothing tells what is far"
+    assert usual_ends([0, 0, 0], [6e-12, 5e-12, 0.001]) is None, "nor does rounding"
 
 
 @pytest.mark.parametrize(
