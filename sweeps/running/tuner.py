@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import pickle
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from ray import tune
-from ray.exceptions import RayActorError
+from ray.air.execution._internal.actor_manager import RayActorManager
+from ray.exceptions import OutOfMemoryError, RayActorError
 from ray.tune import Callback, Stopper
 
 from minrl.sweeps.running.connection import connected
@@ -40,7 +42,7 @@ def run_jobs(
     on_tick: called several times per second.
     on_failure: called for the first failed job, with its index and error.
     """
-    with connected(address, stop, [job.config for job in jobs], concurrency):
+    with connected(address, stop, [job.config for job in jobs], concurrency), _memory_kills_as_deaths():
         try:
             watcher = _Watcher(stop, on_tick, on_failure)
             stop.trials_run = True
@@ -49,6 +51,27 @@ def run_jobs(
             return watcher.errors
         finally:
             stop.trials_run = False
+
+
+@contextmanager
+def _memory_kills_as_deaths() -> Iterator[None]:
+    """Makes Tune handle a process that Ray has killed for lack of memory like any other that has died.
+
+    Tune does not expect Ray's error for this, and would end the whole sweep with a traceback.
+    """
+    # Needed until tests/upstream/test_ray.py::test_memory_kill fails.
+    task_failed = RayActorManager._actor_task_failed
+
+    def as_death(self: Any, tracked_actor_task: Any, exception: Exception) -> None:
+        if isinstance(exception, OutOfMemoryError):
+            exception = RayActorError()
+        task_failed(self, tracked_actor_task, exception)
+
+    RayActorManager._actor_task_failed = as_death
+    try:
+        yield
+    finally:
+        RayActorManager._actor_task_failed = task_failed
 
 
 def _tuner(jobs: Sequence[Job], concurrency: int | None, retries: int, watcher: _Watcher, scratch: str) -> tune.Tuner:
@@ -123,7 +146,7 @@ class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
 def _told(trial: Any) -> str:
     """Why a trial failed, in one line. Reads the driver's files, because Tune copies them to its storage later."""
     raised = trial.pickled_error_file
-    if raised and isinstance(pickle.loads(Path(raised).read_bytes()), RayActorError):
+    if raised and isinstance(pickle.loads(Path(raised).read_bytes()), RayActorError | OutOfMemoryError):
         times = f", {trial.num_failures} times" if trial.num_failures > 1 else ""
         return f"its process died{times}: it crashed or was killed, perhaps out of memory"
     lines = [line for line in Path(trial.error_file).read_text().splitlines() if line.strip()]

@@ -118,6 +118,19 @@ def test_sigusr1(tmp_path: Path) -> None:
     assert last_line(STOPPED, tmp_path, TUNE_DISABLE_SIGINT_HANDLER="1") == "[] 0 True"
 
 
+def test_memory_kill() -> None:
+    """Tune raises if Ray's memory monitor kills a trial's process, instead of retrying the trial.
+    Workaround: sweeps/running/tuner.py.
+    """
+    from ray.air.execution import FixedResourceManager
+    from ray.air.execution._internal.actor_manager import RayActorManager, TrackedActor, TrackedActorTask
+
+    manager, killed = RayActorManager(FixedResourceManager({"CPU": 1})), ray.exceptions.OutOfMemoryError("killed")
+    with pytest.raises(RuntimeError) as raised:
+        manager._actor_task_failed(TrackedActorTask(TrackedActor(0)), killed)
+    assert raised.value.__cause__ is killed
+
+
 class JobServer(BaseHTTPRequestHandler):
     """Answers with its version and an empty list of jobs."""
 
