@@ -203,6 +203,7 @@ class _Trial:
             return
         memory.start_afresh(self._config)
         parts = self._build(policies)
+        memory.spare_if_tight(self._config)
         evaluation = parts.config.evaluation
         heldout = evaluated_in_training(parts.task, evaluation.problems, evaluation.tuning)
         self._record.note_heldout(len(heldout))

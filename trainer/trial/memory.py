@@ -8,12 +8,17 @@ import gc
 import re
 from pathlib import Path
 
+import psutil
 import torch
 
 from minrl.core import keys
 from minrl.core.errors import MachineError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import on_gpu
+
+TIGHT = 0.5  # share of the host's memory that a trial holds before its first step
+M_MMAP_THRESHOLD = -3  # the option of mallopt for the size from which a freed block goes back to the system at once
+LARGE_BLOCK = 2**20  # bytes
 
 _used: list[int] = []  # bytes of the GPU: the maximum since `start_afresh`
 
@@ -37,6 +42,19 @@ def give_back() -> None:
     """
     with contextlib.suppress(OSError, AttributeError):  # only GNU's C library has this function
         ctypes.CDLL(None).malloc_trim(0)
+
+
+def spare_if_tight(config: TrialConfig) -> None:
+    """If the models fill much of the host's memory, the process gives freed tensors back at once from now on.
+
+    Otherwise the pieces that `give_back` describes add up within one update: to 0.1 GiB for each layer of a model with
+    1.7 B parameters. Giving them back makes an update about a quarter slower.
+    """
+    if on_gpu(config) or psutil.Process().memory_info().rss < TIGHT * psutil.virtual_memory().total:
+        return
+    with contextlib.suppress(OSError, AttributeError):  # only GNU's C library has this function
+        ctypes.CDLL(None).mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK)
+    give_back()
 
 
 def shortage(error: Exception, config: TrialConfig) -> MachineError | None:

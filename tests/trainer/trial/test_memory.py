@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import platform
+import subprocess
+import sys
+
 import pytest
 import torch
 
@@ -30,3 +34,26 @@ def test_an_error_for_lack_of_memory_names_a_setting_and_others_stay() -> None:
     for error in (raised.value, MemoryError(), torch.OutOfMemoryError("CUDA out of memory")):
         assert "out of memory: add engine.micro_batch_tokens=1024 and" in str(memory.shortage(error, config))
     assert memory.shortage(RuntimeError("shapes differ"), config) is None
+
+
+FREEING = """
+import sys, psutil, torch
+from minrl.trainer.config.compose import compose
+from minrl.trainer.trial import memory
+
+memory.TIGHT = float(sys.argv[1])
+torch.ones(7 * 2**20)  # once 28 MB have been freed, such sizes are kept
+memory.spare_if_tight(compose([]))
+tensors = [torch.ones(2**20) for _ in range(128)]
+before = psutil.Process().memory_info().rss
+del tensors[::2]
+print((before - psutil.Process().memory_info().rss) / 2**20)
+"""
+
+
+@pytest.mark.long
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="another C library")
+@pytest.mark.parametrize(("tight_from", "is_given_back"), [("0", True), ("1", False)])
+def test_freed_tensors_go_back_at_once_only_if_memory_is_tight(tight_from, is_given_back):
+    done = subprocess.run([sys.executable, "-c", FREEING, tight_from], capture_output=True, text=True, check=True)
+    assert (float(done.stdout) > 200) is is_given_back, "of the 256 MiB that were freed"
