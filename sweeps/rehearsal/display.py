@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from rich.console import Console
@@ -16,9 +16,27 @@ from minrl.sweeps.spec_values import Price
 from minrl.trainer.display.tables import size
 
 
+def print_first_step(trial: RehearsedTrial, console: Console) -> None:
+    """Comes before the other checks, so that the user can stop early if the sweep is too slow or too hard."""
+    if not trial.is_shrunk:
+        _print_rows(_first_step(trial.measured), console)
+
+
 def print_measured(trial: RehearsedTrial, console: Console) -> None:
-    for name, text in _rows(trial):
+    _print_rows(_rows(trial), console)
+
+
+def _print_rows(rows: Iterator[tuple[str, str]], console: Console) -> None:
+    for name, text in rows:
         console.print(f"  {name + ':':19}{text}", soft_wrap=True)
+
+
+def _first_step(measured: Mapping[str, float]) -> Iterator[tuple[str, str]]:
+    if "response_tokens" in measured:
+        yield "response length", f"{measured['response_tokens']:,.0f} tokens, {measured['cut_off_share']:.0%} cut off"
+    if "all_wrong_share" in measured:
+        yield "all-wrong groups", f"{measured['all_wrong_share']:.0%}, at an accuracy of {measured['accuracy']:.0%}"
+    yield "first step", f"{measured['step_s']:,.1f} s, of which sampling takes {measured['sample_s']:,.1f} s"
 
 
 def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
@@ -37,11 +55,6 @@ def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     if trial.is_shrunk:
         yield "responses", "their length, and the shares of cut-off ones and all-wrong groups, need the real model"
         return
-    if "response_tokens" in measured:
-        yield "response length", f"{measured['response_tokens']:,.0f} tokens, {measured['cut_off_share']:.0%} cut off"
-    if "all_wrong_share" in measured:
-        yield "all-wrong groups", f"{measured['all_wrong_share']:.0%}, at an accuracy of {measured['accuracy']:.0%}"
-    yield "first step", f"{measured['step_s']:,.1f} s, of which sampling takes {measured['sample_s']:,.1f} s"
     yield "files", f"{size(measured['checkpoint_bytes'])} a checkpoint, {size(measured['policy_bytes'])} a model"
 
 

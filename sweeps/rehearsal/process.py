@@ -18,6 +18,7 @@ import psutil
 from rich.console import Console
 
 from minrl.core.durations import duration
+from minrl.sweeps.rehearsal.display import print_first_step
 from minrl.sweeps.rehearsal.results import Failure, RehearsedTrial
 from minrl.trainer.rehearsal.job import RehearsalJob
 
@@ -35,6 +36,8 @@ def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
     for stage in STAGES:
         _Stage(stage, result, console).run(job, log)
         if result.failure is None:
+            if stage == "start":
+                print_first_step(result, console)
             continue
         if stage == "reload" and result.failure.out_of_memory:  # no trial loads the plain model
             result.failure = None

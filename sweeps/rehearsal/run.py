@@ -39,6 +39,8 @@ from minrl.trainer.tracking.store import Tracking, prepare_store
 from minrl.trainer.trial.preflight import check_task, checks
 
 NEVER_CHECKED = "Ray, other machines, evaluations at their full size, and whether the model learns"
+RAY_KILLS_AT = 0.95  # share of the host's memory
+SWEEP_BYTES = 2**30  # of Ray's processes and the sweep's own
 MOSTLY_CUT_OFF, MOSTLY_WRONG = 0.5, 0.95  # shares from which the first step gets a warning
 
 
@@ -223,9 +225,14 @@ def _lack_of_disk(totals: Totals, runs_dir: Path) -> Iterator[str]:
 
 
 def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], together: int) -> Iterator[str]:
-    each, total = max(trial.measured["host_memory_bytes"] for trial in rehearsed), psutil.virtual_memory().total
-    if together > 1 and together * each > total:
-        yield (
-            f"{together} trials at a time need {size(together * each)} of memory, and this machine has {size(total)}: "
-            f"add --concurrency {max(1, int(total // each))}"
-        )
+    each = max(trial.measured["host_memory_bytes"] for trial in rehearsed)
+    usable = RAY_KILLS_AT * psutil.virtual_memory().total - SWEEP_BYTES
+    if together * each <= usable:
+        return
+    remedy = "lower rollout.max_tokens_in_flight and engine.micro_batch_tokens, or use a larger machine"
+    if each <= usable:
+        remedy = f"add --concurrency {int(usable // each)}"
+    yield (
+        f"with {plural(together, 'trial')} at a time, the sweep needs {size(together * each)} of memory, and Ray "
+        f"leaves {size(usable)} on this machine: {remedy}"
+    )

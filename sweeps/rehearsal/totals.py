@@ -11,7 +11,7 @@ from minrl.sweeps.plan import Trial
 from minrl.sweeps.progress.pace import in_turn
 from minrl.sweeps.rehearsal.results import RehearsedTrial
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.forecast.estimate import Disk, estimate, kept_policies
+from minrl.trainer.forecast.estimate import Disk, checkpoints_at_once, estimate, kept_policies
 from minrl.trainer.forecast.work import evaluated, evaluations, final_policies
 from minrl.trainer.trial.preflight import heldout_problems
 
@@ -46,11 +46,11 @@ def trial_seconds(config: TrialConfig, measured: Mapping[str, float], heldout: i
 
 
 def _disk(config: TrialConfig, measured: Mapping[str, float]) -> Disk:
-    """The forecast, with the measured sizes of a checkpoint and a policy. Two checkpoints exist for a moment."""
+    """The forecast, with the measured sizes of a checkpoint and a policy."""
     checkpoint = measured["checkpoint_bytes"]
     return replace(
         estimate(config).disk,
-        checkpoints=2 * checkpoint,
+        checkpoints=checkpoints_at_once(config) * checkpoint,
         state=checkpoint if config.trainer.keep_state else 0,
         policies=(final_policies(config) + kept_policies(config)) * measured["policy_bytes"],
     )

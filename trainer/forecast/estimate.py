@@ -76,15 +76,21 @@ def disk_of(config: TrialConfig, shape: Shape, parameters: int, lengths: Lengths
     """What a trial with so many parameters writes."""
     trainer, asked = config.trainer, config.evaluation
     state = STATE_BYTES * trained_parameters(config, shape, parameters) + average_bytes(config, shape, parameters)
-    checkpoints = (trainer.steps - 1) // trainer.checkpoint_every + trainer.keep_state
     saved = min(asked.record_problems, asked.problems) * asked.k * lengths.response
     return Disk(
-        checkpoints=min(2, checkpoints) * state,
+        checkpoints=checkpoints_at_once(config) * state,
         state=state * trainer.keep_state,
         policies=(final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters),
         samples=2 * evaluations(config) * (SAMPLES_BYTES + SAMPLED_BYTES * saved),
         metrics=(trainer.steps + 1) * METRICS_BYTES,
     )
+
+
+def checkpoints_at_once(config: TrialConfig) -> int:
+    """A checkpoint is deleted only when the next one is complete."""
+    trainer = config.trainer
+    written = (trainer.steps - 1) // trainer.checkpoint_every + trainer.keep_state
+    return min(2, written)
 
 
 def kept_policies(config: TrialConfig) -> int:

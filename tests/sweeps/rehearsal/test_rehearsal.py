@@ -12,6 +12,7 @@ import pytest
 from minrl.sweeps.plan import expand
 from minrl.sweeps.rehearsal import process
 from minrl.sweeps.rehearsal.plan import by_path
+from minrl.sweeps.rehearsal.run import _lack_of_memory
 from minrl.sweeps.rehearsal.totals import trial_seconds
 from minrl.sweeps.spec import load_spec
 from minrl.trainer.config.compose import compose
@@ -71,6 +72,17 @@ def test_a_stage_is_stopped_before_the_machine_stalls(monkeypatch, total, availa
     memory = SimpleNamespace(total=total * 2**30, available=available * 2**30)
     monkeypatch.setattr(process.psutil, "virtual_memory", lambda: memory)
     assert process._is_memory_short() is is_short
+
+
+def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
+    monkeypatch.setattr(process.psutil, "virtual_memory", lambda: SimpleNamespace(total=20 * 2**30))
+
+    def failures(gib, together):
+        return list(_lack_of_memory([SimpleNamespace(measured={"host_memory_bytes": gib * 2**30})], together))
+
+    assert not failures(17.9, 1)
+    assert "max_tokens_in_flight" in failures(18.1, 1)[0]
+    assert "--concurrency 3" in failures(4.8, 4)[0]
 
 
 def test_the_time_of_a_trial_by_hand():
@@ -192,7 +204,9 @@ class TestChecks:
 
     def test_the_disk_space_counts_a_state_that_grows(self, rehearse):
         line = "step.state[step.number] = __import__('torch').zeros(250_000)"
-        code, printed, report = rehearse("algorithm.step=mine:step", code=STEP.format(line=line))
+        code, printed, report = rehearse(
+            "algorithm.step=mine:step", "trainer.checkpoint_every=5", code=STEP.format(line=line)
+        )
         assert code == 0, printed
         assert report["disk_bytes"] > 2 * 20 * 1_000_000
 
