@@ -75,7 +75,12 @@ def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     drawn, panel = drawn_looks(runs), held_out(runs)
     assert panel is not None  # figures are drawn only if their requirements are met
     key, table = end_key(everything, panel.key), curves(runs, panel.key, x).assign(source=RUNS)
-    end = "Late in training" if key == panel.key else "Averaged weights" if is_averaged(key) else "Final evaluation"
+    if key == panel.key:
+        end = "Late in training"
+    elif is_averaged(key):
+        end = "Averaged weights"
+    else:
+        end = "Final evaluation"
     titles = [panel.title, end, "Paper, table 1: average of three sets"]
     notes = [f"{end}: {LATE if key == panel.key else evaluation_of(key)}, one mark for each run"]
     if runs.runs["point"].duplicated().any():
