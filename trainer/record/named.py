@@ -39,9 +39,10 @@ def imported_modules(config: TrialConfig) -> dict[str, ModuleType]:
     """Those of `local_modules` that this process has imported, by their names in it."""
     files = {file.resolve() for file in local_modules(config).values()}
     names = {file.name for file in files}
-    loaded = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in [*sys.modules.items()]}
+    modules = sys.modules.copy()  # another thread may import during any loop over the original
+    loaded = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in modules.items()}
     return {
-        name: sys.modules[name]
+        name: modules[name]
         for name, file in loaded.items()
         if isinstance(file, str) and os.path.basename(file) in names and Path(file).resolve() in files
     }

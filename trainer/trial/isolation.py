@@ -121,7 +121,7 @@ def _variables(module: ModuleType, own: Collection[str]) -> Variables:
 
 def _summaries(prefix: str, values: Mapping[str, Any], own: Collection[str]) -> Variables:
     """The prefix alone marks that the module or object is there."""
-    named = {prefix + name: _Summary(own).of(it) for name, it in [*values.items()] if not name.startswith("__")}
+    named = {prefix + name: _Summary(own).of(it) for name, it in dict(values).items() if not name.startswith("__")}
     return {prefix: None, **named}
 
 
@@ -152,7 +152,7 @@ class _Summary:
 
     def _items(self, value: Any) -> list[Any] | None:
         if isinstance(value, dict):
-            return [*value.items()]
+            return [*dict(value).items()]
         if isinstance(value, list | tuple | deque | set | frozenset):
             return [*value]
         if isinstance(value, torch.nn.Module):
@@ -166,7 +166,7 @@ class _Summary:
             )
         kind = value if isinstance(value, type) else type(value)
         if kind.__module__ in self._own or kind is SimpleNamespace:
-            return [it for name, it in getattr(value, "__dict__", {}).items() if not name.startswith("__")]
+            return [it for name, it in dict(getattr(value, "__dict__", {})).items() if not name.startswith("__")]
         return None
 
 

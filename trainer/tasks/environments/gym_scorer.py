@@ -75,7 +75,7 @@ def _tame() -> None:
         return parse_expr(text, *arguments, **options)
 
     sympy.parse_expr = parser.parse_expr = parse
-    for name, module in list(sys.modules.items()):
+    for name, module in sys.modules.copy().items():
         if name.startswith("reasoning_gym.") and vars(module).get("parse_expr") is parse_expr:
             vars(module)["parse_expr"] = parse
         if name in _EVALUATE:
