@@ -29,8 +29,8 @@ from minrl.trainer.config.compose import compose, compose_seeds, flatten
 from minrl.trainer.config.effect import refuse_unread, unread_in
 from minrl.trainer.config.names import Names, description_of
 from minrl.trainer.config.preset_files import GROUPS, precompose
-from minrl.trainer.config.schema import TRUNKS, references
-from minrl.trainer.config.trunks import NO_FORKS, Forks, with_trunks
+from minrl.trainer.config.schema import START_FROM, TRUNKS, references
+from minrl.trainer.config.trunks import NO_FORKS, Forks, is_inherited, with_trunks
 from minrl.trainer.record.directory import TrialIdentity
 from minrl.trainer.record.identity import ids_of
 from minrl.trainer.record.plan import PLAN_COPY as PLAN_COPY
@@ -167,11 +167,20 @@ def _points(
 
 
 def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
-    """Gives ``VARIANT@STEP`` its meaning: that variant at the same seed and the same values of the axes."""
+    """Gives ``VARIANT@STEP`` its meaning: that variant at the same seed and the same values of the axes.
+
+    While a sweep is tuned, it means that variant at its `held` values.
+    """
     if not any(references(config) for point in points for config in point.configs.values()):
         return points
     by_place = {(point.variant, repr(point.axes)): point for point in points}
     steps: dict[tuple[str, str], set[int]] = defaultdict(set)
+
+    def place_of(label: str, point: _Point) -> tuple[str, str]:
+        config, held = next(iter(point.configs.values())), spec.held.get(label, {})
+        inherited = inherited_axes(config, label, point.axes)
+        fixed = {key: value for key, value in held.items() if key not in inherited and value in spec.axes.get(key, ())}
+        return label, repr({**point.axes, **fixed})
 
     def complete(point: _Point, seed: int, waiting: tuple[str, ...] = ()) -> TrialConfig:
         def config_of(label: str) -> TrialConfig:
@@ -179,10 +188,10 @@ def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
                 raise ConfigError(f"there is no variant {label!r}{nearest(label, [*spec.variants])} to start from")
             if label in (*waiting, point.variant):
                 raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
-            return complete(by_place[label, repr(point.axes)], seed, (*waiting, point.variant))
+            return complete(by_place[place_of(label, point)], seed, (*waiting, point.variant))
 
         for label, step in references(point.configs[seed]).values():
-            steps[label, repr(point.axes)].add(step)
+            steps[place_of(label, point)].add(step)
         return with_trunks(point.configs[seed], config_of)
 
     def completed(point: _Point) -> _Point:
@@ -192,10 +201,19 @@ def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
             raise ConfigError(f"{spec.source}: variant {point.variant}: {error}") from error
 
     def with_forks(point: _Point) -> _Point:
-        by_label = {label: tuple(sorted(own)) for (label, axes), own in steps.items() if axes == repr(point.axes)}
-        return replace(point, forks=Forks(by_label.get(point.variant, ()), tuple(by_label.items())))
+        by_label = {at[0]: tuple(sorted(stops)) for at, stops in steps.items() if at == place_of(at[0], point)}
+        own = tuple(sorted(steps.get((point.variant, repr(point.axes)), ())))
+        return replace(point, forks=Forks(own, tuple(by_label.items())))
 
     return [*map(with_forks, [*map(completed, points)])]
+
+
+def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:
+    """The axes in which a trial must equal the variant `label`, because it continues that variant."""
+    start = references(config).get(START_FROM)
+    if start is None or start[0] != label:
+        return []
+    return [key for key in axes if is_inherited(config, key)]
 
 
 def _external_points(

@@ -14,6 +14,7 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.core.terminal import escape_all
 from minrl.sweeps.bases import missing_bases
 from minrl.sweeps.estimate.needs import duration_here, warn
+from minrl.sweeps.evaluated_alike import evaluation_warnings
 from minrl.sweeps.ledger import FINISHED, TrialRow, read_rows
 from minrl.sweeps.plan import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
 from minrl.sweeps.repair.leftovers import SUPERSEDED, can_continue, set_aside
@@ -135,7 +136,7 @@ def check_machine(submission: Submission, trials: Sequence[Trial]) -> None:
 
 
 def check_all_data(submission: Submission, trials: Sequence[Trial], console: Console) -> None:
-    """Checks the data of each kind of trial (`trainer.data_check`), and prints the notes.
+    """Checks the data of each kind of trial (`trainer.data_check`), and that all are evaluated alike. Prints notes.
 
     Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
     skipped: `Submission.trials` reports them.
@@ -150,7 +151,7 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
             to_run.add(kind)
         if kind in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
             kinds.setdefault(kind, trial)
-    notes: list[str] = []
+    notes = [*evaluation_warnings(trials)]
     for kind, trial in kinds.items():
         try:
             with console.status("checking the data"):

@@ -131,6 +131,8 @@ class SweepSpec:
     program: ProgramConfig | None = None
     is_tuning: bool = field(default=False, kw_only=True)  # `minrl tune` runs a custom trainer
     tuned: Tuned | None = None
+    # Set by `minrl tune`: the values of the axes at which a variant is the trunk or teacher of others.
+    held: Mapping[str, Mapping[str, Scalar]] = field(default_factory=dict, kw_only=True)
 
     @property
     def folder(self) -> Path:

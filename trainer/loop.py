@@ -71,6 +71,8 @@ def begin_step(number: int, parts: Parts, progress: TrialProgress, on_phase: OnP
 def end_step(tally: Tally, progress: TrialProgress) -> dict[str, float]:
     """Gives the sampler the new weights, and returns the step's metrics."""
     collector, clock = tally.collector, tally.collector.clock
+    if tally.audit:
+        tally.audit.end()
     collector.refresh()
     with clock("update"):
         metrics = tally.metrics()

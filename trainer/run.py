@@ -186,6 +186,7 @@ class _Trial:
         self._shown = dict(before.metrics) if before else {}
         self._parts: Parts | None = None
         self._watch: Watch | None = None
+        self._without_effect: list[str] = []
         self._base: Path
         self._saver: Saver
         self._final = False
@@ -224,6 +225,7 @@ class _Trial:
             self._saver.after_step(self._progress)
             yield status
         self._check_code()
+        self._check_effects(is_over=until is None)
         yield self._finish(parts, end) if until is None else self._finish_trunk()
 
     def _from_trunks(self, forks: Forks) -> Generator[Status, None, dict[str, Path]]:
@@ -261,7 +263,9 @@ class _Trial:
             self._saver.checkpoint(self._progress)
         self._tell(self._progress.step, "saving and evaluating the final policy")
         seed_generators(self._config, "final")
-        finish_policies(parts, self._record, self._progress.step, self._average, self._saver, self._mirror)
+        finish_policies(
+            parts, self._record, self._progress.step, self._average, self._saver, self._mirror, self._tokenizer
+        )
         self._saver.wait()
         write_sums(self._record.path, self._record.kept_files())
         return self.end(State.done, None) if end is None else self.end(end.state, end.reason)
@@ -344,10 +348,21 @@ class _Trial:
         if self._watch is None:
             return
         environment, written = self._record.environment(), self._watch.written_files()
-        if (lines := self._watch.warnings(differs)) and (written or CODE_WARNINGS not in environment):
+        others = {*environment.get(CODE_WARNINGS, ())} - {*self._without_effect}
+        if (lines := self._watch.warnings(differs)) and (written or not others):
             environment[CODE_WARNINGS] = [*dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *lines])]
             environment[WRITTEN] = sorted({*environment.get(WRITTEN, ()), *written})
             self._record.write_environment(environment)
+
+    def _check_effects(self, is_over: bool = False) -> None:
+        """Records the lines of a step function that have no effect. A later effect withdraws the warning."""
+        assert self._parts is not None
+        lines = self._parts.effects.warnings(is_over)
+        if lines != self._without_effect:
+            environment = self._record.environment()
+            others = [line for line in environment.get(CODE_WARNINGS, ()) if line not in self._without_effect]
+            self._record.write_environment({**environment, CODE_WARNINGS: [*dict.fromkeys(others + lines)]})
+            self._without_effect = lines
 
     def _end_of(self, metrics: Mapping[str, float]) -> End | None:
         return end_of(metrics, self._config.trainer, self._record.path)
@@ -365,6 +380,7 @@ class _Trial:
         self._shown |= self._lines[step].metrics
         if step <= 1 or step % self._config.trainer.checkpoint_every == 0:
             self._check_code()
+        self._check_effects()
         return self._status(State.running)
 
     def _evaluate(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> dict[str, float]:
@@ -373,7 +389,7 @@ class _Trial:
         with clock("evaluate"):
             seed = derive(self._config.seed, "evaluate", step)
             seed_generators(self._config, "evaluate", step)
-            sampler = evaluating(parts.generator, self._config)
+            sampler = evaluating(parts.generator, self._config, self._tokenizer)
             if step == 0:
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
             result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)

@@ -26,6 +26,7 @@ from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Scores
 from minrl.trainer.step.interface import Step
 from minrl.trainer.step.response import Response
+from minrl.trainer.trial.edits import reload_edited
 from minrl.trainer.trial.preflight import check_prompts, checks_here
 
 log = logging.getLogger(__name__)
@@ -38,6 +39,7 @@ class OpenStep(Step):
 
     def __init__(self, parts: Parts) -> None:
         self._progress = TrialProgress()
+        self._warned: set[str] = set()
         self._begin(parts)
 
     def _begin(self, parts: Parts) -> None:
@@ -48,7 +50,14 @@ class OpenStep(Step):
         batches, scores = super()._mini_batches(*arguments)
         if not any(each.samples for each in batches):
             log.warning("warning: no response has an advantage, so none is trained on: did you call step.assign?")
+        self._warn(is_over=False)
         return batches, scores
+
+    def _warn(self, is_over: bool) -> None:
+        for line in self._parts.effects.warnings(is_over):
+            if line not in self._warned:
+                self._warned.add(line)
+                log.warning("warning: %s", line)
 
     def table(self, groups: Sequence[Sequence[Response]]) -> pd.DataFrame:
         """One row for each response. Advantages and entropies of tokens are shown as their mean."""
@@ -64,11 +73,15 @@ class OpenStep(Step):
     def finish(self) -> dict[str, float]:
         """Returns the metrics that a trial would log. This object then is the next step, with the same `state`."""
         metrics = end_step(self._tally, self._progress)
+        self._warn(is_over=False)
         self._begin(self._parts)
         return metrics
 
     def close(self) -> None:
         close_parts(self._parts)
+        if self._audit:
+            self._audit.end()
+        self._warn(is_over=True)
 
     def __enter__(self) -> Self:
         return self
@@ -85,11 +98,12 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
     """The first step of the trial with these settings, which are as in `train`. Pass it to your step function.
 
     It loads the models in this process. A toy base model is trained first, and kept in the runs folder.
-    Raises `ConfigError` for a mistake.
+    Modules that the settings name are reloaded if you have edited them. Raises `ConfigError` for a mistake.
     """
     config, folder = compose([_IN_A_NOTEBOOK, *as_overrides(settings)]), runs_folder(runs_dir)
     for setting in references(config):
         raise ConfigError(f"{setting} names another trial, which only training can use: give the folder of its policy")
+    reload_edited(config)
     for check in checks_here(folder):
         check(config)
     check_prompts(config)

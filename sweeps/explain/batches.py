@@ -12,7 +12,7 @@ from torch import Tensor
 
 from minrl.analysis.runs.explanation import ENTROPY, GRADED_KINDS, KINDS, LENGTH
 from minrl.sweeps.explain.sketch import Sketch
-from minrl.sweeps.explain.variants import Batch, Loss
+from minrl.sweeps.explain.variants import Batch, Loss, Variant
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Reward
 from minrl.trainer.rollout import Group, Verdict
@@ -23,11 +23,13 @@ class Gradients:
     """One variant on one batch, on the sampled weights. All are of clipped gradients.
 
     by_kind [kinds, weights]: the sum over its updates. squares [weights]: the sum of their squares.
+    lr_scale: the mean factor of a step function on the learning rate. `by_kind` includes that of each update.
     """
 
     by_kind: Tensor
     squares: Tensor
     updates: int
+    lr_scale: float = 1.0
 
 
 @dataclass(frozen=True)
@@ -79,8 +81,10 @@ def probes_of(groups: Sequence[Group], entropies: Sequence[Tensor]) -> tuple[dic
     return {LENGTH: score_function(groups, lengths), ENTROPY: of_entropy}, {LENGTH: length, ENTROPY: entropy}
 
 
-def measure(batch: Batch, losses: Mapping[str, Sequence[Loss]], clips: Mapping[str, float], sketch: Sketch) -> Measured:
-    """losses, clips: of each variant, the loss of each update, and the largest norm of a gradient."""
+def measure(
+    batch: Batch, losses: Mapping[str, Sequence[Loss]], variants: Mapping[str, Variant], sketch: Sketch
+) -> Measured:
+    """losses: of each variant, the loss of each update."""
     groups, config = batch.groups, batch.parts.config
     rollouts, kinds = [rollout for group in groups for rollout in group.rollouts], kinds_of(groups, config)
     probes, levels = probes_of(groups, batch.score(rollouts).entropies)
@@ -93,7 +97,7 @@ def measure(batch: Batch, losses: Mapping[str, Sequence[Loss]], clips: Mapping[s
         found[used, kind] += sketch.gradients([rollouts[place] for place in places], slopes)
     of_probes, *of_variants = found.split([len(probes), *map(len, losses.values())])
     return Measured(
-        {name: _clipped(own, clips[name], sketch) for name, own in zip(losses, of_variants, strict=True)},
+        {name: _clipped(own, variants[name], sketch) for name, own in zip(losses, of_variants, strict=True)},
         dict(zip(probes, of_probes[..., : sketch.size].sum(1), strict=True)),
         levels,
         [kinds.count(kind) for kind in range(len(KINDS))],
@@ -109,8 +113,9 @@ def _blocks(groups: Sequence[Group], kinds: Sequence[int], updates: int) -> dict
     return blocks
 
 
-def _clipped(by_update: Tensor, clip: float, sketch: Sketch) -> Gradients:
+def _clipped(by_update: Tensor, variant: Variant, sketch: Sketch) -> Gradients:
     """by_update: [updates, kinds, width]. It clips as `torch.nn.utils.clip_grad_norm_` does."""
-    factors = (clip / (sketch.norms(by_update.sum(1)) + 1e-6)).clamp(max=1)
+    factors = (variant.config.optim.grad_clip / (sketch.norms(by_update.sum(1)) + 1e-6)).clamp(max=1)
     clipped = by_update[..., : sketch.size] * factors[:, None, None]
-    return Gradients(clipped.sum(0), clipped.sum(1).square().sum(0), len(by_update))
+    scaled = clipped * clipped.new_tensor(variant.lr_scales)[:, None, None]
+    return Gradients(scaled.sum(0), clipped.sum(1).square().sum(0), len(by_update), fmean(variant.lr_scales or [1.0]))

@@ -68,6 +68,7 @@ class Updates:
         self._own = [batch.variants[name] for batch in batches]
         updates = max(1, sum(each.updates for each in self._own))
         self.squares = sum((each.squares for each in self._own), torch.tensor(0.0)) / updates
+        self.lr_scale = float(np.mean([each.lr_scale for each in self._own]))
         is_rounding = bool(self.squares.mean().sqrt() < EPSILON)  # as that of a KL term at the reference
         self._factors = -lr / (self.squares.sqrt() + EPSILON) * (not is_rounding)
 
@@ -139,8 +140,10 @@ def p_of_difference(own: Updates, baseline: Updates) -> float:
     return float(np.mean(sums >= sums[0] - 1e-9))
 
 
-def likeness(whole: Mapping[str, Estimate], pushes: Sequence[str], p: float, has_unseen: bool) -> Likeness:
-    """whole: the estimates of the whole update, by quantity."""
+def likeness(
+    whole: Mapping[str, Estimate], pushes: Sequence[str], p: float, has_unseen: bool, is_scaled: bool = False
+) -> Likeness:
+    """whole: the estimates of the whole update, by quantity. is_scaled: a step function has changed its size."""
     if np.isnan(whole[COSINE].value):
         return Likeness.no_update
 
@@ -152,4 +155,6 @@ def likeness(whole: Mapping[str, Estimate], pushes: Sequence[str], p: float, has
     is_near = cosine.value - cosine.half_width >= ALIKE_COSINE and abs(size.value - 1) <= ALIKE_SIZE
     if is_near and not any(map(is_pushed_otherwise, pushes)):
         return Likeness.not_shown if has_unseen else Likeness.alike
+    if is_scaled and abs(size.value - 1) - size.half_width > ALIKE_SIZE:
+        return Likeness.different
     return Likeness.different if p <= LEVEL else Likeness.unclear

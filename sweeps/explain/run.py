@@ -18,6 +18,7 @@ from minrl.sweeps.explain.batches import Measured, kind_names, measure
 from minrl.sweeps.explain.sketch import Sketch
 from minrl.sweeps.explain.source import Source, baseline_of, find_source, load, spec_of
 from minrl.sweeps.explain.variants import Batch, Loss, NotExplainedError, Variant, unseen, why_not
+from minrl.trainer.algorithm.custom_check import warn_once
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.machine import other_model
@@ -87,8 +88,14 @@ class Laboratory:
                 self.left_out[name] = str(error)
             except ConfigError as error:
                 raise ConfigError(f"variant {name}: {error}") from error
-        clips = {name: self._variants[name].config.optim.grad_clip for name in losses}
-        return measure(batch, losses, clips, self.sketch)
+        return measure(batch, losses, self._variants, self.sketch)
+
+    def warn(self) -> None:
+        """Reports the lines of step functions that have had no effect."""
+        for name, variant in self._variants.items():
+            if name not in self.left_out:
+                for line in variant.effects.warnings(is_over=True):
+                    warn_once(f"{name}: {line}")
 
     def close(self) -> None:
         close_parts(self.parts)
@@ -128,6 +135,7 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
     if baseline in lab.left_out:
         raise ConfigError(f"{baseline} cannot be the baseline, because {lab.left_out[baseline]}: use --against")
     on_batch(count, count)
+    lab.warn()
     return _saved(
         explanation_of(spec.name, baseline, lab, batches), request.out or request.runs_dir / spec.name / FOLDER
     )
@@ -143,7 +151,9 @@ def explanation_of(sweep: str, baseline: str, lab: Laboratory, batches: Sequence
         found = [*estimates.described(own, theirs, probes, kinds)]
         rows += [(name, kind, quantity, it.value, it.half_width) for kind, quantity, it in found]
         whole, p = {quantity: it for kind, quantity, it in found if kind == ALL}, estimates.p_of_difference(own, theirs)
-        likeness = Likeness.baseline if name == baseline else estimates.likeness(whole, [*probes], p, bool(hidden))
+        likeness = Likeness.baseline
+        if name != baseline:
+            likeness = estimates.likeness(whole, [*probes], p, bool(hidden), own.lr_scale != theirs.lr_scale)
         verdicts[name] = {"likeness": str(likeness), "p": p, "not_shown": hidden}
     counts = [sum(each) for each in zip(*(batch.counts for batch in batches), strict=True)]
     return Explanation(

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, cast
+from typing import Any, NoReturn, cast
 
 from torch import Tensor
 
@@ -12,17 +12,19 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.batch import MiniBatch
 from minrl.trainer.algorithm.custom import step_function
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.choices import Baseline, Rejected
+from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
 from minrl.trainer.config.compose import flatten
 from minrl.trainer.config.sampling import GREEDY, Sampling
 from minrl.trainer.config.schema import operational_settings, references
 from minrl.trainer.custom_code import reported_at_line
+from minrl.trainer.effects import Effects
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.engines.passes import Passes
 from minrl.trainer.loop import default_step
 from minrl.trainer.parts import Parts
 from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.record.reading import names_in_code
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.step.clock import Clock
 from minrl.trainer.step.collect import Collector
@@ -38,6 +40,7 @@ _SHOWN = (
     *(f"algorithm.{name}" for name in ("dpo_beta", "zero_variance_weight", "advantage", "tis_clip", "rejected")),
     *("optim.grad_clip", "trainer.shuffle_responses", "trainer.trunks", "evaluation.", "resources.", "scale"),
 )
+_NO_SAMPLER = "it needs the sampler's log-probabilities, which explain has only with rollout=native"
 _WORDS = {
     "the ratio and its clip": ("algorithm.ratio", "algorithm.clip_ratio"),
     "the custom loss at other ratios than 1": ("algorithm.loss",),
@@ -106,11 +109,16 @@ class Batch:
 
 @dataclass
 class Variant:
-    """config: its settings in the sweep file. frozen, state: of its step function."""
+    """config: its settings in the sweep file. frozen, state, effects: of its step function.
+
+    lr_scales: the factor that this function gave the learning rate of each of the last `losses`.
+    """
 
     config: TrialConfig
     frozen: FrozenModels | None = None
     state: dict[Any, Any] = field(default_factory=dict)
+    effects: Effects = field(default_factory=Effects)
+    lr_scales: list[float] = field(default_factory=list)
 
     def losses(self, batch: Batch, passes: Passes) -> list[Loss]:
         """The loss of each update of its step. Raises `NotExplainedError`, and `ConfigError` for a mistake."""
@@ -118,15 +126,58 @@ class Variant:
         if algorithm.rejected is Rejected.resample:
             algorithm = replace(algorithm, rejected=Rejected.drop, resample_rounds=None)
         config = replace(shared, algorithm=algorithm, trainer=self.config.trainer)
+        if batch.groups[0].rollouts[0].logprobs is None and self._needs_sampler():
+            raise NotExplainedError(_NO_SAMPLER)
         recorder = _Recorder(batch, passes)
-        parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen, state=self.state)
-        step = Step(parts, Tally(parts, _SharedSamples(batch, parts)))
+        parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
+        parts = replace(parts, state=self.state, effects=self.effects)
+        tally = Tally(parts, _SharedSamples(batch, parts))
+        step = _RecordedStep(parts, tally, recorder)
         if algorithm.step is None:
             default_step(step)
         else:
-            with reported_at_line(algorithm.step, passing=NotExplainedError):
-                step_function(algorithm)(step)
+            try:
+                with reported_at_line(algorithm.step, passing=NotExplainedError):
+                    step_function(algorithm)(step)
+            except ConfigError as error:  # it may need the state of earlier steps
+                raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
+        if recorder.lacking is not None:  # the function has caught the error
+            raise NotExplainedError(recorder.lacking)
+        if tally.audit:
+            tally.audit.end()
+        self.lr_scales = recorder.lr_scales
         return recorder.losses
+
+    def _needs_sampler(self) -> bool:
+        is_read = "sampler_logprobs" in names_in_code(self.config)
+        has_them = self.config.rollout.backend is not GeneratorBackend.transformers
+        return self.config.algorithm.tis_clip is not None or (is_read and has_them)
+
+
+class _RecordedStep(Step):
+    def __init__(self, parts: Parts, tally: Tally, recorder: _Recorder) -> None:
+        super().__init__(parts, tally)
+        self._recorder = recorder
+
+    def update(self, groups: Any, updates: int | None = None, lr_scale: float = 1.0, **settings: Any) -> Any:
+        recorder = self._recorder
+        if settings.get("tis_clip") is not None and recorder.rollouts[0].logprobs is None:
+            recorder.give_up(_NO_SAMPLER)
+        super().update(groups, updates, lr_scale, **settings)
+        recorder.lr_scales += [float(lr_scale)] * (len(recorder.losses) - len(recorder.lr_scales))
+        return _UnknownMetrics(recorder)
+
+
+class _UnknownMetrics(Mapping[str, float]):
+    """What `update` returns. Only real updates have metrics."""
+
+    def __init__(self, recorder: _Recorder) -> None:
+        self._recorder = recorder
+
+    def _read(self, *key: str) -> NoReturn:
+        self._recorder.give_up("its step function reads the metrics of real updates")
+
+    __getitem__ = __iter__ = __len__ = _read
 
 
 class _SharedSamples(Collector):
@@ -148,22 +199,47 @@ class _SharedSamples(Collector):
 
 
 class _Recorder:
-    """The engine of a variant's step."""
+    """The engine of a variant's step. lacking: why it cannot imitate this step."""
 
     def __init__(self, batch: Batch, passes: Passes) -> None:
-        self.score, self.weights, self.gradient = batch.score, batch.parts.engine.weights, batch.parts.engine.gradient
         self.losses: list[Loss] = []
-        self._passes, self._rollouts = passes, [rollout for group in batch.groups for rollout in group.rollouts]
-        self._places = {id(rollout.response_ids): place for place, rollout in enumerate(self._rollouts)}
+        self.lr_scales: list[float] = []
+        self.lacking: str | None = None
+        self.rollouts = [rollout for group in batch.groups for rollout in group.rollouts]
+        self._batch, self._passes = batch, passes
+        self._places = {id(rollout.response_ids): place for place, rollout in enumerate(self.rollouts)}
+        self._needed_new_policy = False
+
+    def give_up(self, reason: str) -> NoReturn:
+        self.lacking = reason
+        raise NotExplainedError(reason)
+
+    def score(self, rollouts: Sequence[Rollout]) -> Scores:
+        self._needed_new_policy |= bool(self.losses)
+        return self._batch.score(rollouts)
+
+    def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
+        self._needed_new_policy |= bool(self.losses)
+        return self._batch.parts.engine.gradient(mini, scores, algorithm)
+
+    def weights(self) -> Iterable[tuple[str, Tensor]]:
+        return self._batch.parts.engine.weights()
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
+        if self._needed_new_policy:
+            self.give_up("its step function uses the updated policy between two updates")
+        places = [self._place(sample.rollout) for sample in mini.samples]
+        current = self._batch.score(self.rollouts).of_rows(places)
         loss: Loss = {}
-        for sample, slopes in zip(mini.samples, self._passes.slopes(mini, scores, algorithm), strict=True):
-            place = self._places.get(id(sample.rollout.response_ids))
-            if place is None or sample.rollout.prompt_ids != self._rollouts[place].prompt_ids:
-                raise NotExplainedError("its step function trains on other responses than the shared ones")
+        for place, slopes in zip(places, self._passes.slopes(mini, scores, algorithm, current), strict=True):
             if not slopes.isfinite().all():
                 raise ConfigError("its loss has a gradient that is not finite")
             loss[place] = loss.get(place, 0) + slopes
         self.losses.append(loss)
         return {}
+
+    def _place(self, rollout: Rollout) -> int:
+        place = self._places.get(id(rollout.response_ids))
+        if place is None or rollout.prompt_ids != self.rollouts[place].prompt_ids:
+            self.give_up("its step function trains on other responses than the shared ones")
+        return place

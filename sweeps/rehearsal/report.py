@@ -9,14 +9,13 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-import psutil
-
 from minrl.core.addresses import without_secrets
 from minrl.core.files import write_json
 from minrl.core.installation import installed_version
 from minrl.sweeps.rehearsal.results import Rehearsal
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten, is_free_form
+from minrl.trainer.config.machine import total_memory
 from minrl.trainer.config.schema import TRUNKS
 from minrl.trainer.record.environment import environment
 
@@ -34,7 +33,7 @@ def write_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig], uri: str 
     del content["report"]
     for trial, config in zip(content["trials"], configs, strict=True):
         trial["settings"] = {key: HIDDEN if _is_free_text(key, it) else it for key, it in flatten(config).items()}
-    machine["memory_bytes"] = psutil.virtual_memory().total
+    machine["memory_bytes"] = total_memory()
     content = {"format": 1, "minrl": installed_version(), "passed": rehearsal.passed, **content, "machine": machine}
     write_json(rehearsal.report, _with_texts(content, _hider(configs, uri)))
 

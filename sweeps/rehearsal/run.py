@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import psutil
 from rich.console import Console
 
 from minrl.core.errors import ConfigError
@@ -30,6 +29,7 @@ from minrl.sweeps.rehearsal.results import Rehearsal, RehearsedTrial
 from minrl.sweeps.rehearsal.totals import measured_totals
 from minrl.sweeps.rehearsal.tracking import delete_run, mlflow_warning
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.machine import total_memory
 from minrl.trainer.display.tables import size
 from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.fitting import with_settings
@@ -226,7 +226,7 @@ def _lack_of_disk(totals: Totals, runs_dir: Path) -> Iterator[str]:
 
 def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], together: int) -> Iterator[str]:
     each = max(trial.measured["host_memory_bytes"] for trial in rehearsed)
-    usable = RAY_KILLS_AT * psutil.virtual_memory().total - SWEEP_BYTES
+    usable = RAY_KILLS_AT * total_memory() - SWEEP_BYTES
     if together * each <= usable:
         return
     remedy = "lower rollout.max_tokens_in_flight and engine.micro_batch_tokens, or use a larger machine"

@@ -36,14 +36,15 @@ from minrl.sweeps.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.spec_values import Tuned
 from minrl.sweeps.submission import submit
 from minrl.sweeps.tuning.file import write_tuned
-from minrl.sweeps.tuning.grid import Grid, Point, best, grid_of, widened
+from minrl.sweeps.tuning.grid import Grid, Point, grid_of, widened
+from minrl.sweeps.tuning.stages import best_with, next_stage, parents_of
 
 LEARNING_RATE: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
 SEEDS = (1000, 1001)
 
 
 def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec:
-    """The sweep that trains each variant at each point of the grid.
+    """The sweep that trains each variant at each point of the grid. Trunks and teachers are at its middle.
 
     Raises `ConfigError` for a sweep that cannot be tuned over these settings with these seeds.
     """
@@ -61,8 +62,10 @@ def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec
         )
     if used := set(spec.seeds) & set(seeds):
         raise ConfigError(f"{spec.source} has seed {min(used)}: tune with other seeds, e.g. --seeds 1000-1001")
+    middle = {key: min(values.tried, key=values.distance) for key, values in grid.items()}
     return replace(
         spec,
+        held=dict.fromkeys(spec.variants, middle),
         name=f"{spec.name}_tuning",
         overrides=(*spec.overrides, *["evaluation.tuning=true"] * (spec.program is None)),
         is_tuning=spec.program is not None,
@@ -83,8 +86,13 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
     Run it again after an interrupt: finished trials are not repeated.
     """
     spec = submission.spec
-    while True:
-        tuning = replace(submission, spec=tuning_sweep(spec, grid, seeds))
+    parents = parents_of(tuning_sweep(spec, grid, seeds), submission.runs_dir)
+    chosen: dict[str, Point] = {}
+    while len(chosen) < len(spec.variants):
+        tuning = replace(submission, spec=next_stage(tuning_sweep(spec, grid, seeds), parents, chosen))
+        if chosen:
+            later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
+            console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
         code = submit(tuning, console)
         if code or any(row.standing not in FINISHED for row in tuning.rows(tuning.trials())):
             return code
@@ -92,15 +100,15 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
             tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS
         )
         means = mean_accuracies(runs, grid)
-        chosen = {variant: best(means[variant], grid) for variant in spec.variants}
+        chosen = {label: best_with(parents[label], chosen, means[label], grid) for label in tuning.spec.variants}
         wider = widened(grid, list(chosen.values()))
         if wider == grid or not _is_valid(tuning_sweep(spec, wider, seeds)):
-            break
+            continue
         for key, values in wider.items():
             if added := [written(value) for value in values.tried if value not in grid[key].tried]:
                 told = f"\na best value is at an end of the grid: all variants are also trained at {key}="
                 console.print(told + ", ".join(added), soft_wrap=True)
-        grid = wider
+        grid, chosen = wider, {}  # a trunk or teacher may have another best value now
     settings = {variant: dict(zip(grid, point, strict=True)) for variant, point in chosen.items()}
     written_as = as_override if spec.program is None else setting
     overrides = {label: [written_as(key, value) for key, value in of.items()] for label, of in settings.items()}

@@ -33,8 +33,9 @@ def evaluated(job: Job) -> None:
     """RAFT reaches 0.5 and GRPO 0.25. Both are 0.125 worse with another learning rate."""
     recorded(job)
     accuracy = (0.5 if job.identity.variant == "raft" else 0.25) - 0.125 * (job.config.optim.lr_scale != 1)
-    record, score = TrialRecord(job.path), {SCORE: accuracy}
-    record.replace_metrics([replace(line, metrics={**line.metrics, **score}) for line in record.metric_lines()])
+    record = TrialRecord(job.path)
+    lines = record.metric_lines()
+    record.replace_metrics([replace(it, metrics={**it.metrics, SCORE: accuracy if it.step else 0.125}) for it in lines])
 
 
 @pytest.fixture

@@ -133,3 +133,21 @@ def test_an_evaluation_has_its_own_temperature(
 def test_sampling_without_a_meaning_is_rejected(settings: list[str], says: str) -> None:
     with pytest.raises(ConfigError, match=says):
         compose(settings)
+
+
+def test_an_evaluations_length_limit_equals_sampling_with_that_limit():
+    policy, tokenizer = model(), character_tokenizer()
+    config = compose([f"rollout.temperature={T}", "rollout.max_response_length=12", "evaluation.max_response_length=5"])
+    short = NativeGenerator(policy, tokenizer, RolloutConfig(max_response_length=5, temperature=T), torch.float32)
+
+    def responses(sampler):
+        return [
+            (it.response, it.finish_reason, len(it.logprobs))
+            for group in sampler.sample(PROBLEMS, 16, 3)
+            for it in group
+        ]
+
+    assert responses(evaluating(generator(NativeGenerator, policy), config, tokenizer)) == responses(short)
+    assert {reason for _, reason, _ in responses(short)} == {"stop", "length"}
+    with pytest.raises(ConfigError, match=r"evaluation\.max_response_length"):
+        compose(["rollout.max_response_length=4", "evaluation.max_response_length=5"])

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import copy
+import dis
 import inspect
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError, nearest
@@ -36,6 +38,29 @@ class CustomFunction:
 
     def __call__(self, inputs: Any) -> Any:
         return self.function(inputs, **copy.deepcopy(self.arguments))  # a changed list must not reach the next call
+
+    @property
+    def place(self) -> str:
+        """The setting with the line of the function's definition, if it has one."""
+        code = getattr(inspect.unwrap(self.function), "__code__", None)
+        return (
+            self.given if code is None else f"{self.given} ({Path(code.co_filename).name} line {code.co_firstlineno})"
+        )
+
+    def ignores(self, name: str) -> bool:
+        """Whether the function does not get this argument, or certainly never reads it."""
+        if name not in self.arguments:
+            return True
+        code = getattr(self.function, "__code__", None)
+        if code is None or {"locals", "vars", "eval"} & {*code.co_names}:
+            return False
+        taken = inspect.getargs(code)
+        variable = name if name in taken.args else taken.varkw
+        for instruction in dis.get_instructions(code):
+            named = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
+            if "LOAD_FAST" in instruction.opname and variable in named:
+                return False
+        return variable not in code.co_cellvars
 
     @property
     def compares_responses(self) -> bool:

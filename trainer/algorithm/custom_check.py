@@ -118,19 +118,39 @@ def _check_loss(function: CustomFunction) -> None:
         raise ConfigError(
             f"{function.given} has no gradient: compute it from batch.logprobs, without detach(), item() or no_grad()"
         )
+    if (fault := _dependence(function, loss)) is not None:
+        raise ConfigError(fault)
+
+
+def dependence_of(algorithm: AlgorithmConfig) -> str | None:
+    """Why the loss needs `compares_responses` with the parameters of one update; None if it does not."""
+    if algorithm.loss is None or not all(
+        isinstance(it, int | float | str | None) for it in algorithm.loss_params.values()
+    ):
+        return None  # other values may fit only the real batch
+    function = loss_function(algorithm)
+    if function.compares_responses or not _is_finite(function, _batch()):
+        return None
+    with suppress(ConfigError):
+        return _dependence(function, _loss(function, _batch()))
+    return None
+
+
+def _dependence(function: CustomFunction, loss: Tensor) -> str | None:
     if function.compares_responses:
-        return
+        return None
     decorate = "put @compares_responses (from minrl) above the function"
     if not _is_close(_loss(function, _batch()), loss):
-        raise ConfigError(
+        return (
             f"{function.given} returns different losses for the same batch. If it draws random numbers, {decorate}, "
             "so that they are seeded"
         )
     if not _is_close(torch.cat([_loss(function, _batch(rows)) for rows in (slice(2), slice(2, None))]), loss):
-        raise ConfigError(
+        return (
             f"{function.given} gives a response a loss that depends on other responses: {decorate}, so that it is "
             "given the whole mini-batch"
         )
+    return None
 
 
 def _risks(function: CustomFunction) -> Iterator[str]:

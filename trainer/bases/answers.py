@@ -74,6 +74,7 @@ class BaseAnswers:
             **{"base": self._base, "weights": self._trial.environment().get(BASE_WEIGHTS)},
             **{section: settings[section] for section in ("rollout", "engine")},
             "template": self._config.model.chat_template_kwargs,
+            "limit": self._config.evaluation.max_response_length,
             "sampling": asdict(evaluation_sampling(self._config)),
             **{"deterministic": self._config.trainer.deterministic, "gpu": self._config.resources.gpus > 0},
             **{name: here.get(name) for name in ("code_hash", "versions", "python", "hardware", "model_commits")},

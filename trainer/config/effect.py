@@ -32,7 +32,7 @@ UNREAD_BY_EVALUATE: Unread = {
     "seed": "write --seed",
     "evaluation.k": "write --k",
     "evaluation.problems": "write --problems",
-    **dict.fromkeys(("evaluation.temperature", "evaluation.top_p")),
+    **dict.fromkeys(("evaluation.temperature", "evaluation.top_p", "evaluation.max_response_length")),
     "evaluation": "--k, --problems, --show and --out say what is evaluated, shown and written",
     "rollout.n": "write --k",
     "rollout.refresh_every": _NOT_TRAINED,

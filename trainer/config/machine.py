@@ -9,7 +9,7 @@ import math
 import os
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -39,19 +39,34 @@ def available_cores() -> int:
 
 def _cores_worth() -> float:
     """The lowest CPU limit of this process's control groups and their parents, in cores; infinite without a limit."""
+    return min(map(_share, _control_groups("cpu")), default=math.inf)
+
+
+def _control_groups(controller: str) -> list[Path]:
+    """The folders of this process's control groups, and of their parents."""
     try:
         groups = [line.split(":", 2) for line in OWN_GROUPS.read_text().splitlines()]
     except OSError:  # not Linux
-        return math.inf
-    allowed = [math.inf]
+        return []
+    folders: list[Path] = []
     for _, controllers, path in groups:  # version 2 has a single group, without controllers
-        if controllers and "cpu" not in controllers.split(","):
+        if controllers and controller not in controllers.split(","):
             continue
         # Inside a container, the group's path may be that of the host. Then only the topmost folder exists, which is
         # the container's own group.
-        group = (GROUPS / "cpu" if controllers else GROUPS) / path.strip("/")
-        allowed += map(_share, (group, *group.parents)[: len(Path(path).parts)])
-    return min(allowed)
+        group = (GROUPS / controller if controllers else GROUPS) / path.strip("/")
+        folders += (group, *group.parents)[: len(Path(path).parts)]
+    return folders
+
+
+def total_memory() -> int:
+    """The bytes that this process may use: the host's memory, or a container's limit if that is lower."""
+    limits = [os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")]
+    for group in _control_groups("memory"):
+        for name in ("memory.max", "memory.limit_in_bytes"):  # of version 2, and of version 1
+            with suppress(OSError, ValueError):  # no such file, or "max"
+                limits.append(int((group / name).read_text()))
+    return min(limits)
 
 
 def _share(group: Path) -> float:

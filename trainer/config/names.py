@@ -34,6 +34,11 @@ class Names:
     heldout: int | None = None
     final: int | None = None
 
+    @property
+    def is_toy(self) -> bool:
+        """Stored runs record only the name of their model."""
+        return self.model is not None and self.model.startswith("toy ")
+
     def __str__(self) -> str:
         return description_of([self])
 

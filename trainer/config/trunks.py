@@ -79,6 +79,13 @@ def can_stop_at(config: TrialConfig, step: int) -> bool:
     return every is not None and step % every == 0 and start < step <= config.trainer.steps
 
 
+def is_inherited(fork: TrialConfig, key: str) -> bool:
+    """Whether a fork must have its trunk's value of this setting."""
+    if fork.optim.optimizer not in OPTIMIZERS and key.startswith(_OF_CUSTOM_OPTIMIZER):
+        return True
+    return key.startswith(_OF_THE_STATE) and not key.startswith(_FREE)
+
+
 def _differences(own: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
     return {
         name: {key: it for key, it in section.items() if it != own[name][key]} if isinstance(section, dict) else section
@@ -108,9 +115,8 @@ def _problem_of_fork(config: TrialConfig, trunk: Trunk) -> str | None:
         return "the step must be a multiple of rollout.refresh_every"
     if len({each.algorithm.baseline is Baseline.critic for each in (config, trunk.config)}) > 1:
         return "only one of the two has a critic (algorithm.baseline), so the checkpoint does not fit"
-    shared = _OF_THE_STATE + _OF_CUSTOM_OPTIMIZER * (config.optim.optimizer not in OPTIMIZERS)
     own, other = flatten(config), flatten(trunk.config)
-    for key in (key for key in own | other if key.startswith(shared) and not key.startswith(_FREE)):
+    for key in (key for key in own | other if is_inherited(config, key)):
         if own.get(key) != other.get(key):
             return f"a fork continues its trunk's model, optimizer and evaluations: set {key}={other.get(key)} in both"
     return None

@@ -80,6 +80,12 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
         yield "rollout.sleep is for vLLM, whose weights are a copy: set rollout=vllm, or rollout.sleep=false"
     most, single = max(config.evaluation.k, config.evaluation.final_k or 1), "evaluation.k=1 and evaluation.final_k=1"
     yield from sampling_errors(config.evaluation, most, "evaluation.temperature", "evaluation.top_p", single)
+    limit = config.evaluation.max_response_length
+    if limit is not None and not 0 < limit <= config.rollout.max_response_length:
+        yield (
+            f"evaluation.max_response_length={limit} must be from 1 to rollout.max_response_length, which is "
+            f"{config.rollout.max_response_length}"
+        )
     if not 0 < config.rollout.gpu_memory_utilization < 1:
         yield (
             f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization} must be between 0 and 1: it is "

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import inspect
+import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -57,7 +59,8 @@ def optimizer_function(optim: OptimConfig) -> CustomFunction:
 class Optimizers:
     """One or several optimizers that share the parameters, and follow the trial's learning rate.
 
-    If the function takes `lr`, each group of parameters keeps its ratio to it.
+    Each group of parameters keeps its ratio to the function's argument `lr`, or else to the largest rate.
+    warnings: about learning rates of the function that minrl replaces.
     """
 
     def __init__(self, parameters: Named, optim: OptimConfig) -> None:
@@ -68,7 +71,16 @@ class Optimizers:
         if not self._all or not all(isinstance(each, Optimizer) for each in self._all):
             raise ConfigError(f"{function.given} must return a torch.optim.Optimizer, or a list of them")
         self._is_built_in, lr = optim.optimizer in BUILT_IN, function.arguments.get("lr")
-        self._ratios = [[float(it["lr"]) / lr if lr else 1.0 for it in each.param_groups] for each in self._all]
+        rates = [[float(group.get("lr") or 0) for group in each.param_groups] for each in self._all]
+        self.warnings: list[str] = []
+        if lr is None and any(_has_own_rate(each, function) for each in self._all):
+            lr, configured = max(map(max, rates)), optim.lr * optim.lr_scale
+            if lr and not math.isclose(lr, configured):
+                self.warnings.append(
+                    f"{function.place} sets the learning rate {lr:g}, and minrl replaces it with the trial's "
+                    f"{configured:g}. Compute your rates from an argument lr, and set optim.lr"
+                )
+        self._ratios = [[rate / lr if lr else 1.0 for rate in own] for own in rates]
 
     def step(self, lr: float) -> None:
         for optimizer, ratios in zip(self._all, self._ratios, strict=True):
@@ -85,3 +97,11 @@ class Optimizers:
         for optimizer, saved in zip(self._all, [state["optimizer"], *state.get(_MORE, ())], strict=True):
             own = {"param_groups": optimizer.state_dict()["param_groups"]} if self._is_built_in else {}
             optimizer.load_state_dict({**saved, **own})
+
+
+def _has_own_rate(optimizer: Optimizer, function: CustomFunction) -> bool:
+    """Whether the function has chosen a learning rate, and not left it to the optimizer's class."""
+    parameter = inspect.signature(type(optimizer)).parameters.get("lr")
+    default = None if parameter is None else parameter.default
+    constants = getattr(getattr(function.function, "__code__", None), "co_consts", ())
+    return default in constants or any(group.get("lr") != default for group in optimizer.param_groups)

@@ -152,16 +152,13 @@ class Passes:
             totals = joined([totals, {name: value.item() if micro.counts else 0.0 for name, value in sums.items()}])
         return totals
 
-    def slopes(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> list[Tensor]:
+    def slopes(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, current: Scores) -> list[Tensor]:
         """For each sample [2, T]: the derivatives of the loss by its log-probabilities and by its entropies.
 
-        They hold while the policy is the one that has scored the samples, and need no model.
+        current: the policy's own scores, with a row for each sample. A step function may have changed `scores`.
         """
         weights = token_weights(mini.kept_lengths, mini.all_lengths, algorithm, self._max_response_length)
-        logprobs, entropies = (
-            self._padded([rows[sample.index] for sample in mini.samples]).requires_grad_()
-            for rows in (scores.logprobs, scores.entropies)
-        )
+        logprobs, entropies = (self._padded(rows).requires_grad_() for rows in (current.logprobs, current.entropies))
         mask = self._padded([torch.ones(length) for length in mini.kept_lengths])
         with _seeded_by(mini):
             loss, _ = self._loss_of(mini.samples, (logprobs, entropies, mask), weights, scores, algorithm)

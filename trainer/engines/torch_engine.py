@@ -65,6 +65,7 @@ class TorchEngine:
         self._grad_clip = optim.grad_clip
         self._trained = list(trained(policy).values())
         self._optimizers = Optimizers([*trained(policy).items()], optim)
+        self.warnings = self._optimizers.warnings
         self._average: dict[str, Tensor] = {}
         self._critic = None if critic is None else CriticUpdates(critic, config, optim, device)
 

@@ -121,7 +121,7 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     longest = max(max(lengths) for lengths in prompts)
     rollout = replace(config.rollout, max_response_length=limit, max_prompt_length=longest)
     trained = [line for each in subjects if (line := _trained_on(each, config, problems, asked)) is not None]
-    config = replace(config, rollout=rollout)
+    config = replace(config, rollout=rollout, evaluation=replace(config.evaluation, max_response_length=None))
     for each in subjects:
         if each.trial is not None and (changed := changed_grading(each.trial, config.task)):
             hint(f"{' and '.join(changed)} changed after {each.name} was trained: results may differ from its own")
@@ -175,6 +175,8 @@ def _length(
         limit, said = asked.max_response_length or config.rollout.max_response_length, "as you said"
         if asked.max_response_length == 0 or limit < 1:
             raise ConfigError("--max-response-length must be 1 or more: a response has at least one token")
+    elif config.evaluation.max_response_length is not None:
+        limit, said = config.evaluation.max_response_length, "from evaluation.max_response_length"
     elif subjects[0].trial is not None:
         limit, said = config.rollout.max_response_length, "as the trial was trained"
         checked = checked[1:]  # the trial was trained with this length, so it fits

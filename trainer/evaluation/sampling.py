@@ -15,6 +15,7 @@ from minrl.trainer.generators import Sampler
 from minrl.trainer.generators.build import build_generator
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.model import load_tokenizer
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.tasks import Task
@@ -57,7 +58,8 @@ def respond(
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
     generator = build_generator(_sized(config, len(problems), k), place, None, pick_device(config), max(prompts))
-    sampler, judged = evaluating(generator, config), dict[int, Group]()
+    tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(place)
+    sampler, judged = evaluating(generator, config, tokenizer), dict[int, Group]()
 
     def tell(doing: str) -> None:
         right = sum(group.num_correct for group in judged.values())

@@ -1,14 +1,20 @@
-"""Samples for evaluations with `evaluation.temperature` and `evaluation.top_p`."""
+"""Samples for evaluations with their own temperature, top-p and length limit."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
+from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
 from minrl.trainer.generators import Generator, Sampler
+from minrl.trainer.policy.ends import decode_response
 from minrl.trainer.rollout import Problem, Rollout
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
 
 
 class _Evaluating:
@@ -21,7 +27,39 @@ class _Evaluating:
         return [[replace(each, logprobs=None, entropies=None) for each in group] for group in sampled]
 
 
-def evaluating(generator: Generator, config: TrialConfig) -> Sampler:
-    """The sampler for evaluations: `generator` itself if they sample as in training."""
+class _Shortened:
+    """Cuts responses off. A token does not depend on later ones, so this equals sampling with the lower limit."""
+
+    def __init__(self, sampler: Sampler, limit: int, tokenizer: PreTrainedTokenizerBase) -> None:
+        self._sampler, self._limit, self._tokenizer = sampler, limit, tokenizer
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+        return [[self._cut(each) for each in group] for group in self._sampler.sample(problems, n, seed)]
+
+    def _cut(self, rollout: Rollout) -> Rollout:
+        if len(rollout.response_ids) <= self._limit:
+            return rollout
+        tokens = rollout.response_ids[: self._limit]
+        return replace(
+            rollout,
+            response_ids=tokens,
+            response=decode_response(self._tokenizer, tokens, ends=()),
+            finish_reason="length",
+            logprobs=None if rollout.logprobs is None else rollout.logprobs[: self._limit],
+            entropies=None if rollout.entropies is None else rollout.entropies[: self._limit],
+        )
+
+
+def evaluating(generator: Generator, config: TrialConfig, tokenizer: PreTrainedTokenizerBase | None = None) -> Sampler:
+    """The sampler for evaluations: `generator` itself if they sample as in training.
+
+    tokenizer: needed for `evaluation.max_response_length`.
+    """
     sampling = evaluation_sampling(config)
-    return generator if sampling == training_sampling(config) else _Evaluating(generator, sampling)
+    sampler = generator if sampling == training_sampling(config) else _Evaluating(generator, sampling)
+    limit = config.evaluation.max_response_length
+    if limit is None or limit >= config.rollout.max_response_length:
+        return sampler
+    if tokenizer is None:
+        raise ConfigError("this trainer does not support evaluation.max_response_length: set it to null")
+    return _Shortened(sampler, limit, tokenizer)

@@ -10,6 +10,7 @@ import torch
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.data_check import CheckedData
+from minrl.trainer.effects import Effects
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.generators import Generator
@@ -33,3 +34,4 @@ class Parts:
     state: dict[Any, Any] = field(default_factory=dict)  # of a step function
     data: CheckedData | None = None
     regrade: Callable[[list[Group]], list[Group]] | None = None  # a rehearsal chooses the verdicts of training with it
+    effects: Effects = field(default_factory=Effects)  # of a step function

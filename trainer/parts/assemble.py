@@ -20,6 +20,7 @@ from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.generators.build import build_generator
 from minrl.trainer.parts import Parts
+from minrl.trainer.parts.unread import unread_settings
 from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.policy.lora import add_adapters, load_models
 from minrl.trainer.policy.model import load_policy
@@ -42,6 +43,11 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Map
     others = {name: (trunks or {}).get(name) or other_model(name, path) for name, path in config.model.others.items()}
     parts = _of_policy(config, base, launcher)
     try:  # last, because vLLM measures the free memory of the GPU
+        for line in unread_settings(config):
+            parts.effects.warn(line)
+        if isinstance(parts.engine, TorchEngine):
+            for line in parts.engine.warnings:
+                parts.effects.warn(line)
         return replace(parts, frozen=FrozenModels(config, base, others, pick_device(config)))
     except BaseException:
         close_parts(parts)

@@ -15,11 +15,21 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Schedule
 from minrl.trainer.config.compose import compose, flatten, from_dict, key_of, to_dict
 from minrl.trainer.config.schema import TRUNKS, operational_settings
+from minrl.trainer.config.trunks import trunks_of
 from minrl.trainer.config.validate import validate
 from minrl.trainer.record.chats import once_dropped
-from minrl.trainer.record.directory import MIRROR, MODEL_CONTENTS, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.directory import (
+    CODE_WARNINGS,
+    MIRROR,
+    MODEL_CONTENTS,
+    State,
+    Status,
+    TrialIdentity,
+    TrialRecord,
+)
 from minrl.trainer.record.identity import trial_id
 from minrl.trainer.record.inputs import changed_inputs
+from minrl.trainer.record.reading import settings_read
 from minrl.trainer.record.reevaluation import drop
 from minrl.trainer.record.results import VERSIONS, code_hash, computed_otherwise
 from minrl.trainer.record.sums import SUMS
@@ -41,14 +51,26 @@ class EarlierDefault(NamedTuple):
 
 
 def same_experiment(one: TrialConfig, other: TrialConfig) -> bool:
-    """Whether two configurations differ only in how a trial runs, not in what it computes.
+    """Whether two configurations differ only in how a trial runs, not in what it computes."""
+    differing = [tuple(key.split(".")) for key in changed(one, other)]
+    if not all(_is_in(path, operational_settings()) for path in differing):
+        return False
+    return not any(_is_in(path, _part_of_experiment(other)) for path in differing)
 
-    The number of steps is part of the experiment in two cases: offline training samples once for all steps, and a decay
-    of the learning rate ends at the last step.
+
+def _part_of_experiment(config: TrialConfig) -> set[str]:
+    """The `OPERATIONAL` settings that change the results of this trial or of its trunks.
+
+    These are all that custom code reads. The number of steps also counts if offline training samples once for all
+    steps, or if a decay of the learning rate ends at the last step.
     """
-    counts = one.rollout.refresh_every is None or one.optim.schedule is not Schedule.constant
-    fixed = {"trainer.steps"} if counts else set()
-    return all(_is_in(tuple(key.split(".")), operational_settings() - fixed) for key in changed(one, other))
+    found = settings_read(config)
+    if config.rollout.refresh_every is None or config.optim.schedule is not Schedule.constant:
+        found.add("trainer.steps")
+    if config.trainer.trunks is not None:
+        for trunk in trunks_of(config).values():
+            found |= _part_of_experiment(trunk.config) - changed(config, trunk.config).keys()
+    return found
 
 
 def changed(before: TrialConfig, after: TrialConfig) -> dict[str, tuple[object, object]]:
@@ -175,6 +197,8 @@ def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
     settings = changed(record.config(), config)
     if settings:
         _note(record, status, {"settings": settings})
+        if status is not None and status.step:
+            _warn_of_read(record, settings.keys() & settings_read(config), status.step)
         record.write_config(config)
         (record.path / MIRROR).unlink(missing_ok=True)
     if status is not None and has_more_steps(status, config.trainer.steps):
@@ -187,6 +211,14 @@ def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
         if computed_otherwise({"code_hash": last}, now):
             _note(record, status, {"code_hash": [last, code_hash(now)]})
     return status
+
+
+def _warn_of_read(record: TrialRecord, settings: Collection[str], step: int) -> None:
+    """For settings that custom code reads, but that are in no id, so that a change cannot make a new trial."""
+    for key in sorted(settings):
+        environment = record.environment()
+        line = f"custom code reads {key}, which changed after step {step}. Use algorithm.step_params for such values"
+        record.write_environment({**environment, CODE_WARNINGS: [*environment.get(CODE_WARNINGS, ()), line]})
 
 
 def why_outdated(record: TrialRecord) -> str | None:

@@ -55,7 +55,7 @@ DIED = "died"  # in environment.json: how often a process of the trial died with
 PROGRAM = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
 RESTORED = "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
 REHEARSALS = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
-CODE_WARNINGS = "code_warnings"  # in environment.json: why its custom code may not resume to the same results
+CODE_WARNINGS = "code_warnings"  # in environment.json: custom code that has no effect, or may not resume exactly
 HELDOUT = "heldout_problems"  # in environment.json, after a trial's first evaluation: the number of held-out problems
 # The C versions, if PyYAML has them.
 _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)

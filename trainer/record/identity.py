@@ -24,6 +24,7 @@ from minrl.trainer.custom_code import names_in
 from minrl.trainer.record.chats import once_dropped
 from minrl.trainer.record.contents import file_hash, files_in, hashes
 from minrl.trainer.record.named import helper_hashes, parameter_hashes
+from minrl.trainer.record.reading import import_hashes
 from minrl.trainer.record.results import sft_hash, toy_base_hash
 from minrl.trainer.record.task_sources import (
     algorithm_code,
@@ -149,7 +150,7 @@ def ids_of(config: TrialConfig) -> Ids:
 
 def further_inputs(config: TrialConfig) -> dict[str, str]:
     """The hashes of local modules and of files that the custom code of a trial or of its trunks depends on."""
-    found = helper_hashes(config) | parameter_hashes(config) if has_custom_code(config) else {}
+    found = helper_hashes(config) | parameter_hashes(config) | import_hashes(config) if has_custom_code(config) else {}
     return found | {key: it for trunk in trunks_of(config).values() for key, it in further_inputs(trunk.config).items()}
 
 

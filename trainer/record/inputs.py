@@ -67,10 +67,15 @@ def is_data(place: str, task: TaskConfig) -> bool:
     return re.split(r"[.=\[]", place.removeprefix("task.params."))[0] in data_parameters(task.name)
 
 
-def refuse_changed(config: TrialConfig, noted: Mapping[str, str]) -> None:
-    """Raises `ConfigError` if an input in `noted` (from `inputs`) has changed since."""
+def forget_hashes() -> None:
+    """Makes this process read data and code again for their hashes."""
     for kept in (identity.contents_hash, task_sources.task_source_hash, task_sources.foreign_source_hash):
         kept.cache_clear()
+
+
+def refuse_changed(config: TrialConfig, noted: Mapping[str, str]) -> None:
+    """Raises `ConfigError` if an input in `noted` (from `inputs`) has changed since."""
+    forget_hashes()
     now = inputs(config)
     # A file in a parameter may be an output of earlier trials.
     changed = [place for place, found in noted.items() if now.get(place, found) != found and not place.startswith(FILE)]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import islice
 from pathlib import Path
@@ -37,7 +37,18 @@ def local_modules(config: TrialConfig) -> dict[str, Path]:
 
 def imported_modules(config: TrialConfig) -> dict[str, ModuleType]:
     """Those of `local_modules` that this process has imported, by their names in it."""
-    files = {file.resolve() for file in local_modules(config).values()}
+    return modules_in(local_modules(config).values())
+
+
+def modules_from(module: str, file: Path) -> dict[str, Path]:
+    """One custom module and the local ones that it imports, by name. Imports nothing."""
+    own, helpers = _with_helpers(module, file)
+    return own | helpers
+
+
+def modules_in(sources: Iterable[Path]) -> dict[str, ModuleType]:
+    """The modules that this process has imported from these files, by name."""
+    files = {file.resolve() for file in sources}
     names = {file.name for file in files}
     modules = sys.modules.copy()  # another thread may import during any loop over the original
     loaded = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in modules.items()}
@@ -51,26 +62,29 @@ def imported_modules(config: TrialConfig) -> dict[str, ModuleType]:
 def helper_hashes(config: TrialConfig) -> dict[str, str]:
     """The hash of each local module that the hashes of the custom modules do not cover."""
     helpers = {name: file for _, each in _modules(config) for name, file in each.items()}
-    return {f"module {name}": code for name, file in helpers.items() if (code := _read(name, file, _mark(file))[1])}
+    return {f"module {name}": code for name, file in helpers.items() if (code := _read(name, file, file_mark(file))[1])}
 
 
 def _modules(config: TrialConfig) -> Iterator[tuple[dict[str, Path], dict[str, Path]]]:
     """For each custom module, the files that its hash covers, and the local ones that these import besides."""
-    for module, file in custom_files(config).items():
-        name = import_name(module, file)
-        root = import_root(name, file)
-        try:
-            own = _reached(name, file, _mark(file))
-            yield own, {} if is_installed(root) else _helpers(own, [root, *_local_folders()])
-        except (SyntaxError, ValueError, OSError) as error:
-            raise ConfigError(f"module {module}: a source that it imports cannot be read: {error}") from error
+    return (_with_helpers(module, file) for module, file in custom_files(config).items())
+
+
+def _with_helpers(module: str, file: Path) -> tuple[dict[str, Path], dict[str, Path]]:
+    name = import_name(module, file)
+    root = import_root(name, file)
+    try:
+        own = _reached(name, file, file_mark(file))
+        return own, {} if is_installed(root) else _helpers(own, [root, *_local_folders()])
+    except (SyntaxError, ValueError, OSError) as error:
+        raise ConfigError(f"module {module}: a source that it imports cannot be read: {error}") from error
 
 
 def _helpers(own: Mapping[str, Path], folders: list[Path]) -> dict[str, Path]:
     found, waiting = dict(own), dict(own)
     while waiting:
         name, file = waiting.popitem()
-        imported = (name, *_read(name, file, _mark(file))[0])
+        imported = (name, *_read(name, file, file_mark(file))[0])
         packages = {each.rsplit(".", up)[0] for each in imported for up in range(each.count(".") + 1)}
         for each in sorted(packages - found.keys()):
             files = (module_file(each, folder) for folder in folders if not _is_minrl(each, folder))
@@ -89,7 +103,7 @@ def _local_folders() -> list[Path]:
     return [*filter(None, [looked_beside()]), Path.cwd(), *of_path]
 
 
-def _mark(file: Path) -> tuple[int, int]:
+def file_mark(file: Path) -> tuple[int, int]:
     return (found := file.stat()).st_mtime_ns, found.st_size
 
 

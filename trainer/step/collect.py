@@ -40,7 +40,8 @@ def refresh_interval(config: TrialConfig) -> int:
 class Collector:
     """The samples of step `number`. In all methods, a `sampling` of None is that of training.
 
-    measured: the first samples of unchanged training problems. is_stale: the sampler lacks the newest update.
+    measurable: for each call, the samples of unchanged training problems by one policy.
+    is_stale: the sampler lacks the newest update.
     """
 
     def __init__(self, number: int, parts: Parts, progress: TrialProgress, clock: Clock) -> None:
@@ -49,9 +50,18 @@ class Collector:
         self._reward_seed = derive(parts.config.seed, "assign", number)
         self._calls = 0
         self.tokens = self.responses = 0
-        self.has_batch = self.is_stale = False
-        self.measured: Measured | None = None
+        self.has_batch = self.is_stale = self.has_updated = False
+        self.measurable: list[Measured] = []
         self.metrics: dict[str, float] = {}
+
+    @property
+    def measured(self) -> Measured | None:
+        """The first group of each problem. If these include the whole batch, other problems are left out."""
+        if not self.measurable:
+            return None
+        if self._config.algorithm.step is None:
+            return self.measurable[0]
+        return _first_groups(self.measurable, self._parts.order.batch(self.number))
 
     def batch(self, n: int, sampling: Sampling | None = None) -> list[list[Response]]:
         """The groups of the problems that all variants of the seed get, after dynamic sampling if that is set."""
@@ -149,10 +159,12 @@ class Collector:
             greedy = self.draw([group.problem for group in groups], [1] * len(groups), 0, GREEDY)
             groups = [replace(group, greedy=one) for group, one in zip(groups, greedy, strict=True)]
         responses, scores = self.score(groups)
-        if sampling is None and self.measured is None:
+        if sampling is None and not self.measurable:
             rollouts = [rollout for group in groups for rollout in group.rollouts]
             self.metrics |= check_sync(rollouts, scores, self._progress, self._parts.dtype)
-            self.measured = _measured(groups, responses, scores, measurable)
+        if sampling is None and measurable and not (self.measurable and self.has_updated):
+            rewards = [tuple(each.reward for each in group) for group in responses]
+            self.measurable.append(_of_places(Measured(groups, scores, rewards), measurable))
         return responses
 
     def score(self, groups: Sequence[Group]) -> tuple[list[list[Response]], Scores]:
@@ -165,13 +177,28 @@ class Collector:
             return responses_of([*map(self._rewarded, groups)], seen, self._config.algorithm), scores
 
 
-def _measured(
-    groups: Sequence[Group], responses: Sequence[Sequence[Response]], scores: Scores, places: Sequence[int]
-) -> Measured | None:
-    starts = [0, *accumulate(map(len, responses))]
+def _of_places(measured: Measured, places: Sequence[int]) -> Measured:
+    starts = [0, *accumulate(map(len, measured.rewards))]
     rows = [row for place in places for row in range(starts[place], starts[place + 1])]
-    rewards = [tuple(each.reward for each in responses[place]) for place in places]
-    return Measured([groups[place] for place in places], scores.of_rows(rows), rewards) if places else None
+    groups, rewards = [measured.groups[place] for place in places], [measured.rewards[place] for place in places]
+    return Measured(groups, measured.scores.of_rows(rows), rewards)
+
+
+def _first_groups(calls: Sequence[Measured], batch: Sequence[Problem]) -> Measured:
+    groups = [group for call in calls for group in call.groups]
+    wanted, seen, places = Counter(problem.id for problem in batch), Counter[str](), []
+    has_batch = wanted.keys() <= {group.problem.id for group in groups}
+    of_others = 0 if has_batch else 1
+    for place, group in enumerate(groups):
+        seen[group.problem.id] += 1
+        if seen[group.problem.id] <= wanted.get(group.problem.id, of_others):
+            places.append(place)
+    scores = Scores(
+        [row for call in calls for row in call.scores.logprobs],
+        [row for call in calls for row in call.scores.entropies],
+        [row for call in calls for row in call.scores.ref_logprobs],
+    )
+    return _of_places(Measured(groups, scores, [rewards for call in calls for rewards in call.rewards]), places)
 
 
 def _with_distinct_ids(problems: Sequence[Problem]) -> list[Problem]:

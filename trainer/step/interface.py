@@ -46,6 +46,7 @@ class Step:
 
     def __init__(self, parts: Parts, tally: Tally) -> None:
         self._parts, self._tally, self._collector = parts, tally, tally.collector
+        self._audit = tally.audit
 
     def __setattr__(self, name: str, value: object) -> None:
         if not name.startswith("_"):
@@ -62,7 +63,10 @@ class Step:
     @cached_property
     def config(self) -> TrialConfig:
         """The trial's settings, such as ``config.trainer.steps``. Changing one is an error."""
-        return copy.deepcopy(self._parts.config)
+        config = copy.deepcopy(self._parts.config)
+        if self._audit:
+            self._audit.gave_config(config)
+        return config
 
     @property
     def _config(self) -> TrialConfig:
@@ -85,12 +89,17 @@ class Step:
     @property
     def problems(self) -> list[Problem]:
         """All training problems."""
-        return [*self._parts.order.problems]
+        return self._given("problems", [*self._parts.order.problems])
 
     @property
     def batch(self) -> list[Problem]:
         """The problems that all variants of this seed get in this step."""
-        return self._parts.order.batch(self.number)
+        return self._given("batch", self._parts.order.batch(self.number))
+
+    def _given(self, name: str, problems: list[Problem]) -> list[Problem]:
+        if self._audit:
+            self._audit.gave_problems(name, problems)
+        return problems
 
     @property
     def tokenizer(self) -> PreTrainedTokenizerBase:
@@ -117,6 +126,16 @@ class Step:
         and `sampler_logprobs` are at this one.
         """
         sampling = self._sampling(temperature)
+        groups = self._sample(problems, n, sampling)
+        if not self._audit:
+            return groups
+        if problems is not None or n is not None:
+            self._audit.chose()
+        return self._audit.sampled(groups, is_greedy=sampling is not None and sampling.is_greedy)
+
+    def _sample(
+        self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: Sampling | None
+    ) -> list[list[Response]]:
         if problems is None and n is None and sampling is None and self._tally.ahead is not None:
             groups, self._tally.ahead = self._tally.ahead, None
             return groups
@@ -151,7 +170,8 @@ class Step:
             for each, rollout in zip(given, rollouts, strict=True)
         ]
         scored = [group[0] for group in self._collector.score(groups)[0]] if groups else []
-        return [_with_scores(each, new) for each, new in zip(given, scored, strict=True)]
+        copies = [_with_scores(each, new) for each, new in zip(given, scored, strict=True)]
+        return [self._audit.watch(each) for each in copies] if self._audit else copies
 
     def logprobs(
         self, responses: Iterable[Response], model: str = "policy", problems: Iterable[Problem] | None = None
@@ -163,6 +183,8 @@ class Step:
         """
         rollouts = self._rollouts(_listed(responses, Response, "responses"), problems)
         if model == "base" or (model == "reference" and not self._frozen.has_reference):
+            if self._audit:
+                self._audit.scored_with(model)
             return [*self._by_engine(rollouts).ref_logprobs]
         return self._by_model(model, rollouts)[0]
 
@@ -177,6 +199,8 @@ class Step:
             return self._parts.engine.score(rollouts) if rollouts else Scores([], [], [])
 
     def _by_model(self, model: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
+        if self._audit:
+            self._audit.scored_with(model)
         if model == "policy":
             scores = self._by_engine(rollouts)
             return [*scores.logprobs], [*scores.entropies]
@@ -190,6 +214,8 @@ class Step:
             if any(isinstance(each, str) for each in given):
                 raise ConfigError("a text needs its problem: write step.score(texts, problems)")
             return [each for each in given if isinstance(each, Rollout)]
+        if self._audit:
+            self._audit.chose()
         asked = _problems(problems)
         if len(asked) != len(given):
             raise ConfigError(f"there are {len(asked)} problems for {len(given)} responses: give one for each response")
@@ -210,6 +236,8 @@ class Step:
             )
         with self._collector.clock("score"):
             scores = as_scores([each for group in filled for each in group])
+            if self._audit:
+                self._audit.before_assign(filled, algorithm, settings)
             penalties = kl_penalties(scores, algorithm)
             lost = [each.sum().item() for each in penalties]
             drawn = replace(algorithm, random_reward=None)  # the responses have their random rewards already
@@ -218,6 +246,9 @@ class Step:
             credits = weigh_zero_variance(credits, scores.entropies, algorithm)
             for group, credit in zip(filled, credits, strict=True):
                 set_credit(group, credit)
+            if self._audit:
+                self._audit.after_assign(filled, algorithm)
+            self._tally.assigned_with = algorithm
             self._tally.log(credit_metrics(credits, scores.values))
         return groups
 
@@ -239,6 +270,8 @@ class Step:
         count = usual if updates is None else _whole(updates, "updates", least=1)
         if (scale := finite(lr_scale, "lr_scale")) < 0:
             raise ConfigError(f"lr_scale={scale} must not be negative")
+        if self._audit:
+            self._audit.planned(scale, is_usual=count == usual and scale == 1)
         taken = []
         with self._collector.clock("update"):
             shuffle_seed = tally.seed("shuffle") if config.trainer.shuffle_responses else None
@@ -271,7 +304,13 @@ class Step:
         if needs_returns and any(each.returns is None and each.advantage is not None for each in responses):
             raise ConfigError("the critic needs the returns of all trained responses: call step.assign on them first")
         batches = cut([*map(as_group, groups)], [*map(as_credit, groups)], count, shuffle_seed)
-        return [*map(self._tally.measured_first, batches)], as_scores(responses)
+        trained = (sample.rollout for mini in batches for sample in mini.samples)
+        if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
+            raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
+        scores = as_scores(responses)
+        if self._audit:
+            self._audit.updating(groups, algorithm)
+        return [*map(self._tally.measured_first, batches)], scores
 
     def reset_reference(self, mix: float = 1.0) -> None:
         """Makes the current policy the reference of the KL terms, for responses that are scored from now on.
@@ -281,6 +320,8 @@ class Step:
         """
         if not 0 <= (share := finite(mix, "mix")) <= 1:
             raise ConfigError(f"mix={share} must be between 0 and 1")
+        if self._audit:
+            self._audit.moved_reference()
         with self._collector.clock("update"):
             self._frozen.reset_reference(self._parts.engine.weights(), share)
 

@@ -7,6 +7,7 @@ training.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -51,7 +52,35 @@ def divergence(scores: Scores, rows: Sequence[int] | None = None) -> Divergence:
 def measure(
     groups: Sequence[Group], credits: Sequence[Credit], scores: Scores, max_response_length: int
 ) -> Mapping[str, float]:
-    """The metrics of one step's samples."""
+    """The metrics of one step's samples. In means, all problems weigh the same, whatever the sizes of their groups."""
+    metrics = _over_responses(groups, credits, scores)
+    if len({len(group.rollouts) for group in groups}) == 1:
+        return metrics
+    totals, weights, start = defaultdict[str, float](float), defaultdict[str, float](float), 0
+    for group, credit in zip(groups, credits, strict=True):
+        own = _over_responses([group], [credit], scores.of_rows(range(start, start + len(group.rollouts))))
+        own.setdefault(keys.VERIFY_UNCLOSED_THINKING, 0.0)
+        start += len(group.rollouts)
+        for key, weight in _weights(own).items():
+            totals[key] += weight * own.get(key, 0.0)
+            weights[key] += weight
+    return metrics | {key: totals[key] / weights[key] for key in metrics if weights[key]}
+
+
+def _weights(of_group: Mapping[str, float]) -> dict[str, float]:
+    """The weight of a group in each mean over responses or tokens, as if it had one response."""
+    length, accuracy = of_group[keys.RESPONSE_LENGTH_MEAN], of_group[keys.REWARD_ACCURACY]
+    return {
+        **{key: 1.0 for key in of_group if key.startswith(("reward/", "verify/"))},
+        **{key: length for key in of_group if key.startswith("rollout/")},
+        keys.RESPONSE_LENGTH_MEAN: 1.0,
+        keys.RESPONSE_LENGTH_CLIP_RATIO: 1.0,
+        f"{keys.RESPONSE_LENGTH_CORRECT}/mean": accuracy,
+        f"{keys.RESPONSE_LENGTH_WRONG}/mean": 1 - accuracy,
+    }
+
+
+def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: Scores) -> dict[str, float]:
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     verdicts = [verdict for group in groups for verdict in group.verdicts]
     lengths = [len(rollout.response_ids) for rollout in rollouts]

@@ -48,6 +48,8 @@ def _typed(name: str, value: Any, configured: Any) -> Any:
     if isinstance(configured, dict):
         return {**configured, **value}
     if isinstance(configured, bool):
+        if isinstance(value, str):
+            raise ConfigError(f"{name}={value!r} must be True or False")
         return bool(value)
     return None if value is None and not name.endswith(("coef", "coeff")) else finite(value, name)
 

@@ -15,7 +15,9 @@ from minrl.core.seeds import derive
 from minrl.trainer.algorithm.advantage import Credit, TokenCredit
 from minrl.trainer.algorithm.batch import MiniBatch, Sample
 from minrl.trainer.algorithm.kl_reward import kl_penalties
+from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.parts import Parts
+from minrl.trainer.step.audit import Audit
 from minrl.trainer.step.collect import Collector, Measured
 from minrl.trainer.step.measure import measure
 from minrl.trainer.step.response import Response
@@ -24,11 +26,16 @@ _EXTREMES: Mapping[str, Callable[[Sequence[float]], float]] = {keys.ACTOR_RATIO_
 
 
 class Tally:
-    """ahead: the step's samples, if an earlier step has drawn them and they are not used yet."""
+    """ahead: the step's samples, if an earlier step has drawn them and they are not used yet.
+
+    assigned_with: the settings of the last `assign`. audit: only a custom step has one.
+    """
 
     def __init__(self, parts: Parts, collector: Collector) -> None:
         self._parts, self._config, self.collector = parts, parts.config, collector
         self.ahead: list[list[Response]] | None = None
+        self.assigned_with: AlgorithmConfig | None = None
+        self.audit = None if parts.config.algorithm.step is None else Audit(parts, collector.number)
         self.planned_updates = self.trained_tokens = 0
         self._updates: list[Mapping[str, float]] = []
         # Those that were trained on, by the identity of their tokens, which copies share.
@@ -50,13 +57,13 @@ class Tally:
         self._updates.append(metrics)
         self._samples |= {id(sample.rollout.response_ids): sample for sample in mini.samples}
         self.trained_tokens += sum(len(mini.samples[row].rollout.response_ids) for row in with_gradient)
-        self.collector.is_stale = True
+        self.collector.is_stale = self.collector.has_updated = True
 
     def measured_first(self, mini: MiniBatch) -> MiniBatch:
         """Puts the replacements of dynamic sampling last. The order changes only the rounding of the update."""
-        if self.collector.measured is None or keys.BATCH_FURTHER_PROMPTS not in self.collector.metrics:
+        if not self.collector.measurable or keys.BATCH_FURTHER_PROMPTS not in self.collector.metrics:
             return mini
-        own = {id(rollout) for group in self.collector.measured.groups for rollout in group.rollouts}
+        own = {id(rollout) for group in self.collector.measurable[0].groups for rollout in group.rollouts}
         return replace(mini, samples=tuple(sorted(mini.samples, key=lambda sample: id(sample.rollout) not in own)))
 
     def metrics(self) -> dict[str, float]:
@@ -77,7 +84,7 @@ class Tally:
 
     def _credits(self, measured: Measured) -> list[Credit]:
         """The rewards of the measured samples as they were earned, with the advantages that they were trained with."""
-        penalties = iter(kl_penalties(measured.scores, self._config.algorithm))
+        penalties = iter(kl_penalties(measured.scores, self.assigned_with) if self.assigned_with else ())
         credits = []
         for group, rewards in zip(measured.groups, measured.rewards, strict=True):
             samples = [self._samples.get(id(rollout.response_ids)) for rollout in group.rollouts]
@@ -98,8 +105,8 @@ class Tally:
         trained = [each.rollout.problem for each in self._samples.values()]
         shares = {keys.BATCH_OTHER_PROBLEMS: fmean(common.get(it.id) != it for it in trained)} if trained else {}
         if measured:  # a part of the batch is another choice, too
-            shared = len({group.problem.id for group in measured.groups} & common.keys())
-            shares[keys.GROUP_OTHER_PROBLEMS] = 1 - shared / max(len(measured.groups), len(common))
+            own = {group.problem.id for group in measured.groups}
+            shares[keys.GROUP_OTHER_PROBLEMS] = 1 - len(own & common.keys()) / max(len(own), len(common))
         return {
             keys.BATCH_EXTRA_UPDATES: float(self.planned_updates - self._config.trainer.updates_per_step),
             keys.BATCH_EXTRA_RESPONSES: float(self.collector.responses - rollout.prompts_per_step * rollout.n),

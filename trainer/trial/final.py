@@ -9,6 +9,8 @@ import shutil
 import time
 from dataclasses import replace
 
+from transformers import PreTrainedTokenizerBase
+
 from minrl.core import keys
 from minrl.core.seeds import derive
 from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
@@ -28,7 +30,13 @@ from minrl.trainer.trial.checkpoints import Saver
 
 
 def finish_policies(
-    parts: Parts, record: TrialRecord, step: int, average: WeightAverage, saver: Saver, mirror: BackgroundMirror | None
+    parts: Parts,
+    record: TrialRecord,
+    step: int,
+    average: WeightAverage,
+    saver: Saver,
+    mirror: BackgroundMirror | None,
+    tokenizer: PreTrainedTokenizerBase,
 ) -> None:
     """Saves the policy after `step` and the averaged one, and evaluates both as `evaluation.final_k` sets.
 
@@ -39,7 +47,7 @@ def finish_policies(
     if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.plain(), power):
         size = None
     saver.policy(record.path / "policy")
-    groups, seconds = _evaluate(parts, size)
+    groups, seconds = _evaluate(parts, size, tokenizer)
     averaged = None
     if power is None:
         shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial
@@ -47,7 +55,7 @@ def finish_policies(
         parts.engine.set_trained_weights(parts.engine.average())
         parts.generator.load_weights(parts.engine.weights())
         saver.policy(record.path / AVERAGED_POLICY)
-        others, more = _evaluate(parts, size)
+        others, more = _evaluate(parts, size, tokenizer)
         averaged, seconds = Averaged(others, power), seconds + more
     if size is None:
         return
@@ -57,7 +65,7 @@ def finish_policies(
         mirror.log_artifacts(record.final_files())
 
 
-def _evaluate(parts: Parts, size: Size | None) -> tuple[list[Group], float]:
+def _evaluate(parts: Parts, size: Size | None, tokenizer: PreTrainedTokenizerBase) -> tuple[list[Group], float]:
     """The verified groups of the sampler's present weights, and their seconds. Empty without a `size`."""
     if size is None:
         return [], 0.0
@@ -65,7 +73,7 @@ def _evaluate(parts: Parts, size: Size | None) -> tuple[list[Group], float]:
     begun = time.perf_counter()
     problems = fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
     seed = derive(final_seed(parts.config.seed), "evaluate", 0)
-    sampler = evaluating(parts.generator, parts.config)
+    sampler = evaluating(parts.generator, parts.config, tokenizer)
     groups: list[Group] = []
     for start in range(0, len(problems), PROBLEMS):
         sampled = sampler.sample(problems[start : start + PROBLEMS], size.k, seed)

@@ -15,6 +15,7 @@ from minrl.core import keys
 from minrl.core.errors import MachineError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import on_gpu
+from minrl.trainer.config.machine import total_memory
 
 TIGHT = 0.5  # share of the host's memory that a trial holds before its first step
 M_MMAP_THRESHOLD = -3  # the option of mallopt for the size from which a freed block goes back to the system at once
@@ -50,7 +51,7 @@ def spare_if_tight(config: TrialConfig) -> None:
     Otherwise the pieces that `give_back` describes add up within one update: to 0.1 GiB for each layer of a model with
     1.7 B parameters. Giving them back makes an update about a quarter slower.
     """
-    if on_gpu(config) or psutil.Process().memory_info().rss < TIGHT * psutil.virtual_memory().total:
+    if on_gpu(config) or psutil.Process().memory_info().rss < TIGHT * total_memory():
         return
     with contextlib.suppress(OSError, AttributeError):  # only GNU's C library has this function
         ctypes.CDLL(None).mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK)

@@ -41,6 +41,27 @@ def doubled(step):
         response.advantage *= 2
     step.update(groups)
 
+def slower(step):
+    step.update(step.assign(step.sample()), lr_scale=0.1)
+
+def shifted(step):
+    groups = step.assign(step.sample())
+    for response in sum(groups, []):
+        response.logprobs = response.logprobs - 0.3 * response.entropies
+    step.state["gradient"] = step.gradient(groups)
+    step.update(groups, updates=1)
+
+def adaptive(step):
+    step.state["kl"] = step.update(step.assign(step.sample())).get("actor/kl_loss", 0)
+
+def rescored(step):
+    groups = step.assign(step.sample())
+    step.update(groups)
+    step.update(step.score(sum(groups, [])))
+
+def remembering(step):
+    step.state["set in step 1"]
+
 def again(step):
     step.sample()
     step.sample()
@@ -163,6 +184,23 @@ def test_only_variants_whose_differences_all_show_are_called_alike(laboratory):
 )
 def test_a_difference_beyond_the_first_update_is_named(setting):
     assert unseen(compose(["algorithm=grpo", setting]), compose(["algorithm=grpo"]), False)
+
+
+def test_a_step_is_imitated_or_left_out(laboratory):
+    left_out = ["adaptive", "rescored", "remembering"]
+    variants = {name: f"algorithm=grpo algorithm.step=explained:{name}" for name in ["slower", *left_out]}
+    variants |= {"grpo": "algorithm=grpo", "tis": "rollout=vllm algorithm.tis_clip=2"}
+    found = explained(laboratory(variants, "rollout=transformers"), 6)
+    assert {*found.left_out} == {*left_out, "tis"}
+    assert found.value("slower", "size")[0] == pytest.approx(0.1)
+    assert found.variants["slower"]["likeness"] == Likeness.different
+
+
+def test_changed_logprobs_give_the_gradient_of_the_trainer(laboratory):
+    lab = laboratory({"shifted": "algorithm=grpo algorithm.step=explained:shifted optim.grad_clip=1000"})
+    found = lab.measure(lab.batch(0)).variants["shifted"].by_kind.sum(0)
+    expected = torch.cat([each.flatten() for each in lab._variants["shifted"].state["gradient"].values()])
+    assert (found - expected).norm() < 1e-4 * expected.norm()
 
 
 def test_kl_terms_are_not_shown_at_a_model_that_is_its_own_reference():

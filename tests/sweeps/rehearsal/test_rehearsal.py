@@ -75,7 +75,7 @@ def test_a_stage_is_stopped_before_the_machine_stalls(monkeypatch, total, availa
 
 
 def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
-    monkeypatch.setattr(process.psutil, "virtual_memory", lambda: SimpleNamespace(total=20 * 2**30))
+    monkeypatch.setattr("minrl.sweeps.rehearsal.run.total_memory", lambda: 20 * 2**30)
 
     def failures(gib, together):
         return list(_lack_of_memory([SimpleNamespace(measured={"host_memory_bytes": gib * 2**30})], together))

@@ -61,6 +61,7 @@ def test_what_acts_in_an_evaluation() -> None:
     sampling = {f"rollout.{name}" for name in ("backend", "max_response_length", "max_tokens_in_flight", "sleep")}
     assert acting(UNREAD_BY_EVALUATE) == OF_A_TASK | {"model.chat_template_kwargs"} | sampling | {
         *("rollout.temperature", "evaluation.temperature", "evaluation.top_p"),
+        "evaluation.max_response_length",
         "rollout.gpu_memory_utilization",
         "engine.dtype",
         "engine.threads",

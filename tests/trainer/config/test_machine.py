@@ -54,3 +54,17 @@ def test_a_missing_client_of_wandb_is_reported_with_the_command_that_installs_it
     machine.check_wandb(compose([]))
     with pytest.raises(MissingError, match=r"needs the package wandb, which is not installed: run .*install .*wandb"):
         machine.check_wandb(compose(["tracking.wandb=true"]))
+
+
+@pytest.mark.parametrize(
+    ("own", "file"), [("0::/job", "memory.max"), ("4:memory:/job", "memory/memory.limit_in_bytes")]
+)
+def test_a_containers_memory_limit_counts(tmp_path, monkeypatch, own, file):
+    monkeypatch.setattr(machine, "OWN_GROUPS", tmp_path / "own")
+    monkeypatch.setattr(machine, "GROUPS", tmp_path)
+    (tmp_path / "own").write_text(own)
+    (tmp_path / "memory").mkdir()
+    (tmp_path / file).write_text("1000\n")
+    assert machine.total_memory() == 1000
+    (tmp_path / file).write_text("max\n")
+    assert machine.total_memory() > 2**28

@@ -1,0 +1,87 @@
+"""What a trial's scores measure: the values in effect, whichever setting they come from.
+
+Sweeps compare these records before they train, and comparisons before they test. Both pass settings as text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
+from fnmatch import fnmatchcase
+from functools import cache
+from typing import NamedTuple
+
+from minrl.core.values import written
+
+NOT_SET = written(None)
+
+
+class Role(Enum):
+    """How a setting can change the held-out score of a model that has not learned anything."""
+
+    sampling = auto()  # through a value of `sampling_of`
+    grading = auto()  # it changes the prompt, or how an answer is checked
+    reward = auto()  # it may decide what is correct
+    problems = auto()
+    model = auto()
+    none = auto()
+    unknown = auto()  # only the scores before training can show it
+
+
+# The first match counts. A new setting of the task, the model, the sampler or the engine is `Role.unknown`.
+_PATTERNS = {
+    Role.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
+    "evaluation.max_response_length",
+    Role.grading: "task.params.instruction task.params.system task.params.chat task.params.take task.params.expects "
+    "task.params.tolerance task.params.checker model.chat_template_kwargs.*",
+    Role.reward: "task.reward* task.correct_*",
+    Role.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
+    "task.params.largest evaluation.tuning",
+    Role.model: "model.path model.fetched model.contents model.architecture model.*_size model.num_* model.base.* "
+    "model.sft.* model.initializer_range model.rope_theta model.tie_embeddings",
+    Role.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* task.data.* model.others.* "
+    "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
+    "evaluation.k evaluation.final_k evaluation.*problems evaluation.average_power",
+}
+
+
+@cache
+def role_of(setting: str) -> Role:
+    for role, patterns in _PATTERNS.items():
+        if any(fnmatchcase(setting, pattern) for pattern in patterns.split()):
+            return role
+    return Role.unknown
+
+
+class Quantity(NamedTuple):
+    """A part of sampling. own: the setting for evaluations. inherited: that of training, which is their default."""
+
+    words: str
+    own: str
+    inherited: str | None
+
+    def remedy(self, values: Iterable[str]) -> str:
+        """The override that evaluates variants with these values alike."""
+        numbers = [float(value) for value in values]
+        shared = min(numbers) if self == LENGTH else min(numbers, key=lambda number: abs(number - 1))
+        return f"{self.own}={written(shared)}"
+
+
+TEMPERATURE = Quantity("temperature", "evaluation.temperature", "rollout.temperature")
+TOP_P = Quantity("top-p", "evaluation.top_p", None)
+LENGTH = Quantity("length limit", "evaluation.max_response_length", "rollout.max_response_length")
+QUANTITIES = (TEMPERATURE, TOP_P, LENGTH)
+
+
+def sampling_of(settings: Mapping[str, str], is_held_out: bool = True) -> dict[Quantity, str]:
+    """How the responses behind a held-out or a training score were sampled. What is not recorded is left out."""
+    values = {}
+    for quantity in QUANTITIES:
+        value = settings.get(quantity.own, NOT_SET) if is_held_out else NOT_SET
+        if value == NOT_SET and quantity.inherited is not None:
+            value = settings.get(quantity.inherited, NOT_SET)
+        if value != NOT_SET:
+            values[quantity] = value
+    if values.get(TEMPERATURE) == "0":  # every top-p includes the most likely token
+        values[TOP_P] = "1"
+    return values

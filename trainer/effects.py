@@ -1,0 +1,120 @@
+"""Follows what a step function does through a trial, and reports the lines that have no effect on training.
+
+An action has an effect if an update uses it, or if it feeds another action that has one. One effect in the whole
+trial is enough, because correct code also changes responses that it then drops.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from os.path import basename
+from types import FrameType
+from typing import NamedTuple
+
+PATIENCE = 10  # steps after which an action is reported that might still have an effect with other samples
+
+
+class Action(NamedTuple):
+    """What a line of custom code does, such as setting ``reward``. A setting has no place."""
+
+    place: str
+    what: str
+
+
+class Effects:
+    """seen: the actions whose values custom code has read in this step.
+
+    has_state: the function has kept values, which a later step may use.
+    """
+
+    def __init__(self) -> None:
+        self.seen: set[Action] = set()
+        self._texts: dict[Action, str] = {}
+        self._current: set[Action] = set()
+        self._steps: dict[Action, set[int]] = defaultdict(set)
+        self._sources: dict[Action, set[Action]] = defaultdict(set)
+        self._used: set[Action] = set()
+        self._missed: set[Action] = set()
+        self._certain: set[Action] = set()
+        self._faults: dict[str, None] = {}
+        self.has_state = self._has_first_step = False
+        self._deferred: Callable[[], None] | None = None
+
+    def expect(self, action: Action, text: str) -> None:
+        """The action should have an effect. text: the warning if it has none."""
+        self._texts[action] = text
+        self._current.add(action)
+
+    def use(self, actions: Iterable[Action]) -> None:
+        self._used.update(actions)
+
+    def feed(self, sources: Iterable[Action], action: Action) -> None:
+        self._sources[action].update(sources)
+
+    def miss(self, action: Action, is_certain: bool) -> None:
+        """A call has ignored or overwritten the value. is_certain: it would do so with any samples."""
+        self._missed.add(action)
+        if is_certain:
+            self._certain.add(action)
+
+    def warn(self, text: str) -> None:
+        """A fault that no later step can undo."""
+        self._faults[text] = None
+
+    def defer(self, check: Callable[[], None]) -> None:
+        """Keeps a check for the next `catch_up`."""
+        self._deferred = check
+
+    def catch_up(self) -> None:
+        check, self._deferred = self._deferred, None
+        if check is not None:
+            check()
+
+    def end_step(self, number: int, has_trained: bool) -> None:
+        self.use(self.seen - self._missed)  # a value that met no update served only the code itself
+        if has_trained:
+            for action in self._current:
+                self._steps[action].add(number)
+        self._has_first_step |= number == 1
+        self.seen, self._current = set(), set()
+
+    def warnings(self, is_over: bool = False) -> list[str]:
+        """is_over: no step will follow."""
+        least = PATIENCE
+        if is_over and self._has_first_step:  # a resumed trial does not know the effects in its earlier steps
+            least = 2 if self.has_state else 1
+        lines, effective = [*self._faults], self._effective()
+        certain = self._certain.difference(*(sources - {action} for action, sources in self._sources.items()))
+        for action, text in self._texts.items():
+            is_certain = action in certain and (is_over or not self.has_state)
+            if action not in effective and (is_certain or len(self._steps[action]) >= least):
+                lines.append(text)
+        return lines
+
+    def _effective(self) -> set[Action]:
+        found, waiting = set(self._used), [*self._used]
+        while waiting:
+            new = self._sources[waiting.pop()] - found
+            found |= new
+            waiting += new
+        return found
+
+
+def is_own(frame: FrameType) -> bool:
+    """Whether the code is minrl's."""
+    return str(frame.f_globals.get("__name__")).startswith(("minrl.trainer.", "minrl.api.", "minrl.sweeps.explain."))
+
+
+def is_copying(frame: FrameType) -> bool:
+    """Whether the code is that of `dataclasses.replace` or `copy.replace`."""
+    return frame.f_globals.get("__name__") in ("dataclasses", "copy") and frame.f_code.co_name.endswith("replace")
+
+
+def calling_line() -> str:
+    """The line of custom code that is running: ``mine.py line 3``."""
+    frame = sys._getframe()
+    while frame.f_back is not None and (is_own(frame) or is_copying(frame)):
+        frame = frame.f_back
+    return f"{basename(frame.f_code.co_filename)} line {frame.f_lineno}"
