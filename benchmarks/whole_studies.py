@@ -8,7 +8,7 @@ Unlike `benchmarks.few_seeds`, each study also goes through the conditions and t
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np
 
@@ -19,10 +19,11 @@ from minrl.analysis.imports.study import StudyCell, as_study
 from minrl.analysis.statistics.means import ALPHA, Array
 from minrl.core.text_table import TextTable
 
-SEEDS = (3, 6)
+SEEDS = (3, 5)
 BATCH = 50
 STEPS = np.arange(10, 101, 10)
 SD, MARGIN = 0.02, 0.06  # of a run's level, and of the gate
+HARD, EVEN = [0.9] + [0.5] * 3 + [0.15] * 8 + [0.0] * 18, [0.4] * 30  # 12% as on AIME, and 40% with the most noise
 Curves = Mapping[str, Array]  # [seeds, steps] by variant
 Draw = Callable[[np.random.Generator, int], Curves]
 Event = Callable[[Comparisons, list[str]], bool]  # for the variants of one study
@@ -50,6 +51,33 @@ def skewed(mean: float) -> Draw:
     return lambda rng, seeds: {name: np.exp(rng.normal(*it, (seeds, 1))) * STEPS / 500 for name, it in logs.items()}
 
 
+def thirty_problems(evaluations: int, chances: Sequence[float]) -> Draw:
+    """Two equal variants that do not learn, with one response to each problem. chances: of solving each."""
+
+    def draw(rng: np.random.Generator, seeds: int) -> Curves:
+        return {name: (rng.random((seeds, evaluations, 30)) < chances).mean(axis=2).round(4) for name in "ab"}
+
+    return draw
+
+
+def collapsing(of: float, against: float, draw: Draw) -> Draw:
+    """With these chances, a run of each side solves nothing in its last three evaluations."""
+
+    def with_collapses(rng: np.random.Generator, seeds: int) -> Curves:
+        curves = draw(rng, seeds)
+        for side, chance in zip(curves.values(), (of, against), strict=True):
+            side[rng.random(seeds) < chance, -3:] = 0.0
+        return curves
+
+    return with_collapses
+
+
+def one_collapse(rng: np.random.Generator, seeds: int) -> Curves:
+    curves = thirty_problems(11, EVEN)(rng, seeds)
+    curves["a"][0, -3:] = 0.0
+    return curves
+
+
 def star(metric: str) -> Event:
     """The first half of the variants against the second."""
     return lambda runs, it: runs.difference(tuple(it[: len(it) // 2]), tuple(it[len(it) // 2 :]), metric).p < ALPHA
@@ -64,6 +92,10 @@ def gate(answer: Answer) -> Event:
     return lambda runs, it: judge(runs, it[0], it[1], [Requirement("accuracy", True, -MARGIN)])[0].answer is answer
 
 
+def does_not_fail(runs: Comparisons, variants: list[str]) -> bool:
+    return not gate(Answer.opposite)(runs, variants)
+
+
 ROWS: Mapping[str, tuple[Draw, str, Event]] = {
     "star, equal variants": (two(0), "accuracy", star("accuracy")),
     "star of a contrast, equal sides": (four, "accuracy", star("accuracy")),
@@ -71,6 +103,32 @@ ROWS: Mapping[str, tuple[Draw, str, Event]] = {
     "interval of skewed KL in nats excludes 0, equal means": (skewed((0.2**2 - 0.8**2) / 2), "kl", excludes_0),
     "gate passes, loss at the margin": (two(-MARGIN), "accuracy", gate(Answer.shown)),
     "gate fails, no loss": (two(0), "accuracy", gate(Answer.opposite)),
+    "gate fails, no loss, 30 hard problems, 11 evaluations": (
+        thirty_problems(11, HARD),
+        "accuracy",
+        gate(Answer.opposite),
+    ),
+    "gate fails, no loss, 30 even problems, 11 evaluations": (
+        thirty_problems(11, EVEN),
+        "accuracy",
+        gate(Answer.opposite),
+    ),
+    "gate fails, no loss, 30 even problems, 6 evaluations": (
+        thirty_problems(6, EVEN),
+        "accuracy",
+        gate(Answer.opposite),
+    ),
+    "gate fails, no loss, 30 even problems, 1 evaluation": (
+        thirty_problems(1, EVEN),
+        "accuracy",
+        gate(Answer.opposite),
+    ),
+    "gate misses a collapse to 0, 30 even problems": (one_collapse, "accuracy", does_not_fail),
+    "gate fails, 1 in 10 runs of both sides collapses": (
+        collapsing(0.1, 0.1, two(0)),
+        "accuracy",
+        gate(Answer.opposite),
+    ),
 }
 
 
@@ -79,7 +137,7 @@ def events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
     draw, metric, event = ROWS[row]
     studies = [{f"{name}{at}": curves for name, curves in draw(rng, seeds).items()} for at in range(BATCH)]
     cells = [
-        StudyCell(LoggedRun(name, "", {}, {metric: (STEPS, curve)}), name, seed, {})
+        StudyCell(LoggedRun(name, "", {}, {metric: (10 * np.arange(1, len(curve) + 1), curve)}), name, seed, {})
         for study in studies
         for name, curves in study.items()
         for seed, curve in enumerate(curves)

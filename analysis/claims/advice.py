@@ -11,13 +11,14 @@ from pathlib import Path
 from shlex import quote
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim
+from minrl.analysis.claims.commands import Command, Commands
 from minrl.analysis.claims.declared import confirmation_name, declared_in
 from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import RESPONSES
-from minrl.analysis.measures.cost import Cost, about, cost_of, later_evaluation
+from minrl.analysis.measures.cost import Cost, cost_of, later_evaluation
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, early
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_custom, is_imported
@@ -82,7 +83,7 @@ class Advice:
             text += f" (as in the built-in sweep{'s' * (len(claim.sweeps) > 1)} {' and '.join(claim.sweeps)})"
         return text
 
-    def more_seeds(self, verdict: ClaimVerdict) -> str | None:
+    def more_seeds(self, verdict: ClaimVerdict) -> Commands | None:
         """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.
 
         They may if the sweep has planned looks or trials left, or too few runs for a test. None otherwise, and without
@@ -95,17 +96,21 @@ class Advice:
             if self._budget is not XAxis.step:
                 return None  # `minrl sweep --until-decided` compares at equal steps
             flags = f"--until-decided {verdict.claim.id} --max-seeds {source.looks[-1]}"
-            return f"`minrl sweep {_file(source)} {flags}{claims_option(self._file, [source.sweep])}`"
+            return Commands(
+                [Command(f"minrl sweep {_file(source)} {flags}{claims_option(self._file, [source.sweep])}")]
+            )
         if self.is_unfinished(verdict):
             if declared := declared_in(source.plan):
-                return self._confirm(source, [*map(int, declared)], (source.plan or {})["seeds"])
-            return _command(source)
+                return Commands([Command(self._confirm(source, [*map(int, declared)], (source.plan or {})["seeds"]))])
+            return Commands([Command(f"minrl sweep {_file(source)}")])
         if not verdict.has_few_units or declared_in(source.plan):
             return None
         seeds = seed_range(_new_seeds(source, FIRST_SEEDS))
-        return f"`minrl sweep {_file(source)} --add-seeds {seeds}`{about(self.cost(source).training * FIRST_SEEDS)}"
+        return Commands(
+            [Command(f"minrl sweep {_file(source)} --add-seeds {seeds}", self.cost(source).training * FIRST_SEEDS)]
+        )
 
-    def confirmation(self, verdicts: Sequence[ClaimVerdict], more: int) -> str:
+    def confirmation(self, verdicts: Sequence[ClaimVerdict], more: int) -> Commands:
         """The commands that train `more` new seeds, evaluate them like the old ones, and test these claims on them.
 
         Without a `source`, only the command that tests them.
@@ -113,16 +118,16 @@ class Advice:
         source, ids = self.source(verdicts[0]), [each.claim.id for each in verdicts]
         if source is None:
             options = self._options([])
-            return f"train them, then `minrl claims NEW_RUNS --confirm {_joined(ids)}{options}`"
+            return Commands([Command(f"minrl claims NEW_RUNS --confirm {_joined(ids)}{options}")], before="train them")
         seeds = _new_seeds(source, more)
         name, cost = confirmation_name(source.sweep, seeds), self.cost(source, self.variants(verdicts))
-        steps = [f"{self._confirm(source, ids, seeds)}{about(cost.training * more)}"]
+        steps = [Command(self._confirm(source, ids, seeds), cost.training * more)]
         if (later := _reevaluated(source, verdicts)) is not None:
             responses, problems = later
             size = "" if responses == RESPONSES else f" --k {responses}"
             size += f" --problems {problems}" if problems else ""
-            steps.append(f"`minrl reevaluate {name}{size}`{about(cost.response * responses * more)}")
-        return f"{', '.join(steps)}, then `minrl claims {name}{self._options([name])}`"
+            steps.append(Command(f"minrl reevaluate {name}{size}", cost.response * responses * more))
+        return Commands([*steps, Command(f"minrl claims {name}{self._options([name])}")])
 
     def variants(self, verdicts: Sequence[ClaimVerdict]) -> tuple[str, ...]:
         """The trained variants that these claims compare."""
@@ -163,7 +168,7 @@ class Advice:
 
     def _confirm(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
         flags = f"--add-seeds {seed_range(seeds).replace(' ', '')} --confirm {_joined(ids)}"
-        return f"`minrl sweep {_file_or_archive(source)} {flags}{claims_option(self._file, [source.sweep])}`"
+        return f"minrl sweep {_file_or_archive(source)} {flags}{claims_option(self._file, [source.sweep])}"
 
     def _options(self, sweeps: Sequence[str]) -> str:
         """The options that repeat a test of these claims on these sweeps."""

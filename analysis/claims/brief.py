@@ -10,11 +10,11 @@ from minrl.analysis.claims.catalogue import Kind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.outlook import claims, rounded
 from minrl.analysis.claims.sentences import confirming, doubted, ended_early, holds_at, skewed, unusual
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of
-from minrl.analysis.compare import accounts
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, are_toys
 from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.more_seeds import WORTH
+from minrl.analysis.compare.notes import ABOUT_RUNS, other_than
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import seed_range
 from minrl.core.values import plural
@@ -45,7 +45,10 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
         for each in findings
     )
     runs = f"{counts[0]} to " * (len(counts) > 1) + plural(counts[-1], "seed" if is_seeds else "run")
-    runs += " of each variant" * (not is_seeds) + " on the toy task" * all_of(rows).startswith("toy ")
+    if not is_seeds:
+        runs += " of each variant"
+    if are_toys(kind for each in rows for kind in each.kinds):
+        runs += " on the toy task"
     is_one = counts == [1]
     points = ["accuracy in points"] * any(each.deciding.request.measured.unit == SHARE for each in rows)
     if all(each.has_few_units for each in rows):
@@ -107,7 +110,7 @@ def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
     if verdict.doubt is not None:
         yield f"{doubted(verdict)}."
     yield from (*unusual(verdict, difference), *skewed(verdict))
-    notes = accounts.remarks(line for each in verdict.findings for line in each.pairs.notes)
+    notes = other_than((note for each in verdict.findings for note in each.pairs.notes), *ABOUT_RUNS)
     yield from (f"{line}." for line in (*notes, ended_early(verdict)) if line)
     if verdict.deciding.bases_differ is not None:
         yield "the difference varies between base models."
@@ -147,7 +150,7 @@ def next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, st
         return "", []
     first = next((each for each in open_ones if not (each.outlook and each.outlook.claims)), None)
     if first is not None:
-        text = outlook.next_step(first).partition(": `")[0].removesuffix(".")
+        text = outlook.next_step(first, ending="")
         return f"{text[:1].lower()}{text[1:]} (claim {first.claim.id}).", outlook.commands(first)
     plans = [(each, each.outlook) for each in open_ones if each.outlook]
     # Most readers know an accuracy best, so it stands for the others.

@@ -35,7 +35,7 @@ def at_other_budgets(verdict: ClaimVerdict) -> list[str]:
     sentences = []
     for name, budgets in by_label.items():
         other = verdict.at_budgets[budgets[0]]
-        why = "".join(f": {each.text}" for each in shown(other)[:1] if other.status is ClaimStatus.contradicted)
-        why = why.replace(budgets[0].at_equal, "") if len(budgets) == 1 else why
+        evidence = shown(other, with_budget=len(budgets) > 1)
+        why = f": {evidence[0].text}" if evidence and other.status is ClaimStatus.contradicted else ""
         sentences.append(f'At equal {" or ".join(each.label for each in budgets)}, the verdict is "{name}"{why}.')
     return sentences

@@ -7,7 +7,6 @@ from `analysis.compare.more_seeds`. `benchmarks/following_advice.py` measures th
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -27,13 +26,13 @@ from minrl.analysis.compare.more_seeds import (
     plus_minus,
     would_give,
 )
-from minrl.analysis.measures.endpoints import SHARE, STEPS, TOKENS
+from minrl.analysis.measures.cost import rough_time
+from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE, STEPS, TOKENS
 from minrl.analysis.statistics.means import Estimate
 from minrl.analysis.statistics.power import POWER
 
 HEADING = f"95% interval with {', '.join(map(str, MORE))} new seeds"
 NOISY = 0.5  # the share of the variance from which evaluation noise is mentioned
-_COMMAND = re.compile(r"`([^`]+)`(?: for (about [^,]+))?")
 
 
 @dataclass(frozen=True)
@@ -141,9 +140,14 @@ def _undecided(verdict: ClaimVerdict) -> Undecided | None:
 # --- words ------------------------------------------------------------------------------------------------------------
 
 
-def next_step(verdict: ClaimVerdict) -> str:
-    """Sentences on what more seeds would give, with the commands; "" if more seeds are no remedy."""
+def next_step(verdict: ClaimVerdict, ending: str | None = None) -> str:
+    """Sentences on what more seeds would give, with the commands; "" if more seeds are no remedy.
+
+    ending: ends a step that comes before any confirmation, in place of its commands and the full stop.
+    """
     run = f": {verdict.more_seeds}." if verdict.more_seeds else "."
+    if ending is not None:
+        run = ending
     if verdict.unfinished:
         return f"Finish the planned trials first{run}"
     if verdict.is_open and verdict.has_few_units:
@@ -153,7 +157,7 @@ def next_step(verdict: ClaimVerdict) -> str:
         return f"Continue to the next planned look{run}"
     if outlook is None:
         is_constant = verdict.is_open and not any(estimate.se for _, estimate in estimates_of(verdict.findings))
-        return "Check that the seed changes the runs: their differences do not vary." * is_constant
+        return f"Check that the seed changes the runs: their differences do not vary{run}" if is_constant else ""
     test = outlook.test
     which = f" in {test.measured.words} ({test.pair})" if len(verdict.findings) > 1 else ""
     if not outlook.claims:
@@ -182,8 +186,9 @@ def _widths(outlook: Outlook, options: Sequence[NewSeeds]) -> list[str]:
     """The half width of each option as text. Only the last one has the unit."""
     unit = outlook.test.measured.unit
     name = "points" if unit == SHARE else unit
-    widths = [plus_minus(each.half_width, rounded(each.half_width, unit), name) for each in options]
-    return [*(each.removesuffix(f" {name}") for each in widths[:-1]), widths[-1]]
+    of_others = name if unit == LOG_RATIO else ""  # a ratio is written in percent
+    widths = [plus_minus(each.half_width, rounded(each.half_width, unit), of_others) for each in options[:-1]]
+    return [*widths, plus_minus(options[-1].half_width, rounded(options[-1].half_width, unit), name)]
 
 
 def rounded(value: float, unit: str, sign: str = "", half_width: float = 0.0) -> str:
@@ -199,7 +204,8 @@ def rounded(value: float, unit: str, sign: str = "", half_width: float = 0.0) ->
 
 def commands(verdict: ClaimVerdict) -> list[tuple[str, str]]:
     """The commands of `more_seeds`, each with its time, such as ``about 5 min``, or ""."""
-    return _COMMAND.findall(verdict.more_seeds or "")
+    steps = verdict.more_seeds.steps if verdict.more_seeds else ()
+    return [(step.line, rough_time(step.seconds)) for step in steps]
 
 
 def _noise(verdict: ClaimVerdict) -> str:

@@ -14,6 +14,7 @@ from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
 from minrl.analysis.measures.endpoints import STEPS
 from minrl.analysis.statistics.means import About, as_float
 from minrl.analysis.statistics.skewness import is_skewed
+from minrl.core.values import plural
 
 FEW = 5  # with fewer pairs, a verdict mentions that it assumes normally distributed differences
 
@@ -33,7 +34,7 @@ def explanation(verdict: ClaimVerdict) -> str:
     deciding = verdict.deciding
     evidence = shown(verdict) if verdict.status is ClaimStatus.undecided else []
     if evidence:
-        parts = [*(f"{_capital(each.text)}." for each in evidence), f"Joint intervals; {units(deciding)}."]
+        parts = [*(f"{each.capitalized}." for each in evidence), f"Joint intervals; {units(deciding)}."]
     else:
         weakest = "weakest" if verdict.status in (ClaimStatus.supported, ClaimStatus.undecided) else "clearest"
         which = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
@@ -58,11 +59,6 @@ def ended_early(verdict: ClaimVerdict) -> str:
     if verdict.without_carrying is None:
         return ""
     return f"depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}"
-
-
-def _capital(text: str) -> str:
-    """Capitalises only "the" before the name of a test, because names of variants keep their case."""
-    return f"The{text[3:]}" if text.startswith("the ") else text
 
 
 def holds_at(statuses: Mapping[str, ClaimStatus]) -> str:
@@ -170,18 +166,19 @@ def skewed(verdict: ClaimVerdict) -> list[str]:
     return [f"The differences in {words} are skewed, so that a t test may be wrong more often than 5%."]
 
 
-def units(finding: Finding) -> str:
+def units(finding: Finding, is_short: bool = False) -> str:
     """``5 seeds``, ``10 seeds on 2 base models``, or ``10 base models`` if each seed has its own.
 
-    Without pairs, it is ``5 and 3 runs``.
+    Without pairs, it is ``5 and 3 runs``. is_short: ``10 on 2 bases``, for a column of seeds.
     """
     if finding.pairs.samples is not None and not finding.pairs.weights:
         return "{} and {} runs".format(*finding.pairs.counts)
     several = len(finding.pairs.by_base)
+    bases = f"{several} bases" if is_short else f"{several} base models"
     if several > 1 and several == finding.n:
-        return f"{several} base models"
-    text = f"{finding.n} seed" + ("s" if finding.n != 1 else "")
-    return text + (f" on {several} base models" if several > 1 else "")
+        return bases
+    seeds = str(finding.n) if is_short else plural(finding.n, "seed")
+    return f"{seeds} on {bases}" if several > 1 else seeds
 
 
 def number(value: float, finding: Finding, signed: bool = False) -> str:

@@ -6,12 +6,13 @@ All statements come from joint intervals (`ClaimVerdict.joint`), which hold toge
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from minrl.analysis.claims.catalogue import Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint
 from minrl.analysis.measures.endpoints import STEPS
+from minrl.analysis.measures.x_axis import XAxis
 
 
 @dataclass(frozen=True)
@@ -20,9 +21,10 @@ class Evidence:
 
     joint: Joint
     text: str
+    capitalized: str  # for the start of a sentence
 
 
-def shown(verdict: ClaimVerdict) -> list[Evidence]:
+def shown(verdict: ClaimVerdict, with_budget: bool = True) -> list[Evidence]:
     """All tests of an undecided claim, those with a result first. Of a refuted claim, the tests that refute it."""
     if verdict.status in (ClaimStatus.not_tested, ClaimStatus.supported):
         return []
@@ -33,7 +35,11 @@ def shown(verdict: ClaimVerdict) -> list[Evidence]:
             for finding, joint in joints
             if joint.status not in (ClaimStatus.supported, ClaimStatus.undecided)
         ]
-    evidence = [Evidence(joint, _text(it, joint)) for it, joint in joints if math.isfinite(joint.high - joint.low)]
+    evidence = [
+        Evidence(joint, _text(it, joint, "the", with_budget), _text(it, joint, "The", with_budget))
+        for it, joint in joints
+        if math.isfinite(joint.high - joint.low)
+    ]
     return sorted(evidence, key=lambda each: not each.joint.has_result)
 
 
@@ -53,8 +59,9 @@ def headline(verdict: ClaimVerdict) -> str:
     return ", ".join(filter(None, (verdict.label, progress(verdict))))
 
 
-def _text(finding: Finding, joint: Joint) -> str:
-    test = finding.request
+def _text(finding: Finding, joint: Joint, article: str, with_budget: bool) -> str:
+    """article: precedes the name of a test. with_budget: the endpoint names its budget."""
+    test = finding.request if with_budget else replace(finding.request, budget=XAxis.step)
     relevant, ends = test.relevant or 0.0, f"{_end(joint.low, test)} to {_end(joint.high, test)}"
     if -relevant < joint.low and joint.high < relevant:
         relation = f"within {relevant:g} of"
@@ -63,10 +70,10 @@ def _text(finding: Finding, joint: Joint) -> str:
     elif _nearest(joint) < relevant:
         relation = f"at most {_end(_nearest(joint), test)} {'below' if joint.low > -relevant else 'above'}"
     else:
-        return f"{test.pair} in {test.endpoint_words}: between {ends.replace(' to ', ' and ')}"
+        return f"{test.pair} in {test.endpoint_words}: between {_end(joint.low, test)} and {_end(joint.high, test)}"
     of, against = (" and ".join(side) for side in (test.of, test.against))
     if test.name is not None:
-        of, against = f"the {test.name}", "0"
+        of, against = f"{article} {test.name}", "0"
     verb = "is" if test.name is not None or len(test.of) == 1 else "are together"
     text = f"{of} {verb} {relation} {against} in {test.endpoint_words} ({ends})"
     is_open = joint.direction and joint.status is ClaimStatus.undecided and test.test is not Kind.superiority

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from minrl.analysis.claims.catalogue import Claim, Kind, Request
+from minrl.analysis.claims.commands import Commands
 from minrl.analysis.claims.decision import ClaimStatus, PValues, decide, label
 from minrl.analysis.claims.measured import Measured
 from minrl.analysis.compare.accounts import marks
@@ -161,7 +162,7 @@ class ClaimVerdict:
     sweeps: tuple[str, ...]
     kinds: tuple[Names, ...]
     to_run: str
-    more_seeds: str | None
+    more_seeds: Commands | None
     without_carrying: ClaimStatus | None = None
     p_opposite: float = math.nan
     family: int = 1
@@ -298,9 +299,14 @@ def all_of(verdicts: Sequence[ClaimVerdict]) -> str:
 
 def heading(verdicts: Sequence[ClaimVerdict]) -> str:
     """The header of the column of verdicts."""
-    return heading_for(all_of(verdicts))
+    return heading_for(kind for verdict in verdicts for kind in verdict.kinds)
 
 
-def heading_for(runs: str) -> str:
-    """`heading` from a description of the runs. Results of a toy model are no evidence about other models."""
-    return "on the toy task" if runs.startswith("toy ") else "on these runs"
+def heading_for(kinds: Iterable[Names]) -> str:
+    """`heading` for runs of these kinds. Results of a toy model are no evidence about other models."""
+    return "on the toy task" if are_toys(kinds) else "on these runs"
+
+
+def are_toys(kinds: Iterable[Names]) -> bool:
+    """Whether all of these runs train a toy model."""
+    return {kind.is_toy for kind in kinds if kind.model} == {True}

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.measures.collapses import Collapse
 from minrl.analysis.measures.statuses import Status, counted
 from minrl.analysis.runs import MARK
 from minrl.analysis.runs.replicates import seed_range
 
 NO_PARTNER, NOT_MEASURED = "without a partner", "not measured"
-_LEFT_OUT, _USED, COLLAPSED = "left out", "used although not complete", "collapsed"
+COLLAPSED = "collapsed"
 _WITH_STEP = (Status.diverged, Status.stopped, Status.ended_early, Status.on_target)
 
 
@@ -68,13 +69,10 @@ def _has_seeds(accounts: Sequence[Account]) -> bool:
     return not is_single(accounts) or all(each.is_planned for each in accounts)
 
 
-def remarks(lines: Iterable[str]) -> list[str]:
-    """The notes of differences that name no runs, without repetitions."""
-    return [line for line in dict.fromkeys(lines) if not line.startswith((_LEFT_OUT, _USED, COLLAPSED))]
+Reasons = list[tuple[Account, str]]
 
 
-def left_out(accounts: Sequence[Account]) -> tuple[str, ...]:
-    """The runs that are not used: ``raft seeds 3-4 (diverged, last step 42)``, one text for each point and reason."""
+def _why_unused(accounts: Sequence[Account]) -> Reasons:
     variants = dict.fromkeys(each.variant for each in accounts)
 
     def reason(run: Account) -> str:
@@ -84,39 +82,66 @@ def left_out(accounts: Sequence[Account]) -> tuple[str, ...]:
     unused = [each for each in accounts if each.unused]
     if not _has_seeds(accounts):  # a single run that has failed explains why the other has no partner
         unused = [each for each in unused if each.unused != NO_PARTNER] or unused
-    return described(((each, reason(each)) for each in unused), _has_seeds(accounts))
+    return [(each, reason(each)) for each in unused]
+
+
+def _why_flawed(accounts: Sequence[Account]) -> Reasons:
+    return [(each, each.flaw) for each in accounts if each.used and each.flaw]
+
+
+def _why_thin(accounts: Sequence[Account]) -> Reasons:
+    return [(each, "lacks steps") for each in accounts if each.used and each.thin and each.condition == Status.complete]
+
+
+def _why_collapsed(accounts: Sequence[Account]) -> Reasons:
+    return [(each, each.collapse.words) for each in accounts if each.collapse]
+
+
+def left_out(accounts: Sequence[Account]) -> tuple[str, ...]:
+    """The runs that are not used: ``raft seeds 3-4 (diverged, last step 42)``, one text for each point and reason."""
+    return described(_why_unused(accounts), _has_seeds(accounts))
 
 
 def carried(accounts: Sequence[Account]) -> tuple[str, ...]:
     """The runs that are used although they are not complete, written as in `left_out`."""
-    reasons = ((each, each.flaw) for each in accounts if each.used and each.flaw)
-    return described(reasons, _has_seeds(accounts))
+    return described(_why_flawed(accounts), _has_seeds(accounts))
 
 
 def thin(accounts: Sequence[Account]) -> tuple[str, ...]:
     """The runs that are used although they lack many steps, written as in `left_out`."""
-    chosen = (each for each in accounts if each.used and each.thin and each.condition == Status.complete)
-    return described(((each, "lacks steps") for each in chosen), _has_seeds(accounts))
+    return described(_why_thin(accounts), _has_seeds(accounts))
 
 
 def collapsed(accounts: Sequence[Account]) -> tuple[str, ...]:
     """The runs that have collapsed, written as in `left_out`."""
-    return described(((each, each.collapse.words) for each in accounts if each.collapse), _has_seeds(accounts))
+    return described(_why_collapsed(accounts), _has_seeds(accounts))
+
+
+def collapses_of(accounts: Iterable[Account], variant: str) -> tuple[int, int]:
+    """How many runs of the variant have collapsed, and how many it has."""
+    runs = [each for each in accounts if each.variant == variant and each.run_id is not None]
+    return sum(each.collapse is not None for each in runs), len(runs)
 
 
 def collapse_count(accounts: Iterable[Account], variant: str) -> str:
     """``1 of 5 collapsed``, or ``collapsed`` for a single run; "" if no run of the variant has."""
-    runs = [each for each in accounts if each.variant == variant and each.run_id is not None]
-    number = sum(each.collapse is not None for each in runs)
-    return "" if not number else COLLAPSED if len(runs) == 1 else f"{number} of {len(runs)} {COLLAPSED}"
+    number, runs = collapses_of(accounts, variant)
+    if not number:
+        return ""
+    return COLLAPSED if runs == 1 else f"{number} of {runs} {COLLAPSED}"
 
 
-def notes(accounts: Sequence[Account]) -> tuple[str, ...]:
-    """Lines that name every run that is not used, is not complete, or has collapsed."""
-    return (
-        *(f"{_LEFT_OUT}: {text}" for text in left_out(accounts)),
-        *(f"{_USED}: {text}" for text in (*carried(accounts), *thin(accounts))),
-        *(f"{COLLAPSED}: {text}" for text in collapsed(accounts)),
+def notes(accounts: Sequence[Account]) -> tuple[Note, ...]:
+    """Notes that name every run that is not used, is not complete, or has collapsed."""
+    kinds = (
+        (NoteKind.left_out, "left out", _why_unused(accounts)),
+        (NoteKind.not_complete, "used although not complete", _why_flawed(accounts) + _why_thin(accounts)),
+        (NoteKind.collapsed, COLLAPSED, _why_collapsed(accounts)),
+    )
+    return tuple(
+        Note(kind, [runs[0].variant], _runs_text(runs, reason, _has_seeds(accounts)), label)
+        for kind, label, reasons in kinds
+        for runs, reason in _grouped(reasons)
     )
 
 
@@ -143,13 +168,19 @@ def marks(accounts: Sequence[Account]) -> list[str]:
 
 def described(reasons: Iterable[tuple[Account, str]], seeds: bool = True) -> tuple[str, ...]:
     """One text for each point and reason, with the seeds of its runs."""
+    return tuple(_runs_text(runs, reason, seeds) for runs, reason in _grouped(reasons))
+
+
+def _grouped(reasons: Iterable[tuple[Account, str]]) -> list[tuple[list[Account], str]]:
     groups: dict[tuple[str, str], list[Account]] = {}
     for account, reason in reasons:
         groups.setdefault((account.point, reason), []).append(account)
-    return tuple(
-        f"{point}{f' {_seeds(runs)}' if seeds else ''} ({reason}{_steps(reason, runs)})"
-        for (point, reason), runs in groups.items()
-    )
+    return [(runs, reason) for (_, reason), runs in groups.items()]
+
+
+def _runs_text(runs: Sequence[Account], reason: str, seeds: bool) -> str:
+    name = f"{runs[0].point} {_seeds(runs)}" if seeds else runs[0].point
+    return f"{name} ({reason}{_steps(reason, runs)})"
 
 
 def _steps(reason: str, accounts: Sequence[Account]) -> str:
@@ -173,17 +204,27 @@ def _of_base(base: str | None, seeds: Iterable[int]) -> str:
     return seed_range(seeds) + ("" if base is None else f" of base {base}")
 
 
-def merged(by_endpoint: Mapping[str, Iterable[str]]) -> list[str]:
-    """The `notes` of several endpoints, each once. Those that apply only to some endpoints follow their names."""
-    endpoints_by_line: dict[str, dict[str, None]] = {}
-    for endpoint, lines in by_endpoint.items():
-        for line in lines:
-            endpoints_by_line.setdefault(line, {})[endpoint] = None
-    groups: dict[tuple[str, str], list[str]] = {}
-    for line, names in endpoints_by_line.items():
-        kind, _, runs = line.partition(": ")
-        groups.setdefault((kind, "" if len(names) == len(by_endpoint) else f" in {listed([*names])}"), []).append(runs)
-    return [f"{kind}{endpoints}: {'; '.join(runs)}".removesuffix(": ") for (kind, endpoints), runs in groups.items()]
+def merged(by_endpoint: Mapping[str, Iterable[Note]]) -> list[Note]:
+    """The notes of several endpoints, with one for each label. Those of only some endpoints name them."""
+    endpoints_by_note: dict[Note, dict[str, None]] = {}
+    for endpoint, of_endpoint in by_endpoint.items():
+        for note in of_endpoint:
+            endpoints_by_note.setdefault(note, {})[endpoint] = None
+    groups: dict[tuple[NoteKind, str, str], list[Note]] = {}
+    for note, endpoints in endpoints_by_note.items():
+        where = "" if len(endpoints) == len(by_endpoint) else f" in {listed(endpoints)}"
+        groups.setdefault((note.kind, note.label or note.text, where), []).append(note)
+    return [_as_one(group, where) for (_, _, where), group in groups.items()]
+
+
+def _as_one(group: Sequence[Note], where: str) -> Note:
+    first = group[0]
+    if first.kind is NoteKind.before_training:  # it names its own metric
+        return first
+    if not first.label:
+        return Note(first.kind, first.variants, first.text + where)
+    variants = dict.fromkeys(variant for note in group for variant in note.variants)
+    return Note(first.kind, variants, "; ".join(note.text for note in group), first.label + where)
 
 
 def listed(items: Iterable[object], last: str = "and") -> str:

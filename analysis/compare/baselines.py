@@ -19,13 +19,14 @@ import pandas as pd
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.provenance import problem_sets, provenance
 from minrl.analysis.compare.require import fit_for
+from minrl.analysis.compare.reward_parts import parts_of
 from minrl.analysis.imports.baseline_file import DESCRIBED, FORMAT, VERSION, is_baseline
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
 from minrl.analysis.measures.evaluation_words import counts_problems, counts_training, sets_evaluation
 from minrl.analysis.measures.headlines import columns, is_shown_by, leading
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import FAILED, Status, run_statuses
-from minrl.analysis.runs import Runs, imported_plan, without_seed
+from minrl.analysis.runs import Runs, imported_plan, is_imported, without_seed
 from minrl.analysis.runs.replicates import BASE_SEED, bases
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
@@ -54,6 +55,7 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which final score is compared
     needed = {key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)}
     needed |= {key for key in runs.logged if sets_evaluation(key) or counts_training(key)}
+    needed |= {part for key in needed for part in parts_of(key, runs.logged)} if is_imported(runs) else set()
     saved_keys = [key for key in runs.logged if key in needed and key != MEAN]
     content = {
         **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},

@@ -21,17 +21,19 @@ from minrl.analysis.compare.difference import (
     written,
 )
 from minrl.analysis.compare.methods import collapse_lines, condition_lines, method_lines
+from minrl.analysis.compare.notes import Note
 from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, main_rankings, ranking, sentences
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.budget import explained, has_budget
-from minrl.analysis.measures.endpoints import SHARE
+from minrl.analysis.measures.endpoints import LATE, SHARE, Endpoint
 from minrl.analysis.measures.ends import ENDS
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs
+from minrl.analysis.runs import Runs, drafts
 from minrl.core.text_table import TextTable
 
-LATE_NOTE = "Late: mean over the last quarter of the steps."
+LATE_MEAN = "mean over the last quarter of the steps"
+LATE_NOTE = f"Late: {LATE_MEAN}."
 NO_HEADLINE = "No metric is known to be an accuracy or a reward: name the main one with --metric."
 MARKS = "runs"  # the heading of the column that marks rows
 COLUMNS = ["endpoint", "of", "against", "effect", "low", "high", "unit", "p", "n", "significant", "runs", "notes"]
@@ -55,9 +57,13 @@ class Column:
 
     @property
     def words(self) -> str:
+        return self.definition.words
+
+    @property
+    def definition(self) -> Endpoint:
         """The endpoint of most rows. Rows can differ: variants without a final evaluation use the late ones."""
         differences = [each.difference for each in self.ranked]
-        counts = Counter(map(endpoint_words, [each for each in differences if each.n] or differences))
+        counts = Counter(each.definition for each in [each for each in differences if each.n] or differences)
         return counts.most_common(1)[0][0]
 
 
@@ -72,6 +78,8 @@ def beside(
 
     Raises `NoPairError` if no variant has a pair of runs, and `ConfigError` if two variants are not comparable.
     """
+    if not endpoints and drafts.questions(comparisons.sources):
+        comparisons = comparisons.with_options(names_metric=False)
     first = {*map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))}
     names = dict.fromkeys(map(comparisons.endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget)))
     main = {} if endpoints else main_rankings(comparisons, against, of)
@@ -126,7 +134,7 @@ def note(columns: Sequence[Column]) -> str:
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
     if budget is not XAxis.step:
         return f"{text}. {explained(budget)}"
-    return f"{text}. {LATE_NOTE}" if any(each.endpoint.startswith("late ") for each in differences) else f"{text}."
+    return f"{text}. {LATE_NOTE}" if any(each.definition.when == LATE for each in differences) else f"{text}."
 
 
 def ratio_lines(columns: Sequence[Column]) -> list[str]:
@@ -145,9 +153,9 @@ def run_notes(columns: Sequence[Column]) -> list[str]:
     return [*lines, *collapse_lines([each.difference for column in columns[:1] for each in column.ranked])]
 
 
-def run_notes_of(differences: Sequence[PairedDifference]) -> list[str]:
+def run_notes_of(differences: Sequence[PairedDifference]) -> list[Note]:
     """The notes of these differences, merged over their endpoints."""
-    lines: dict[str, list[str]] = {}
+    lines: dict[str, list[Note]] = {}
     for each in differences:
         lines.setdefault(endpoint_words(each), []).extend(each.notes)
     return accounts.merged(lines)

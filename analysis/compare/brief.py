@@ -14,9 +14,11 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.dependence import caveat
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, endpoint_words, ratio_text
 from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.notes import ABOUT_RUNS, Note, NoteKind, other_than
 from minrl.analysis.compare.points import in_points, unit_of
 from minrl.analysis.compare.ranking import Ranked, are_single
-from minrl.analysis.measures.endpoints import METRIC
+from minrl.analysis.measures.endpoints import KL_TO_BASE, METRIC
+from minrl.analysis.measures.statuses import Status
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.means import LEAST
@@ -50,15 +52,17 @@ def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool =
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [each for column in main for each in column.ranked]
     named = columns[1:] if are_named else []
-    if drafts.questions(comparisons.sources):
+    if drafts.questions([comparisons.runs], are_named):
         return _draft(comparisons, [main[0], *named])
     shown = [*main, *named]
     answer = _answer(main) if columns[0].is_headline else NO_HEADLINE
+    obstacle = _obstacle(_deciding(main)) if columns[0].is_headline else None
+    stated = obstacle.untested if obstacle else None
     names = {variant: variant for variant in comparisons.variants}
     is_plain = all(len(side) == 1 for each in ranked for side in each.difference.sides)
     at_tokens = caveat(comparisons, ranked[0].difference.against, names) if is_plain else None
-    caveats = [*_caveats(main, answer)]
-    caveats += [line for column in named for line in _own_caveats(column, answer, caveats)]
+    caveats = [*_caveats(main, stated)]
+    caveats += [line for column in named for line in _own_caveats(column, stated, caveats)]
     remarks = [*caveats, at_tokens, _other_metrics([it for it in columns if it not in shown])]
     step = most_useful(comparisons, ranked)
     table = [line for column in shown for line in ("", *_table(column))][1:]
@@ -87,13 +91,25 @@ def _draft_table(column: Column) -> list[str]:
 # --- the answer -------------------------------------------------------------------------------------------------------
 
 
+def _deciding(main: Sequence[Column]) -> Column:
+    """The first main result with a clear difference, or else the first."""
+    return next((it for it in main if any(each.is_clear for each in it.ranked)), main[0])
+
+
+def _obstacle(column: Column) -> PairedDifference | None:
+    """If no variant can be compared, the difference whose reason the answer states."""
+    differences = [each.difference for each in column.ranked]
+    if any(each.n and not each.failure for each in differences):
+        return None
+    return next((each for each in differences if each.failure), differences[0])
+
+
 def _answer(main: Sequence[Column]) -> str:
     """One sentence. If there are several main results, it is about the first with a clear difference."""
-    column = next((it for it in main if any(each.is_clear for each in it.ranked)), main[0])
+    column = _deciding(main)
     ranked, where = column.ranked, f" in {column.ranked[0].difference.endpoint}" * (len(main) > 1)
     compared = [each.difference for each in ranked if each.difference.n and not each.difference.failure]
-    if not compared:
-        first = next((each.difference for each in ranked if each.difference.failure), ranked[0].difference)
+    if (first := _obstacle(column)) is not None:
         return f"{_name(first, 0)} cannot be compared with {_name(first, 1)}, because {first.untested}."
     against = _name(compared[0], 1)
     if clear := [each for each in ranked if each.is_clear]:
@@ -164,7 +180,7 @@ def _table(column: Column) -> list[str]:
     level = _level(column, first) if first.ratio is None else ""
     how = "times that of" if is_ratio else f"{unit_of(first)} above" if unit_of(first) else "minus"
     interval = (", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%") * any(each.is_tested for each in differences)
-    words = column.words.removeprefix("ratio of ") + first.budget.at_equal
+    words = column.definition.timed_subject + first.budget.at_equal
     title = f"{_as_title(words, first)}, {how} {_name(first, 1)}{level}{interval}"
     title += "; lower is better" * (first.direction < 0)
     shown = column.ranked
@@ -218,30 +234,36 @@ def _remark(ranked: Ranked, column: Column) -> str:
 # --- caveats ----------------------------------------------------------------------------------------------------------
 
 
-def _caveats(main: Sequence[Column], answer: str) -> Iterator[str]:
+def _caveats(main: Sequence[Column], stated: str | None) -> Iterator[str]:
+    """stated: the reason against a test that the answer already gives."""
     differences = [each.difference for column in main for each in column.ranked]
-    for each in (each for each in differences if each.untested is not None and each.untested not in answer):
+    for each in (each for each in differences if each.untested not in (None, stated)):
         yield f"{_name(each, 0)} is not compared, because {each.untested}."
     for each in (each.difference for each in main[0].ranked if each.difference.without_collapsed is not None):
         yield _collapses(each)
-    notes: dict[str, list[str]] = {}
+    rows_by_note: dict[Note, dict[str, None]] = {}
     for each in (each for each in differences if each.n):
-        for line in (line for line in each.notes if not line.startswith("not tested")):
-            notes.setdefault(line, []).append(each.of)
-    for line, variants in notes.items():
-        is_for_some = line in accounts.remarks([line]) and len({*variants}) < len({each.of for each in differences})
-        if line.startswith(tuple(f"{name} " for each in differences for name in (each.of, each.against))):
-            yield f"{line}."
-        elif is_for_some:
-            yield f"{few([*dict.fromkeys(variants)], _NAMED)}: {line}."
+        for note in other_than(each.notes, NoteKind.not_tested):
+            rows_by_note.setdefault(note, {})[each.of] = None
+    for note, rows in rows_by_note.items():
+        names_its_variants = note.kind in ABOUT_RUNS or not note.label
+        if names_its_variants or len(rows) == len({each.of for each in differences}):
+            yield f"{note.capitalized}."
         else:
-            yield f"{line[:1].upper()}{line[1:]}."
+            yield f"{few([*rows], _NAMED)}: {note}."
+    if any(map(_has_spare_runs, differences)):
+        yield "--unpaired also uses the runs without a partner."
 
 
-def _own_caveats(column: Column, answer: str, given: Sequence[str]) -> list[str]:
+def _has_spare_runs(difference: PairedDifference) -> bool:
+    """Whether a paired test leaves out seeds that only one side has trained."""
+    return difference.is_tested and any(run.condition is Status.not_run for run in difference.accounts)
+
+
+def _own_caveats(column: Column, stated: str | None, given: Sequence[str]) -> list[str]:
     """The caveats of a further metric that the main result does not have, each with the metric's name."""
-    words = _as_title(column.words.removeprefix("ratio of "), column.ranked[0].difference)
-    return [f"{words}: {line}" for line in _caveats([column], answer) if line not in given]
+    words = _as_title(column.definition.timed_subject, column.ranked[0].difference)
+    return [f"{words}: {line}" for line in _caveats([column], stated) if line not in given]
 
 
 def _collapses(difference: PairedDifference) -> str:
@@ -266,7 +288,8 @@ def _other_metrics(columns: Sequence[Column]) -> str | None:
         clear = [each for each in column.ranked if each.is_clear and each.difference.budget is XAxis.step]
         sides = {word: [it.difference for it in clear if (it.difference.effect > 0) == up] for word, up in _SIDES}
         if phrases := [word + _for_variants(side, len(column.ranked)) for word, side in sides.items() if side]:
-            parts.append(f"{column.words.removeprefix('late ').removesuffix(' to the base')} is {listed(phrases)}")
+            name = "KL" if column.definition.subject == KL_TO_BASE else column.definition.curve_words
+            parts.append(f"{name} is {listed(phrases)}")
     return f"Also: {few(parts, _NAMED, '; ')}." if parts else None
 
 

@@ -19,6 +19,7 @@ import pandas as pd
 
 from minrl.analysis.compare.difference import PairedDifference, paired_difference
 from minrl.analysis.compare.estimator import Method, looks_of
+from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.over_problems import ByProblem
 from minrl.analysis.compare.request import Kind, Options, Request
 from minrl.analysis.compare.selection import check_settings, select
@@ -245,16 +246,18 @@ class Comparisons:
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
         definition = as_stated(self._mean() if is_mean else endpoint_of(endpoint), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
-            definition = replace(definition, words=at_end(endpoint, name))
+            definition = definition.named(*at_end(endpoint, name))
         # A final score has no early and late steps.
         if runs.has_one_step or (is_imported(runs) and full_key(definition.key, runs.logged) in runs.logged_once):
-            return replace(definition, words=definition.words.removeprefix("late "))
+            return (
+                definition if definition.curve_words == definition.words else definition.named("", definition.subject)
+            )
         return definition
 
     def _mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
-        return Endpoint(at_end(parts[0], f"mean of {len(parts)} benchmarks"), unit, MEAN, late, parts)
+        return Endpoint("", unit, MEAN, late, parts).named(*at_end(parts[0], f"mean of {len(parts)} benchmarks"))
 
     def difference(self, of: Side, against: Side, endpoint: str) -> PairedDifference:
         """Like `compare`, but raises `NoPairError` if no unit has both variants measured."""
@@ -311,7 +314,9 @@ class Comparisons:
             return difference
         interval = self._by_problem.interval(runs[difference.of], runs[difference.against], measured)
         if isinstance(interval, str):
-            note = f"no interval over problems: {difference.of} ({interval})"
+            note = Note(
+                NoteKind.no_interval, [difference.of], f"{difference.of} ({interval})", "no interval over problems"
+            )
             return replace(difference, notes=(*difference.notes, note))
         return difference if interval is None else replace(difference, method=Method.problems, over_problems=interval)
 

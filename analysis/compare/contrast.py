@@ -12,7 +12,7 @@ from minrl.analysis.compare.methods import collapse_lines, collapsed_variants, c
 from minrl.analysis.compare.ranking import Ranked, sentences
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.budget import explained
-from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE
+from minrl.analysis.measures.endpoints import AFTER, ENDPOINTS, LATE, SHARE
 from minrl.analysis.measures.ends import END, STEADY
 from minrl.analysis.measures.metric_words import is_logged
 from minrl.analysis.measures.outcomes import has_single_runs
@@ -90,7 +90,7 @@ def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDiffere
     by_switch = [(pair, comparisons.attempt(pair.of, pair.against, name)) for pair in pairs]
     if not any(each.n for _, each in by_switch):
         comparisons.difference(pairs[0].of, pairs[0].against, name)  # raises
-    lines = list(dict.fromkeys(line for _, each in by_switch for line in each.notes))
+    lines: list[str] = list(dict.fromkeys(line for _, each in by_switch for line in each.notes))
     named = {variant for pair in pairs for variant in (pair.of, pair.against)}
     if others := [variant for variant in comparisons.variants if variant not in named]:
         lines.append(f"not in such a pair: {', '.join(others)}. --against VARIANT compares all variants")
@@ -101,32 +101,34 @@ def _tested_size(difference: PairedDifference) -> float:
     return abs(difference.standardised) if difference.is_tested and not difference.is_in_doubt else 0.0
 
 
-def sentence(by_endpoint: Mapping[str, PairedDifference]) -> str:
-    """Summarises `contrast`: the headline endpoint, and which other late endpoints clearly differ."""
+def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) -> str:
+    """Summarises `contrast`: the headline endpoint, and which other late endpoints clearly differ.
+
+    sizes: includes the difference and its interval.
+    """
     name, headline = next(iter(by_endpoint.items()))
     of, against = headline.of, headline.against
     if headline.untested is not None:
         return f"There is no test of {of} and {against} in {headline.endpoint}: {headline.untested}."
     names = {of: of, against: against}
     if not headline.is_tested:
-        return sentences([[Ranked(headline, headline.p)]], names)[0]
+        return sentences([[Ranked(headline, headline.p)]], names, sizes=sizes)[0]
     evidence = f"(95% interval {interval_text(headline)}, {_units(headline)})"
+    units = f" ({_units(headline)})"
     if _is_clear(headline):
         size = f"{written(headline, abs(headline.effect), sign='')} {evidence}"
-        text = f"{of} is {_side(headline, 'above', 'below')} {against} in {headline.endpoint} by {size}"
+        text = f"{of} is {_side(headline, 'above', 'below')} {against} in {headline.endpoint}"
+        text += f" by {size}" if sizes else units
     else:
         text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
-        text += f": {written(headline, headline.effect)} {evidence}"
+        text += f": {written(headline, headline.effect)} {evidence}" if sizes else units
         text += f", because this depends on {headline.doubt}" if headline.is_in_doubt else ""
     if headline.method is Method.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [
         each
         for key, each in by_endpoint.items()
-        if key != name
-        and key in TABLE_ROWS
-        and ("late" in each.endpoint or "final" in each.endpoint)
-        and _is_clear(each)
+        if key != name and key in TABLE_ROWS and each.definition.when in (LATE, AFTER) and _is_clear(each)
     ]
     if others:
         changes = [f"{endpoint_words(each)} is {_side(each, 'higher', 'lower')}" for each in others]

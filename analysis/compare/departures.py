@@ -1,4 +1,4 @@
-"""Notes on variants that do not train like the others: custom steps that take more or other data, and forks."""
+"""Notes on variants that train on more or other data, that continue others, or that train exactly like others."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 from statistics import fmean
 
-from minrl.analysis.compare.conditions import Compared
+from minrl.analysis.compare.compared import Compared
+from minrl.analysis.compare.notes import Note, NoteKind
+from minrl.analysis.measures.endpoints import FINAL, HELD_OUT
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.core import keys
 from minrl.core.values import few
@@ -18,16 +20,40 @@ _CHANGES = {
     keys.BATCH_OTHER_PROBLEMS: "trains on other problems or prompts ({size:.0%} of its responses)",
 }
 _START = "trainer.start_from"
+_OF_TRAINING = (keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1, keys.REWARD_ACCURACY, HELD_OUT, FINAL)
+_VARIED = 5  # different values
 
 
-def departures(runs: Compared, budget: XAxis) -> Iterator[str]:
+def departures(runs: Compared, budget: XAxis) -> Iterator[Note]:
     """The notes for both sides. Extra data favours a variant at equal steps, so they then suggest equal tokens."""
-    for name, side in zip(runs.names, runs.sides, strict=True):
+    for name, variants, side in zip(runs.names, runs.variants, runs.sides, strict=True):
         if changes := [*_changes(runs, side)]:
-            advice = "; also compare at equal tokens, with --budget generated_tokens" * (budget is XAxis.step)
-            yield f"{name} {' and '.join(changes)}{advice}"
+            advice = "; also compare at equal tokens, with --budget generated_tokens" if budget is XAxis.step else ""
+            yield Note(NoteKind.other_data, variants, f"{name} {' and '.join(changes)}{advice}")
         if starts := _starts(runs, side):
-            yield f"{name} continues {few(starts, 3)} of the same seed, so these runs are not independent of each other"
+            text = (
+                f"{name} continues {few(starts, 3)} of the same seed, so these runs are not independent of each other"
+            )
+            yield Note(NoteKind.fork, variants, text)
+    if _are_identical(runs):
+        text = "{} has the same runs as {}, so the change between them had no effect".format(*runs.names)
+        yield Note(NoteKind.identical, runs.all_variants, text)
+
+
+def _are_identical(runs: Compared) -> bool:
+    """Whether both sides have the same curves of training. Imports report this when they read the files."""
+    if not runs.are_planned:
+        return False
+    has_evidence = False
+    for key in _OF_TRAINING if runs.are_minrls else runs.metrics:
+        curves = runs.curves(key)
+        of, against = (sorted(curves.get(run, []) for run in side) for side in runs.sides)
+        if of != against:
+            return False
+        # All variants sample the same responses in their first step, and short curves of accuracy agree by chance.
+        enough = 2 if key == keys.ROLLOUT_ENTROPY else _VARIED
+        has_evidence |= any(len({*curve}) >= enough for curve in of)
+    return has_evidence
 
 
 def _changes(runs: Compared, side: Sequence[str]) -> Iterator[str]:

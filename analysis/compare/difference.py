@@ -13,9 +13,10 @@ from minrl.analysis.compare import accounts
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.compare.conditions import Condition, failing
 from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, two_sided
+from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.over_problems import OverProblems
 from minrl.analysis.compare.values import Values
-from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
+from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, Endpoint
 from minrl.analysis.measures.headlines import direction, more_is_better
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.x_axis import XAxis
@@ -54,7 +55,7 @@ class PairedDifference:
     is_checked: whether the runs have a score in which minrl looks for collapses.
     left_out: the runs that are not used or lack steps, with the reasons.
     budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
-    notes: lines with everything that readers must know about the runs.
+    notes: lines with everything that readers must know about the runs. Each also has `kind` and `variants`.
     conditions: what must hold for a test, each with name, state and reason (docs/comparing.md). Empty without runs.
     untested: why there is no test although there may be enough units, such as a condition that fails; otherwise None.
     doubt: what raises p, such as "failed runs" or "values between evaluations"; None if nothing does.
@@ -65,6 +66,7 @@ class PairedDifference:
     has_pairs: whether all used runs form pairs. until: the last compared step, if some runs are longer.
     accounts, by_run, estimate, unchecked, scale: the records behind `runs`, the value of each run, the estimate, its p
     without `doubt`, and the size of the compared values. These may change between releases.
+    definition: the endpoint as data. It may change, too.
 
     With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
     models only, or to all models trained the same way, depending on the design (`analysis.statistics.means`).
@@ -82,7 +84,7 @@ class PairedDifference:
     units: pd.DataFrame
     left_out: tuple[str, ...]
     budget: XAxis
-    notes: tuple[str, ...] = ()
+    notes: tuple[Note, ...] = ()
     untested: str | None = None
     doubt: Doubt | None = None
     worst: float = nan
@@ -105,6 +107,7 @@ class PairedDifference:
     unchecked: float = field(default=1.0, compare=False)
     has_pairs: bool = False
     until: int | None = None
+    definition: Endpoint = field(default=ENDPOINTS["score"], compare=False)
 
     @property
     def found(self) -> Estimate | None:
@@ -220,7 +223,7 @@ def interval_text(difference: PairedDifference) -> str:
 
 def endpoint_words(difference: PairedDifference) -> str:
     """The endpoint without its budget, for texts that name the budget only once."""
-    return difference.endpoint.removesuffix(difference.budget.at_equal)
+    return difference.definition.words
 
 
 def ratio_text(difference: PairedDifference) -> tuple[str, str]:
@@ -232,9 +235,15 @@ def ratio_text(difference: PairedDifference) -> tuple[str, str]:
 
 def spread(difference: PairedDifference, digits: int = 3) -> str:
     """``repeats ± 0.031`` or ``problems ± 0.020``: what stands in for the interval of a test; "" if nothing does."""
+    kind = spread_kind(difference)
+    return f"{kind} {_plus_minus(difference, digits)}" if kind else ""
+
+
+def spread_kind(difference: PairedDifference) -> str:
+    """What `spread` is over: "problems", "repeats" or ""."""
     if difference.over_problems is not None:
-        return f"problems {_plus_minus(difference, digits)}"
-    return f"repeats {_plus_minus(difference, digits)}" if isfinite(difference.repeat_range) else ""
+        return "problems"
+    return "repeats" if isfinite(difference.repeat_range) else ""
 
 
 def _plus_minus(difference: PairedDifference, digits: int) -> str:
@@ -267,7 +276,11 @@ def paired_difference(
         repeat_range = as_float(estimated.interval()[1] - estimated.mean)
         repeated = names[values.samples.sides[0].n <= values.samples.sides[1].n]
     lowered = [each.estimate for each in (estimated.checks if estimated else ()) if each.above and not each.below]
-    notes = values.notes if failure is None else (f"not tested: {failure}", *values.notes)
+    notes = values.notes
+    if failure is not None:
+        notes = (Note(NoteKind.not_tested, [*of, *against], str(failure), "not tested"), *notes)
+    elif not notes and values.missing is not None:
+        notes = (Note(NoteKind.not_compared, [*of, *against], values.missing, "not compared"),)
     without = None
     if values.without is not None:
         without = paired_difference(of, against, endpoint, budget, values.without, looks, scale)
@@ -278,7 +291,7 @@ def paired_difference(
         units=pd.DataFrame({"base": list(values.bases), "seed": list(values.seeds), "difference": values.values}),
         left_out=(*values.lost, *accounts.thin(values.accounts)),
         budget=budget,
-        notes=notes or (() if values.missing is None else (f"not compared: {values.missing}",)),
+        notes=notes,
         untested=values.missing or (str(failure) if failure else None),
         doubt=doubt,
         worst=as_float(lowered[0].mean) if lowered and more_is_better(endpoint) else nan,
@@ -298,6 +311,7 @@ def paired_difference(
         unchecked=unchecked,
         has_pairs=bool(values.weights),
         until=values.until,
+        definition=endpoint,
     )
 
 

@@ -88,6 +88,8 @@ class Doubt(StrEnum):
     unpartnered = "runs without a partner"
     last_step = "evaluations before the last one"
     skew = "a few large values"
+    problems = "problems that only some runs have"
+    before_training = "a difference before training"
 
     @property
     def remedy(self) -> str:
@@ -97,6 +99,8 @@ class Doubt(StrEnum):
             Doubt.unpartnered: "run their partners, or add --unpaired",
             Doubt.last_step: "look at the curves, whose gap changes at the end",
             Doubt.skew: "test the ratio, with the endpoint kl_ratio",
+            Doubt.problems: "evaluate all runs on all problems",
+            Doubt.before_training: "use the same base model, task, sampler and engine for both",
         }[self]
 
 

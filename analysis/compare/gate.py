@@ -11,6 +11,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.conditions import Condition, State, unchecked
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.methods import collapse_lines, method_lines
+from minrl.analysis.compare.notes import NoteKind, other_than
 from minrl.analysis.compare.record import Record, of_requirements
 from minrl.analysis.compare.require import RequirementResult, lines, overall
 from minrl.analysis.runs import Runs
@@ -60,18 +61,27 @@ class Gate:
     def text(self, details: bool = False) -> str:
         """The answers, then what is special about the runs, and what cannot be checked. details: also the methods."""
         compared = [each.difference for each in self._tested if not each.flaws]
-        notes = [line for each in compared for line in (*each.notes, *collapse_lines([each]))]
         answers = [line for each in self._tested for line in lines(each)]
-        notes = [line for line in notes if not any(line.partition(": ")[2] in each for each in answers)]
+        notes = [line for each in self._tested if not each.flaws for line in _notes(each)]
         unknown = [each for difference in compared for each in difference.conditions if each.state is State.unknown]
         names = unchecked(dict.fromkeys(unknown)) if details else ", ".join(dict.fromkeys(map(_short_name, unknown)))
         after = [*notes, names and f"Cannot be checked in these files: {names}.", *method_lines(compared * details)]
         return "\n".join([*answers, *dict.fromkeys(filter(None, after))])
 
 
+def _notes(tested: RequirementResult) -> list[str]:
+    """The notes of a comparison, except those that its answer states."""
+    difference = tested.difference
+    if tested.collapses:
+        notes = [it for it in difference.notes if it.kind is not NoteKind.collapsed or difference.of not in it.variants]
+    else:
+        notes = other_than(difference.notes, NoteKind.not_tested)
+    return [*notes, *collapse_lines([difference])]
+
+
 def _short_name(condition: Condition) -> str:
     """The condition's name. The reason is added unless it only states that the files lack the information."""
-    return condition.name if condition.reason.startswith("the files ") else unchecked([condition])
+    return condition.name if condition.is_unrecorded else unchecked([condition])
 
 
 def only_other(sources: Sequence[Runs], against: str | None, purpose: str = "--require tests") -> str:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from minrl.analysis.compare.accounts import NO_PARTNER, collapse_count, listed
+from minrl.analysis.compare.accounts import NO_PARTNER, collapses_of, listed
 from minrl.analysis.compare.conditions import unchecked
 from minrl.analysis.compare.difference import PairedDifference, size
 from minrl.analysis.compare.estimator import Method
@@ -73,10 +73,12 @@ def _span(numbers: Iterable[int]) -> str:
     return f"{low} to {others[-1]}" if others else str(low)
 
 
-def collapse_lines(differences: Sequence[PairedDifference]) -> list[str]:
-    """The differences of one endpoint with and without their collapsed runs."""
+def collapse_lines(
+    differences: Sequence[PairedDifference], size_of: Callable[[PairedDifference], str] = size, unit: str = ""
+) -> list[str]:
+    """The differences of one endpoint with and without their collapsed runs. size_of: writes a difference."""
     parts = [
-        f"{each.of} {size(each)} with them, {size(each.without_collapsed)} without"
+        f"{each.of} {size_of(each)}{unit} with them, {size_of(each.without_collapsed)} without"
         for each in differences
         if each.without_collapsed is not None
     ]
@@ -85,7 +87,10 @@ def collapse_lines(differences: Sequence[PairedDifference]) -> list[str]:
 
 def collapsed_variants(differences: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
     """``runs of new (1 of 5) and old (2 of 5) collapsed``; "" if no run has."""
-    counts = {name: collapse_count(each.accounts, name) for each in differences for name in (each.of, each.against)}
-    counts = {name: count.removesuffix("collapsed").strip() for name, count in counts.items() if count}
-    named = [names[name] + (f" ({count} runs)" if count else "") for name, count in counts.items()]
+    counts = {name: collapses_of(each.accounts, name) for each in differences for name in (each.of, each.against)}
+    named = [
+        names[name] if runs == 1 else f"{names[name]} ({collapsed} of {runs} runs)"
+        for name, (collapsed, runs) in counts.items()
+        if collapsed
+    ]
     return f"{listed(named) if len(named) <= 3 else f'runs of {len(named)} variants'} collapsed" if named else ""

@@ -8,19 +8,16 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from minrl.analysis.measures.evaluation_words import describes_evaluation
+from minrl.analysis.measures.evaluation_words import is_part_of_score
 from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
-from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
+from minrl.analysis.runs.comparability import settings_as_written
+from minrl.analysis.runs.frames import NOT_CONFIGURATION
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.recorded import recorded_table
 from minrl.analysis.runs.stores.points import matches
+from minrl.trainer.config.measurement import NOT_SET, Role, role_of
 
-NOT_SET = as_written(None)
-# minrl's settings that decide which problems there are, how responses are sampled in evaluations, and how they count.
-_SETTINGS = (
-    *("task.name", "task.params.*", "task.reward*", "task.correct_*"),
-    *("evaluation.temperature", "evaluation.top_p", "evaluation.tuning", "evaluation.mean_of_sets", "heldout"),
-)
+_SECTIONS = ("task.", "model.", "rollout.", "engine.", "evaluation.", "heldout")
 
 
 class Provenance(NamedTuple):
@@ -52,17 +49,17 @@ def provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 def _of_source(source: Runs) -> dict[str, Provenance]:
     plan, is_minrls = imported_plan(source), not is_imported(source) and not is_custom(source)
-    names = [name for name in source.runs.columns if (matches(name, _SETTINGS) if is_minrls else _is_described(name))]
+    names = [name for name in source.runs.columns if (_may_change_scores(name) if is_minrls else _is_described(name))]
     logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
-    rows = zip(source.runs["run_id"], *(source.runs[name].tolist() for name in names), strict=True)
+    rows = zip(source.runs["run_id"], settings_as_written(source.runs[names]).to_numpy().tolist(), strict=True)
+    # Runs from before these settings existed have sampled with their defaults.
+    before = {"rollout.temperature": "1", "evaluation.top_p": "1"} if is_minrls and "task.name" in names else {}
     by_run = {}
-    for run, *values in rows:
-        settings = {
-            name: as_written(value) for name, value in zip(names, values, strict=True) if is_minrls or pd.notna(value)
-        }
+    for run, values in rows:
+        settings = {name: value for name, value in zip(names, values, strict=True) if is_minrls or value != NOT_SET}
         flags = plan.get("reported", {}).get(run, ""), run in plan.get("averaged", ())
         by_run[run] = Provenance(
-            {**settings, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
+            {**before, **settings, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
             not is_imported(source),
             logged_as,
             *flags,
@@ -70,13 +67,13 @@ def _of_source(source: Runs) -> dict[str, Provenance]:
     return by_run
 
 
+def _may_change_scores(name: str) -> bool:
+    return name.startswith(_SECTIONS) and role_of(name) is not Role.none
+
+
 def _is_described(name: str) -> bool:
     """Whether another tool's setting describes the evaluation. Settings that minrl adds when pooling do not count."""
-    return (
-        name not in NOT_CONFIGURATION
-        and not matches(name, ("evaluation.*", "program.*"))
-        and describes_evaluation(name)
-    )
+    return name not in NOT_CONFIGURATION and not matches(name, ("evaluation.*", "program.*")) and is_part_of_score(name)
 
 
 def guessed_axes(pool: Runs) -> Collection[str]:
@@ -94,14 +91,28 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
             for run, by_key in imported_plan(source).get("problem_sets", {}).items()
             if key in by_key
         }
-        rows = pool.cached(PROBLEMS, lambda: _problems(pool))
-        for (run, step), ids in rows[rows["key"] == key].groupby(["run_id", "step"])["problem_id"]:
-            unique = sorted({*ids})
+        for (run, step), ids in problem_ids(pool, key).items():
+            unique = sorted(ids)
             digest = hashlib.sha256("\n".join(unique).encode(errors="replace")).hexdigest()
-            by_run.setdefault(str(run), {})[int(str(step))] = f"{len(unique)}:{digest[:8]}"
+            by_run.setdefault(run, {})[step] = f"{len(unique)}:{digest[:8]}"
         return by_run
 
     return pool.cached((problem_sets, key), read) if is_imported(pool) else {}
+
+
+def problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
+    """The ids behind `problem_sets`, by run_id and step. A baseline file has only their hash."""
+
+    def read() -> dict[tuple[str, int], frozenset[str]]:
+        rows = pool.cached(PROBLEMS, lambda: _problems(pool))
+        distinct: dict[frozenset[str], frozenset[str]] = {}  # most evaluations can share one set in memory
+        by_place = {}
+        for (run, step), column in rows[rows["key"] == key].groupby(["run_id", "step"])["problem_id"]:
+            ids = frozenset(column)
+            by_place[str(run), int(str(step))] = distinct.setdefault(ids, ids)
+        return by_place
+
+    return pool.cached((problem_ids, key), read)
 
 
 def _problems(pool: Runs) -> pd.DataFrame:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf, isnan
 from typing import Any
@@ -20,6 +20,7 @@ from minrl.core.values import few
 SINGLE = "One run for each variant cannot show whether a difference is more than chance"
 TOO_FEW = f"Fewer than {LEAST} runs of a variant cannot show whether a difference is more than chance"
 _NAMED = 3  # variants on each side of the baseline in a sentence about single runs
+WithSize = Callable[[PairedDifference], str]  # writes a variant with its difference
 
 
 @dataclass(frozen=True)
@@ -99,14 +100,24 @@ def _gain(difference: PairedDifference) -> float:
     return (difference.direction or 1) * difference.effect if isnan(difference.worst) else difference.worst
 
 
-def sentences(by_endpoint: Sequence[Sequence[Ranked]], names: Mapping[str, str], intervals: bool = False) -> list[str]:
+def sentences(
+    by_endpoint: Sequence[Sequence[Ranked]], names: Mapping[str, str], intervals: bool = False, sizes: bool = True
+) -> list[str]:
     """Summarises each `ranking` in a sentence, with the variants' names from `names`.
 
     It names differences that are significant after the correction, and variants that could not be tested fairly. If
     several rankings have too few runs for a test, only the last of them mentions it.
     intervals: adds half of the 95% interval to each difference, for a sentence without its table.
+    sizes: includes the differences. A page that shows them in a picture leaves them out.
     """
-    with_limits = [_sentence(ranked, names, intervals) for ranked in by_endpoint]
+
+    def with_size(difference: PairedDifference) -> str:
+        if not sizes:
+            return names[difference.of]
+        text = size(difference) if intervals and difference.is_tested else written(difference, difference.effect, 3)
+        return f"{names[difference.of]} ({text})"
+
+    with_limits = [_sentence(ranked, names, with_size, intervals) for ranked in by_endpoint]
     last = max((at for at, (_, limit) in enumerate(with_limits) if limit), default=None)
     return [f"{text} {limit}." if at == last else text for at, (text, limit) in enumerate(with_limits)]
 
@@ -116,35 +127,37 @@ def are_single(ranked: Sequence[Ranked]) -> bool:
     return all(is_single(each.difference.accounts) for each in ranked if each.difference.n)
 
 
-def _sentence(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> tuple[str, str]:
+def _sentence(
+    ranked: Sequence[Ranked], names: Mapping[str, str], with_size: WithSize, intervals: bool
+) -> tuple[str, str]:
     """The finding, and what its runs cannot show; "" if they allow a test."""
     first = ranked[0].difference
     against, endpoint = names[first.against], first.endpoint
     plain = [each for each in ranked if each.difference.untested is None and not each.is_in_doubt]
     tested = [each for each in plain if each.difference.is_tested]
-    exceptions = _exceptions(ranked, names, intervals)
+    exceptions = _exceptions(ranked, names, with_size)
     fallen = [*filter(None, [collapsed_variants([each.difference for each in ranked], names)])]
     short = [each for each in plain if not each.difference.is_tested]
     if plain and not any(each.difference.is_tested for each in ranked):
-        parts = [_both_sides(plain, names), *_beyond_noise(plain, names), *exceptions, *fallen]
+        parts = [_both_sides(plain, names, with_size), *_beyond_noise(plain, names), *exceptions, *fallen]
         return f"In {endpoint}, {'; '.join(parts)}.", SINGLE if are_single(plain) else TOO_FEW
     clear = [each for each in tested if each.is_clear]
     sides = {
         "above": [each for each in clear if each.difference.effect > 0],
         "below": [each for each in clear if each.difference.effect < 0],
     }
-    shown = [f"{_named(of, names, intervals)} {_are(len(of))} {side} {against}" for side, of in sides.items() if of]
+    shown = [f"{_named(of, with_size)} {_are(len(of))} {side} {against}" for side, of in sides.items() if of]
     parts, rest = [", and ".join(shown)] if shown else [], len(tested) - len(clear)
     if rest and (clear or exceptions):
         others = f"{rest} more {_are(rest)} not clearly different{'' if clear else f' from {against}'}"
         parts = [*parts, *exceptions, others]
     elif rest:
-        one = _named(tested, names, intervals) if intervals else names[tested[0].difference.of]
+        one = _named(tested, with_size) if intervals else names[tested[0].difference.of]
         subject = f"none of {rest} variants is" if rest > 1 else f"{one} is not"
         parts.append(f"{subject} clearly different from {against}")
     else:
         parts += exceptions
-    sized = {it.of: f"{names[it.of]} ({written(it, it.effect, 3)})" for it in (each.difference for each in short)}
+    sized = {each.difference.of: with_size(each.difference) for each in short}
     untested = [f"{len(short)} more {'has' if len(short) == 1 else 'have'} too few runs for a test"] if short else []
     return f"In {endpoint}, {'; '.join([*parts, *untested, *_beyond_noise(short, sized), *fallen])}.", ""
 
@@ -164,12 +177,12 @@ def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[st
     return parts
 
 
-def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> list[str]:
+def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], with_size: WithSize) -> list[str]:
     """Names the differences in doubt, and the variants that have no test for another reason than few runs."""
     against, parts = names[ranked[0].difference.against], []
     for doubt in dict.fromkeys(each.difference.doubt for each in ranked if each.is_in_doubt):
         of = [each for each in ranked if each.is_in_doubt and each.difference.doubt is doubt]
-        differences = f"difference{'s' * (len(of) > 1)} of {_named(of, names, intervals)}"
+        differences = f"difference{'s' * (len(of) > 1)} of {_named(of, with_size)}"
         parts.append(f"the {differences} depend{'s' * (len(of) == 1)} on {doubt}")
     untested = [each.difference for each in ranked if each.difference.untested is not None]
     for mark in dict.fromkeys(each.failure.mark for each in untested if each.failure):
@@ -180,13 +193,13 @@ def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: b
     return parts
 
 
-def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str]) -> str:
+def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str], with_size: WithSize) -> str:
     """The variants above and below the baseline, with the largest differences first."""
     against, parts = names[ranked[0].difference.against], []
     differences = sorted((each.difference for each in ranked), key=lambda each: -abs(each.effect))
     for side, sign in (("above", 1), ("equal to", 0), ("below", -1)):
         if of := [each for each in differences if _sign(each) == sign]:
-            named = [names[each.of] + (f" ({written(each, each.effect, 3)})" if sign else "") for each in of]
+            named = [with_size(each) if sign else names[each.of] for each in of]
             named = named if len(of) <= _NAMED + 1 else [*named[:_NAMED], f"{len(of) - _NAMED} more"]
             parts.append(f"{listed(named)} {_are(len(of))} {side} {against}")
     return "; ".join(parts)
@@ -198,9 +211,8 @@ def _sign(difference: PairedDifference) -> int:
     return (rounded > 0) - (rounded < 0)
 
 
-def _named(ranked: Sequence[Ranked], names: Mapping[str, str], intervals: bool) -> str:
-    differences = [each.difference for each in ranked]
-    return listed(f"{names[it.of]} ({size(it) if intervals else written(it, it.effect, 3)})" for it in differences)
+def _named(ranked: Sequence[Ranked], with_size: WithSize) -> str:
+    return listed(with_size(each.difference) for each in ranked)
 
 
 def _are(count: int) -> str:

@@ -66,7 +66,7 @@ def _document(
         **{"format": FORMAT, "version": VERSION, "verdict": verdict, "exit_code": exit_code, "against": against},
         **{"budget": str(comparisons.budget), "next_step": _step(step), "warnings": [*dict.fromkeys(warnings)]},
         "comparisons": list(entries),
-        "draft": drafts.questions(comparisons.sources),
+        "draft": drafts.questions([comparisons.runs]),
         "choices": drafts.choices(comparisons.sources),
         "study_files": [*imported_plan(comparisons.runs).get("study_files", ())],
     }
@@ -118,7 +118,8 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
         "without_collapsed": without and _estimate(without),
         "left_out": [run for run in runs if not run["used"]],
         "runs": [run for run in runs if run["used"]],
-        "notes": list(difference.notes),
+        "notes": [str(note) for note in difference.notes],
+        "note_kinds": [{"kind": str(note.kind), "variants": [*note.variants]} for note in difference.notes],
         "conditions": [
             {"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in difference.conditions
         ],

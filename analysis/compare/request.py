@@ -28,6 +28,7 @@ class Options:
     accept: bool = False
     after_stop: AfterStop = "carry"
     trusts_names: bool = True
+    names_metric: bool = True  # the user has chosen the metric, which answers a draft's question about it
 
 
 class Kind(StrEnum):

@@ -8,7 +8,7 @@ With one or two runs on a side, the opposite is tested with the spread of the ot
 the new runs may vary more than the baseline's, so they can never pass.
 
 A requirement holds only on positive evidence: no condition of the comparison fails, all runs of the new variant are in
-the test, and none of them has failed or collapsed.
+the test, none of them has failed, and they collapse no more often than the baseline's.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from enum import IntEnum
 
 import numpy as np
 
-from minrl.analysis.compare.accounts import NO_PARTNER, Account, collapsed, described
+from minrl.analysis.compare.accounts import NO_PARTNER, Account, collapsed, collapses_of, described
 from minrl.analysis.compare.advice import ALONE, Action, NextStep, repeats_needed
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.conditions import ALL_RUNS, all_runs
@@ -143,7 +143,7 @@ def judge(
         others = (it for it in difference.conditions if it.name != ALL_RUNS)
         conditions = (*others, all_runs(is_counted, flaws))
         tested = RequirementResult(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
-        tested = replace(tested, collapses=collapsed(_new_runs(difference)), is_counted=is_counted)
+        tested = replace(tested, collapses=_new_collapses(difference), is_counted=is_counted)
         if not tested.collapses and tested.difference.failure is None:
             tested = decided(each, tested.difference, len(requirements))
             tested = _with_chances(tested, len(requirements), comparisons.seconds(of, against))
@@ -156,6 +156,15 @@ def judge(
 
 def _new_runs(difference: PairedDifference) -> list[Account]:
     return [each for each in difference.accounts if each.variant == difference.of]
+
+
+def _new_collapses(difference: PairedDifference) -> tuple[str, ...]:
+    """The collapsed runs of the new variant, unless as large a share of the baseline's has collapsed."""
+    new, new_runs = collapses_of(difference.accounts, difference.of)
+    old, old_runs = collapses_of(difference.accounts, difference.against)
+    if old and new * old_runs <= old * new_runs:
+        return ()
+    return collapsed(_new_runs(difference))
 
 
 def _value_range(difference: PairedDifference) -> float | None:
@@ -203,7 +212,7 @@ def _wrong_count(difference: PairedDifference, expected: int | None) -> list[str
 def _flaws(comparisons: Comparisons, difference: PairedDifference, metric: str) -> Iterator[tuple[Account, str]]:
     """The runs of the new variant that have failed, are not used or lack values, each with the reason."""
     baseline = [each for each in difference.accounts if each.variant == difference.against]
-    length = max((each.length for each in baseline), default=0)
+    length = min((each.length for each in baseline if each.used), default=0)
     usual = min((each.reported for each in baseline if each.run_id), default="")
     unevaluated, lacking = _without_final(comparisons, difference, metric), _lacking(comparisons, difference)
     for each in _new_runs(difference):
@@ -337,7 +346,7 @@ def lines(tested: RequirementResult) -> list[str]:
         return [f"{heading}: failed, because runs of {of} have collapsed", *(f"  {it}" for it in tested.collapses)]
     if difference.failure is not None:
         return [f"{heading}: failed, because {difference.failure}."]
-    size = f"{of} - {against} = {written(difference, difference.effect)} {difference.unit}".removesuffix(" ")
+    size = f"{of} - {against} = {written(difference, difference.effect)} {difference.unit}".rstrip()
     interval = f"95% interval {interval_text(difference)}" if difference.is_tested else spread(difference, 4)
     is_paired = difference.method is Method.paired
     runs = f"{difference.n} seeds" if is_paired else "{} and {} runs".format(*difference.counts)

@@ -27,11 +27,15 @@ from minrl.core import keys
 
 
 class Place(NamedTuple):
-    """What the runs of a pair have in common. axes: the values of the axes, other than seed and base model."""
+    """What the runs of a pair have in common. axes: the values of the axes, other than seed and base model.
+
+    origin: the seed of the base model. `base` differs from it for a copy from another machine.
+    """
 
     base: int
     seed: int
     axes: tuple[Any, ...]
+    origin: int
 
     @property
     def unit(self) -> tuple[int, int]:
@@ -178,7 +182,8 @@ def _by_variant(pool: Runs) -> dict[str, dict[int, Run]]:
     columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *_axes(pool)))
     by_variant: dict[str, dict[int, Run]] = {}
     for row, (base, run, variant, point, state, seed, *values) in enumerate(zip(bases, *columns, strict=True)):
-        place = Place(int(base), int(seed), tuple(None if pd.isna(value) else value for value in values))
+        axes = tuple(None if pd.isna(value) else value for value in values)
+        place = Place(int(base), int(seed), axes, pool.base_origins.get(int(base), int(base)))
         by_variant.setdefault(variant, {})[row] = Run(
             run, variant, point, place, str(state) in keys.ENDED, run not in numbered
         )

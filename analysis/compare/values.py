@@ -7,23 +7,30 @@ mean or its interval.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import compress
 
 import numpy as np
 
 from minrl.analysis.compare import conditions
 from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out, notes
-from minrl.analysis.compare.conditions import Compared, Condition, State, failing
+from minrl.analysis.compare.before_training import before_training
+from minrl.analysis.compare.compared import Compared
+from minrl.analysis.compare.conditions import Condition, State, failing
 from minrl.analysis.compare.departures import departures
 from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample, Samples, two_sided
+from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.provenance import provenance
 from minrl.analysis.compare.request import Options, Request
+from minrl.analysis.compare.same_measure import assumptions, same_measure
+from minrl.analysis.compare.same_problems import few_unshared, same_problems
 from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, place
 from minrl.analysis.measures.budget import AT_THE_END, Budget
 from minrl.analysis.measures.collapses import Collapses
-from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, as_stated, endpoint_of, late
+from minrl.analysis.measures.endpoints import LOG_RATIO, WINDOW_SHARE, Endpoint, as_stated, endpoint_of, late
 from minrl.analysis.measures.ends import Ends
 from minrl.analysis.measures.headlines import more_is_better
 from minrl.analysis.measures.histories import Histories
@@ -65,7 +72,7 @@ class Values:
     conditions: tuple[Condition, ...] = ()
     absent: tuple[str, ...] = ()
     missing: str | None = None
-    remarks: tuple[str, ...] = ()
+    remarks: tuple[Note, ...] = ()
     by_run: Mapping[str, float] = field(default_factory=dict, repr=False, compare=False)
     weights: Sequence[Mapping[str, float]] = field(default=(), repr=False, compare=False)
     samples: Samples | None = None
@@ -103,9 +110,11 @@ class Values:
         return left_out(self.accounts)
 
     @property
-    def notes(self) -> tuple[str, ...]:
+    def notes(self) -> tuple[Note, ...]:
         """Lines about accepted conditions, all runs that are not used or not complete, and the `remarks`."""
-        accepted = (f"accepted: {each}" for each in self.conditions if each.state is State.accepted)
+        variants = dict.fromkeys(each.variant for each in self.accounts)
+        reasons = [each.reason for each in self.conditions if each.state is State.accepted]
+        accepted = [Note(NoteKind.accepted, variants, reason, "accepted") for reason in reasons]
         return (*accepted, *notes(self.accounts), *self.remarks)
 
     @cached_property
@@ -296,6 +305,23 @@ class _Subtraction:
     def _failed(self) -> set[str]:
         return {run for run, each in endings(self.histories, self.endpoint, not self.at_steps).items() if each.failed}
 
+    @cached_property
+    def _late_ends(self) -> dict[str, float]:
+        """The worst case of runs whose logs end in the late window without a sign of failure, as after a pre-emption.
+
+        They have measured part of the result. So they count as the lowest value that any run has there, and not as 0.
+        """
+        histories, endpoint = self.histories, self.endpoint
+        if not self.at_steps or endpoint.measure is not late or not more_is_better(endpoint):
+            return {}
+        logged = histories.logged(endpoint.key)
+        is_late = logged.steps > (1 - WINDOW_SHARE) * histories.horizon_of(endpoint.key)[:, None]
+        has_value = is_late & ~np.isnan(logged.values)
+        is_cut = has_value.any(axis=1) & (histories.states == "interrupted")
+        falls = Collapses(histories).falls
+        cut = [run for run in compress(histories.run_ids, is_cut) if run in falls and not falls[run].is_far]
+        return {run: float(logged.values[has_value].min()) for run in cut}
+
     def _extremes(self, numbers: Iterable[float]) -> tuple[float, float]:
         """The values that replace a failed run: the lowest and the highest of 0 and the values of all runs."""
         candidates = [*numbers, *([] if self.is_log else [0.0])]
@@ -317,7 +343,7 @@ class _Subtraction:
             worst, is_changed = {at: sign * value for at, value in differences.items()}, False
             for at, row in selection.grid.items():
                 lows, highs = ([row[name].run_id if name in row else "" for name in side] for side in (low, high))
-                changes = dict.fromkeys(self._failed.intersection(lows), lowest)
+                changes = {run: self._late_ends.get(run, lowest) for run in self._failed.intersection(lows)}
                 changes |= dict.fromkeys(() if more_is_better(self.endpoint) else self._failed & {*highs}, highest)
                 if changes:
                     first, second = ([changes.get(run, by_run.get(run, np.nan)) for run in it] for it in (lows, highs))
@@ -342,6 +368,9 @@ class _Subtraction:
                     {**levels[side], **(dict.fromkeys(failed[side], changes[side]) if side in changes else {})}
                     for side in (0, 1)
                 ]
+                for run in runs:
+                    if run.variant in variants[low] and run.run_id in self._late_ends:
+                        worst[low][run.place] = self._late_ends[run.run_id]
                 yield _samples(worst, sides).alternative(Doubt.failed_runs, above=not low, below=bool(low))
 
     def _unpartnered(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
@@ -389,12 +418,16 @@ class _Subtraction:
         """Adds the conditions, the remarks and the value of each run."""
         complete = {each.run_id for each in values.accounts if each.used and each.condition is Status.complete}
         at_steps = {run: each for run, each in measured.items() if run in complete and self.at_steps}
-        names = " and ".join(self.selection.of), " and ".join(self.selection.against)
-        runs = Compared(self.histories, self.endpoint, names, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
+        variants = self.selection.of, self.selection.against
+        runs = Compared(self.histories, self.endpoint, variants, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
+        unshared, start = few_unshared(runs), before_training(runs)
+        measure, problems = same_measure(runs), same_problems(runs, unshared is not None)
+        if start.failure is not None and failing([measure, problems]) is None:  # those would name the cause
+            measure = start.failure
         checked = (
-            *conditions.no_draft(runs),
-            conditions.same_measure(runs),
-            conditions.same_problems(runs),
+            *conditions.no_draft(runs, self.options.names_metric),
+            measure,
+            problems,
             sparse or (conditions.same_steps(runs) if self.at_steps else Condition(conditions.STEPS)),
             conditions.not_positive()
             if self.is_log and len(self._numbers(measured)) < len(measured)
@@ -404,14 +437,22 @@ class _Subtraction:
         full_length = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
         trained = [each for each in values.accounts if each.used and not each.is_untrained]
         until = self._until(trained)
+        alternatives = [*values.alternatives]
         if runs.is_held_out and self.at_steps and self.endpoint.measure is late:
-            values = replace(values, alternatives=(*values.alternatives, *self._at_last_step(values, sides, measured)))
+            alternatives += self._at_last_step(values, sides, measured)
+        if start.scores is not None and not self.options.accept and isinstance(self.request.measured, Endpoint):
+            gains = _of_numbers(values, sides, {run: measured[run].value - at_0 for run, at_0 in start.scores.items()})
+            alternatives.append(Alternative(Doubt.before_training, gains.values, gains.bases, samples=gains.samples))
+        if unshared is not None and not self.options.accept:
+            alternatives += [_shifted(values, sign * unshared.reach, Doubt.problems) for sign in (1, -1)]
+        of_scores = filter(None, (start.note, unshared.note if unshared else None, *assumptions(runs)))
         of_steps = self._steps_remark(trained, at_steps, until) if self.request.compared_at is XAxis.step else ()
         return replace(
             values,
             conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
             until=until,
-            remarks=(*of_steps, *departures(runs, self.request.compared_at)),
+            alternatives=tuple(alternatives),
+            remarks=(*of_steps, *of_scores, *departures(runs, self.request.compared_at)),
             by_run=full_length | {run: each.value for run, each in measured.items() if self.at_steps},
         )
 
@@ -423,16 +464,8 @@ class _Subtraction:
         changes = {run: each.last - each.value for run, each in measured.items()}
         if np.isnan([lasts[run] for run in _ids(*sides)]).any() or not any(changes.values()):
             return
-
-        def of(numbers: Mapping[str, float]) -> Values:
-            levels = [_means(side, numbers) for side in sides]
-            if values.samples is not None:
-                return replace(values, samples=_samples(levels, sides), alternatives=())
-            by_unit = _by_unit({at: levels[0][at] - levels[1][at] for at in levels[0]})
-            return replace(values, values=by_unit.values, alternatives=())
-
-        if two_sided(of(changes).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
-            last = of(lasts)
+        if two_sided(_of_numbers(values, sides, changes).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
+            last = _of_numbers(values, sides, lasts)
             yield Alternative(Doubt.last_step, last.values, last.bases, samples=last.samples)
 
     def _until(self, trained: Sequence[Account]) -> int | None:
@@ -445,21 +478,43 @@ class _Subtraction:
 
     def _steps_remark(
         self, trained: Sequence[Account], measured: Mapping[str, Measurement], until: int | None
-    ) -> tuple[str, ...]:
+    ) -> tuple[Note, ...]:
         """A remark if the runs have different numbers of steps, or were evaluated at different intervals."""
+
+        def remark(label: str, text: str) -> tuple[Note]:
+            return (Note(NoteKind.steps, self.selection.variants, text, label),)
+
         if until is not None:
-            return (f"compared up to step {until}: the last step at which all complete runs can be compared",)
+            return remark(f"compared up to step {until}", "the last step at which all complete runs can be compared")
         lengths = {
             name: sorted({it.length for it in trained if it.variant == name}) for name in self.selection.variants
         }
         lengths = {name: each for name, each in lengths.items() if each}
         if len({*map(tuple, lengths.values())}) > 1:
             both = ", ".join(f"{variant} {' or '.join(map(str, each))}" for variant, each in lengths.items())
-            return (f"compared after different numbers of steps: {both}",)
+            return remark("compared after different numbers of steps", both)
         denser = {it.variant for it in trained if it.run_id in measured and measured[str(it.run_id)].omitted}
         if denser and denser < {*lengths}:
-            return (f"compared at the steps that both have: {' and '.join(sorted(denser))} was evaluated more often",)
+            return remark(
+                "compared at the steps that both have", f"{' and '.join(sorted(denser))} was evaluated more often"
+            )
         return ()
+
+
+def _of_numbers(values: Values, sides: Sequence[Rows], numbers: Mapping[str, float]) -> Values:
+    """The same comparison of other numbers of its runs."""
+    levels = [_means(side, numbers) for side in sides]
+    if values.samples is not None:
+        return replace(values, samples=_samples(levels, sides), alternatives=())
+    by_unit = _by_unit({at: levels[0][at] - levels[1][at] for at in levels[0]})
+    return replace(values, values=by_unit.values, alternatives=())
+
+
+def _shifted(values: Values, shift: float, doubt: Doubt) -> Alternative:
+    if values.samples is None:
+        return Alternative(doubt, values.values + shift, values.bases)
+    of = replace(values.samples.of, values=values.samples.of.values + shift)
+    return replace(values.samples, of=of).alternative(doubt)
 
 
 def _ids(*sides: Rows) -> list[str]:
@@ -481,7 +536,20 @@ def _by_unit(values: Mapping[Place, float]) -> Sample:
         units.setdefault(at.unit, []).append(value)
     order = sorted(units)
     means = np.array([_mean(units[unit]) for unit in order], dtype=np.float64)
-    return Sample(means, tuple(str(base) for base, _ in order), tuple(seed for _, seed in order))
+    labels = _base_labels({at.base: at.origin for at in values}, Counter(base for base, _ in order))
+    return Sample(means, tuple(labels[base] for base, _ in order), tuple(seed for _, seed in order))
+
+
+def _base_labels(origins: Mapping[int, int], seeds: Mapping[int, int]) -> dict[int, str]:
+    """The base models that get equal weights in a mean. seeds: their number on each.
+
+    Copies of one base model from several machines count as one, unless they have equally many seeds. Otherwise a seed
+    would weigh more on a machine that has trained few.
+    """
+    sizes: dict[int, set[int]] = {}
+    for base, origin in origins.items():
+        sizes.setdefault(origin, set()).add(seeds[base])
+    return {base: str(base if len(sizes[origin]) == 1 else origin) for base, origin in origins.items()}
 
 
 def _weights(pairs: Rows, first: int) -> list[dict[str, float]]:
@@ -499,7 +567,11 @@ def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
     """Keeps the axis values that both sides have, and the units that have all of them. Their means are comparable."""
     common = {at.axes for at in sides[0]} & {at.axes for at in sides[1]}
     return [
-        {at: row for at, row in side.items() if at.axes in common and all(Place(*at.unit, it) in side for it in common)}
+        {
+            at: row
+            for at, row in side.items()
+            if at.axes in common and all(at._replace(axes=it) in side for it in common)
+        }
         for side in sides
     ]
 

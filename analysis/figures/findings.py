@@ -11,10 +11,10 @@ from typing import Concatenate, ParamSpec
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.notes import ABOUT_RUNS, other_than
 from minrl.analysis.compare.ranking import SINGLE, main_rankings, ranking, sentences
 from minrl.analysis.figures.caption import is_single_import
 from minrl.analysis.figures.style import looks
@@ -84,13 +84,8 @@ def _remarks(comparisons: Comparisons, reference: str) -> list[str]:
     if not is_imported(comparisons.runs):
         return []
     ranked = [each for name in columns(comparisons.runs)[:1] for each in ranking(comparisons, reference, name)]
-    lines = accounts.remarks(line for each in ranked if each.difference.n for line in each.difference.notes)
-    return [*map(as_note, lines)]
-
-
-def as_note(line: str) -> str:
-    """A line of a comparison for a caption: with a capital letter, and without a full stop."""
-    return f"{line[:1].upper()}{line[1:]}".removesuffix(".")
+    notes = (note for each in ranked if each.difference.n for note in each.difference.notes)
+    return [note.capitalized for note in other_than(notes, *ABOUT_RUNS)]
 
 
 def variant_names(variants: Collection[str]) -> dict[str, str]:
@@ -107,8 +102,8 @@ def levels(runs: Runs, metrics: Mapping[str, str]) -> str:
         return ""
     listing = "; ".join(f"{words} {by_variant(runs, mean_by_point(runs, values))}" for words, values in by_run.items())
     missing = max(int((~np.isfinite(values)).sum()) for values in by_run.values())
-    without = f", without {missing} of {len(runs.runs)} that ended before" if missing else ""
-    method = f"{means_of(runs)}{without}".removeprefix(", ")
+    without = f"without {missing} of {len(runs.runs)} that ended before" if missing else ""
+    method = ", ".join(filter(None, (means_of(runs), without)))
     return f"{'Scores' if runs.has_one_step else 'Late in training'}: {listing}" + (f" ({method})" if method else "")
 
 

@@ -28,7 +28,7 @@ from minrl.analysis.figures.canvas import (
 )
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.findings import as_note, with_minus
+from minrl.analysis.figures.findings import with_minus
 from minrl.analysis.figures.grid import Grid, Spec, axis_key, axis_name
 from minrl.analysis.figures.result_data import Result, ResultPanel, VariantRow, in_percent, result_of
 from minrl.analysis.figures.style import BLUE, FAINT_INK, GREY, GRID, INK, VERMILLION
@@ -61,7 +61,7 @@ def no_result(runs: Runs) -> str | None:
 def result(runs: Runs, against: str | None = None) -> Drawing:
     """The main endpoint, and below it each benchmark. against: the baseline, by default `reference`."""
     content = result_of(Comparisons([runs], checks=False), reference(runs, against))
-    notes = [*map(as_note, content.notes)]
+    notes = [note.capitalized for note in content.notes]
     text = caption(runs, content.key, *notes, band=False, paired=True, unfinished=not notes)
     is_compared = any(row.is_baseline for row in content.panels[0].rows)
     title = f"Result: every run, and the difference from {content.against_name}" if is_compared else "Result: every run"

@@ -17,13 +17,14 @@ from minrl.analysis.compare import accounts
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.compare.beside import run_notes_of
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PLUS_MINUS, spread, written
+from minrl.analysis.compare.difference import PLUS_MINUS, spread, spread_kind, written
+from minrl.analysis.compare.notes import Note
 from minrl.analysis.compare.ranking import Ranked, main_rankings, ranking, rankings
 from minrl.analysis.figures.findings import finding_of, variant_names, with_minus
 from minrl.analysis.figures.style import looks, place_of, spaced
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.endpoints import SHARE
-from minrl.analysis.measures.headlines import columns, headlines
+from minrl.analysis.measures.headlines import columns, headlines, leading
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import FAILED, Status, counted, statuses
 from minrl.analysis.runs import Runs, without_seed
@@ -40,8 +41,8 @@ _SYMBOLS = {
     "unused": "open circle: run that the difference does not use",
 }
 _SPREADS = {
-    "(repeats": "Repeats: 95% of the repeats of one variant differ by less than this",
-    "(problems": "Problems: half of the 95% interval over problems, for these two models",
+    "repeats": "Repeats: 95% of the repeats of one variant differ by less than this",
+    "problems": "Problems: half of the 95% interval over problems, for these two models",
 }
 
 
@@ -54,6 +55,13 @@ class Dot:
     value: float
     kind: Kind
     text: str
+    name: str = ""
+    facts: tuple[str, ...] = ()
+
+    def with_value(self, value: float, written_value: str) -> Dot:
+        """The dot with this value, and with a `text` of its name, the value and its facts."""
+        text = ", ".join([written_value, *self.facts])
+        return replace(self, value=value, text=f"{self.name}: {text}" if self.name else text)
 
 
 @dataclass(frozen=True)
@@ -64,6 +72,7 @@ class VariantRow:
     mark: counts the runs that are not complete or not used, as in ``1 diverged, 1 of 10 collapsed``.
     low, high: the 95% interval of `effect`. p: corrected as in `minrl compare`. side: "" unless it is significant.
     half: half of the width of `interval`, which without a test is that of repeats or over problems.
+    spread: without a test, "repeats" or "problems".
     difference, interval: as text, ``+0.037`` and ``(0.020 to 0.055)``. margin: a short form of the interval of a test.
     """
 
@@ -83,6 +92,7 @@ class VariantRow:
     interval: str = ""
     margin: str = ""
     half: float | None = None
+    spread: str = ""
 
 
 @dataclass(frozen=True)
@@ -108,7 +118,7 @@ class Result:
     panels: tuple[ResultPanel, ...]
     finding: str
     key: str
-    notes: tuple[str, ...]
+    notes: tuple[Note, ...]
 
 
 def result_of(comparisons: Comparisons, against: str) -> Result:
@@ -149,7 +159,7 @@ def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
     if row.low is not None:
         texts |= {"interval": f"({text(row.low)} to {text(row.high)})", "margin": f"{PLUS_MINUS} {text(row.half)}"}
     elif row.interval:
-        texts["interval"] = f"{row.interval.partition(PLUS_MINUS)[0]}{PLUS_MINUS} {text(row.half)})"
+        texts["interval"] = f"({row.spread} {PLUS_MINUS} {text(row.half)})"
     numbers = {name: it and 100 * it for name in ("mean", "effect", "low", "high", "half") for it in [vars(row)[name]]}
     dots = tuple(replace(dot, value=100 * dot.value) for dot in row.dots)
     return VariantRow(**(vars(row) | texts | numbers | {"dots": dots}))
@@ -163,10 +173,14 @@ def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict
     # With axes, the table of benchmarks has a row for each point, and so another correction.
     sets = [MEAN, *comparisons.benchmarks.values()] if comparisons.benchmarks and not runs.axes else []
     if not is_compared:
-        return {comparisons.endpoint(name): [] for name in [*(headlines(runs) or columns(runs)), *sets]}
+        own = headlines(replace(runs, main_metrics=())) if runs.main_metrics else []
+        return {comparisons.endpoint(name): [] for name in [*(headlines(runs) or columns(runs)), *own, *sets]}
     main = main_rankings(comparisons, against)
     if not main:
         return {name: ranking(comparisons, against, name) for name in map(comparisons.endpoint, columns(runs))}
+    if runs.main_metrics:  # the study's own main result stays, next to the metric that the user has named
+        own = [*dict.fromkeys(map(comparisons.endpoint, leading(replace(runs, main_metrics=()))))]
+        main = main | rankings(comparisons, against, own) | main
     return main if MEAN in main else main | rankings(comparisons, against, sets) | main
 
 
@@ -219,7 +233,11 @@ def _with_difference(row: VariantRow, ranked: Ranked) -> VariantRow:
     row = replace(row, effect=difference.effect, difference=with_minus(written(difference, difference.effect, DIGITS)))
     if not difference.is_tested:
         text = spread(difference, DIGITS)
-        return replace(row, interval=f"({text})", half=difference.half_width) if text else row
+        return (
+            replace(row, interval=f"({text})", half=difference.half_width, spread=spread_kind(difference))
+            if text
+            else row
+        )
     ends = (difference.low, difference.high, difference.half_width)
     low, high, half = (written(difference, it, DIGITS, "") for it in ends)
     side: Side = "" if not ranked.is_clear else "above" if difference.effect > 0 else "below"
@@ -247,13 +265,12 @@ def _dots(
             kind: Kind = "unused" if run in unused else "complete"
             kind = "collapsed" if collapse else "failed" if condition[str(run)] in FAILED else kind
             facts = [
-                with_minus(number(value, scale, DIGITS)),
                 str(condition[str(run)]) if condition[str(run)] != Status.complete else "",
                 f"{accounts.COLLAPSED} ({collapse.words})" if collapse else "",
                 "not used in the difference" if run in unused else "",
             ]
-            text = ": ".join(filter(None, [name, ", ".join(filter(None, facts))]))
-            dots.append((Dot(str(run), seed, float(value), kind, text), points[run]))
+            dot = Dot(str(run), seed, float(value), kind, "", name, tuple(filter(None, facts)))
+            dots.append((dot.with_value(dot.value, with_minus(number(value, scale, DIGITS))), points[run]))
     return by_variant
 
 
@@ -287,7 +304,7 @@ def _key(panels: Sequence[ResultPanel], against: str) -> str:
     if any(row.effect is not None for row in rows):
         is_tested = any(row.p is not None for row in rows)
         sentences.append(f"Numbers: difference from {against}" + ", with its 95% interval" * is_tested)
-    sentences += [words for start, words in _SPREADS.items() if any(row.interval.startswith(start) for row in rows)]
+    sentences += [words for kind, words in _SPREADS.items() if any(row.spread == kind for row in rows)]
     if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
         sentences.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")
     return ". ".join(sentences)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -81,18 +82,35 @@ def _flagged_state(flag: str, text: str, is_metric: bool) -> str:
 def with_states(cells: Sequence[StudyCell]) -> list[StudyCell]:
     """Gives each run one of `STATES`.
 
-    A run has ended early if it is shorter than `NEARLY` times the longest run of its variant. Other variants do not
-    count, because they may be planned to have other lengths.
+    A run has ended early if it is shorter than `NEARLY` times the longest run of its variant, unless it ends at a
+    usual length. The longer runs have then been continued.
     """
     by_point = lists_by_key((cell.point, cell.run) for cell in cells)
+    usual = {point: _usual_end(runs) for point, runs in by_point.items()}
     marked = []
     for cell in cells:
         ends = [run.last_step for run in by_point[cell.point]]
         # In a table of results, each run may have stopped at its best step.
         is_planned = any(run.has_curves for run in by_point[cell.point]) or ends.count(max(ends)) > 1
         is_early = not cell.is_reference and is_planned and cell.run.last_step < NEARLY * max(ends)
+        if is_early and not reported_state(cell):
+            of_others = [end for point, end in usual.items() if point != cell.point]
+            is_early = not _has_planned_length(cell.run, of_others or [usual[cell.point]])
         marked.append(replace(cell, state=_state_in_files(cell) or ("interrupted" if is_early else "done")))
     return marked
+
+
+def _usual_end(runs: Sequence[LoggedRun]) -> int | None:
+    """The last step that most of these runs have; None if there is no such step, or only one run."""
+    end, count = Counter(run.last_step for run in runs).most_common(1)[0]
+    return end if count > max(1, len(runs) / 2) else None
+
+
+def _has_planned_length(run: LoggedRun, usual_ends: Sequence[int | None]) -> bool:
+    planned = run.settings.get("max_steps", "")
+    if planned.isdecimal() and int(planned):
+        return run.last_step >= int(planned)
+    return run.last_step in usual_ends
 
 
 def _state_in_files(cell: StudyCell) -> str | None:

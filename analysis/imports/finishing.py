@@ -20,7 +20,7 @@ from minrl.analysis.imports.words import is_result
 from minrl.analysis.measures.evaluation_words import (
     counts_problems,
     counts_training,
-    describes_evaluation,
+    is_part_of_score,
     sets_evaluation,
 )
 from minrl.analysis.measures.histories import NEARLY
@@ -95,7 +95,7 @@ def _evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict
 
     The run table cannot provide them, because it only has settings with one value in each variant.
     """
-    tests = (describes_evaluation, counts_training, *((counts_problems, sets_evaluation) * with_numbers))
+    tests = (is_part_of_score, counts_training, *((counts_problems, sets_evaluation) * with_numbers))
     all_names = {name for cell in cells for name in cell.run.settings}
     names = {name for name in all_names if any(test(name) for test in tests)}
     unlimited = {name: "none" for name in names if name.startswith("limit.")}

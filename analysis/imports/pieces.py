@@ -33,10 +33,16 @@ class ReadingDoubt:
     """An open question: the files allow more than one reading. It makes the study a draft.
 
     variants: those whose results depend on it; empty for all.
+    axis: it only asks whether to average over this axis, so --at answers it.
+    is_of_headline: it only asks which metric is the main result, so naming a metric answers it.
+    ambiguous: names of metrics that do not answer it.
     """
 
     question: str
     variants: tuple[str, ...] = ()
+    axis: str = ""
+    is_of_headline: bool = False
+    ambiguous: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -99,6 +105,7 @@ class Part:
     source: int = 0
     columns: Mapping[str, str] = field(default_factory=dict)
     doubts: Sequence[ReadingDoubt] = ()
+    warnings: Sequence[str] = ()
     edits: Edits = field(default_factory=Edits)
 
     @property

@@ -6,19 +6,19 @@ import os
 import shlex
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import numpy as np
 
 from minrl.analysis.imports import Progress
 from minrl.analysis.imports.detection.account import headline_keys
-from minrl.analysis.imports.detection.proposal import as_yaml, main_keys, propose
+from minrl.analysis.imports.detection.proposal import as_short_yaml, as_yaml, main_keys, propose
 from minrl.analysis.imports.detection.reading import read_study
 from minrl.analysis.imports.formats.sheet import shown
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.study import Imported, Reading
-from minrl.analysis.imports.study_file.description import NAME, load_description, study_file_of
+from minrl.analysis.imports.study_file.description import NAME, load_description, study_file_of, study_files_below
 from minrl.analysis.imports.study_file.study import read_described
 from minrl.analysis.runs import IMPORTED
 from minrl.core.addresses import public
@@ -36,19 +36,33 @@ def read(sources: Sequence[str], options: ReadOptions, name: str, command: str, 
                 f"{public(other)} is not part of {described[0]}: add it there under sources, or leave it out"
             )
         return read_described(load_description(described, options), name, progress)
+    unused = [*dict.fromkeys(filter(None, map(_unused_study_file, sources)))]
     detected = read_study(sources, options, name, command, progress)
+    detected = replace(detected, warnings=[*unused, *detected.warnings])
     if not detected.doubts or options.accept_draft:
         return detected
     content = propose(detected, detected.root)
     arguments = shlex.join([*map(public, sources), *options.arguments()])
-    doubts = [{"question": escape_all(doubt.question), "variants": [*doubt.variants]} for doubt in detected.doubts]
+    doubts = [asdict(doubt) | {"question": escape_all(doubt.question)} for doubt in detected.doubts]
     draft = {
         "doubts": doubts,
-        "description": as_yaml(content),
+        "description": as_short_yaml(content, detected),
         "command": f"minrl describe {arguments}" * bool(content),
     }
     plan = {IMPORTED: {**detected.study.plan[IMPORTED], "draft": draft}}
     return replace(detected, study=replace(detected.study, plan=plan))
+
+
+def _unused_study_file(source: str) -> str | None:
+    """A warning if the user has named a file next to a study file. Raises `ConfigError` for one in a subfolder."""
+    if "://" in source:
+        return None
+    path = local_path(source, "SOURCE")
+    if path.is_dir() and (below := study_files_below(path)):
+        raise ConfigError(f"{below[0]} describes a part of {source}: name that file, or write {path / NAME} for all")
+    if path.is_file() and (beside := study_file_of(path.parent)):
+        return f"{beside} is not applied, because you have named another file: name it or its folder instead"
+    return None
 
 
 def describe(

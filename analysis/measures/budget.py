@@ -177,7 +177,7 @@ def is_measurable(endpoint: Endpoint) -> bool:
 
 def explained(x: XAxis) -> str:
     """How metrics are measured at equal `x`, for the notes under tables."""
-    unit = x.at_equal.removeprefix(" at equal ")
+    unit = x.amount
     return (
         f"Budget: the most {unit} that both runs of a pair have reached. Early, late: means over the first and last "
         "quarter of this budget, interpolated between evaluations."

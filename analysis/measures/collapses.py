@@ -11,14 +11,15 @@ from typing import TypeVar
 import numpy as np
 
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
-from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, Endpoint, as_stated, endpoint_of, late
+from minrl.analysis.measures.endpoints import ENDPOINTS, SHARE, WINDOW_SHARE, Endpoint, as_stated, endpoint_of, late
 from minrl.analysis.measures.ends import Ends
 from minrl.analysis.measures.headlines import columns, direction, headlines, is_accuracy, meaning, more_is_better
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.numbers import number, scale_of
 from minrl.analysis.measures.statuses import Status, run_statuses
 from minrl.analysis.runs import MARK
-from minrl.analysis.statistics.falls import LEAST_VALUES, OF_SCALE, Scale, far_below, shapes
+from minrl.analysis.statistics.falls import LEAST_VALUES, OF_SCALE, Scale, far_below, running_means, shapes
+from minrl.analysis.statistics.sampling_noise import falls_beyond_noise, is_above_noise, responses_of_mean
 from minrl.core import keys
 
 T = TypeVar("T")
@@ -162,10 +163,24 @@ class Collapses:
             if np.isfinite(row).sum() >= LEAST_VALUES
         }
         curves = [values for _, values in rows.values()]
-        ends = [value for each in shapes(curves, Scale(0.0, np.inf)) for value in (each.peak, each.end)]
+        ends = [float(value) for means in map(running_means, curves) for value in (means.max(), means[-1])]
         scale, size = _scales(endpoint, ends)
-        for (run, (run_steps, _)), each in zip(rows.items(), shapes(curves, scale), strict=True):
-            yield run, Fall(_name(endpoint), each.peak, int(run_steps[each.at]), each.end, size, each.is_far)
+        for (run, (run_steps, curve)), each in zip(rows.items(), shapes(curves, scale), strict=True):
+            is_far = each.is_far
+            if is_far and (responses := self._responses(endpoint, scale)):
+                is_far = falls_beyond_noise(curve / scale.top, each.at, responses)
+            yield run, Fall(_name(endpoint), each.peak, int(run_steps[each.at]), each.end, size, is_far)
+
+    def _responses(self, endpoint: Endpoint, scale: Scale) -> float | None:
+        """The number of responses behind each value of a score, if its values show that."""
+        parts = [self._histories.logged(part.key, whole=True).values / scale.top for part in endpoint.each_part]
+        return self._once(("responses", endpoint.key, scale), lambda: responses_of_mean(parts))
+
+    def _late_evaluations(self, endpoint: Endpoint, row: int) -> int:
+        """The number of values in a run's late mean."""
+        logged = self._histories.logged(endpoint.each_part[0].key)
+        is_late = logged.steps > (1 - WINDOW_SHARE) * logged.ends[row]
+        return max(1, int(np.isfinite(logged.values[row, is_late]).sum()))
 
     def _below(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         histories = self._histories
@@ -174,7 +189,13 @@ class Collapses:
         scale, size = _scales(endpoint, values[is_counted].tolist())
         for point in dict.fromkeys(histories.points[is_counted]):
             rows = np.flatnonzero(is_counted & (histories.points == point))
-            for at, usual in far_below(values[rows], scale).items() if len(rows) > 1 else ():
+            low = far_below(values[rows], scale) if len(rows) > 1 else {}
+            for at, usual in low.items():
+                if responses := self._responses(endpoint, scale):
+                    shares = values[rows] / scale.top
+                    responses *= self._late_evaluations(endpoint, rows[at])
+                    if not is_above_noise(np.delete(shares, [*low]), shares[[at]], responses):
+                        continue
                 yield str(run_ids[rows[at]]), Collapse(_name(endpoint), usual, float(values[rows[at]]), None, size)
 
 
@@ -191,5 +212,6 @@ def _scales(endpoint: Endpoint, values: list[float]) -> tuple[Scale, float]:
 
 
 def _name(endpoint: Endpoint) -> str:
-    words = endpoint.words or next((it.words for it in ENDPOINTS.values() if it.key == endpoint.key), endpoint.key)
-    return words.removeprefix("late ")
+    if endpoint.words:
+        return endpoint.curve_words
+    return next((it.curve_words for it in ENDPOINTS.values() if it.key == endpoint.key), endpoint.key)

@@ -77,4 +77,10 @@ def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
 
 def about(seconds: float) -> str:
     """`` for about 50 min``; "" for less than a minute, or if unknown."""
-    return f" for about {rough_duration(seconds)}" if round(seconds / 60) else ""
+    time = rough_time(seconds)
+    return f" for {time}" if time else ""
+
+
+def rough_time(seconds: float) -> str:
+    """``about 50 min``; "" as in `about`."""
+    return f"about {rough_duration(seconds)}" if round(seconds / 60) else ""

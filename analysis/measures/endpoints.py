@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 import numpy.typing as npt
@@ -163,6 +163,7 @@ class Endpoint:
     parts: if set, the number is the mean of these metrics' numbers, and `key` is the curve of this mean.
     With the unit `LOG_RATIO`, comparisons subtract the logarithms of these numbers.
     better: 1 or -1 if a study file states that higher or lower values are better.
+    when, what: the parts of `words`, if they name a time: `EARLY`, `LATE` or `AFTER`, and ``entropy``.
     """
 
     words: str  # description in tables
@@ -171,6 +172,27 @@ class Endpoint:
     measure: Callable[[Curves], Array]
     parts: tuple[str, ...] = ()
     better: int = 0
+    when: str = field(default="", compare=False)
+    what: str = field(default="", compare=False)
+
+    def named(self, when: str, what: str) -> Endpoint:
+        """The same endpoint with another description."""
+        return replace(self, words=f"{when} {what}" if when else what, when=when, what=what)
+
+    @property
+    def subject(self) -> str:
+        """What is measured, without the time: ``entropy``."""
+        return self.what or self.words
+
+    @property
+    def timed_subject(self) -> str:
+        """``late response length``, also for the ratio of these lengths."""
+        return f"{self.when} {self.what}" if self.when else self.words
+
+    @property
+    def curve_words(self) -> str:
+        """The description for texts that are not about the late mean, but about its curve."""
+        return self.what if self.when == LATE and self.unit != LOG_RATIO else self.words
 
     @property
     def heading(self) -> str:
@@ -193,32 +215,44 @@ class Endpoint:
 
 
 SHARE, NATS, STEPS, TOKENS, LOG_RATIO = "share correct", "nats", "steps", "tokens", "log ratio"
+EARLY, LATE, AFTER = "early", "late", "final"
+KL_TO_BASE = "KL to the base"
+
+
+def _timed(when: str, what: str, unit: str, key: str) -> Endpoint:
+    return Endpoint("", unit, key, early if when == EARLY else late).named(when, what)
+
+
+def _ratio(what: str, key: str) -> Endpoint:
+    return Endpoint(f"ratio of {LATE} {what}", LOG_RATIO, key, late, when=LATE, what=what)
+
+
 ENDPOINTS: Mapping[str, Endpoint] = {
     # In comparisons, these two stand for averaged_score (the first only), final_score or score (`measures.ends`).
     "steady_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT, late),
     "end_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT, late),
-    "score": Endpoint("late held-out accuracy", SHARE, HELD_OUT, late),
-    "final_score": Endpoint("final held-out accuracy", SHARE, FINAL, late),
+    "score": _timed(LATE, "held-out accuracy", SHARE, HELD_OUT),
+    "final_score": _timed(AFTER, "held-out accuracy", SHARE, FINAL),
     "averaged_score": Endpoint("held-out accuracy of averaged weights", SHARE, AVERAGED, late),
-    "score_early": Endpoint("early held-out accuracy", SHARE, HELD_OUT, early),
+    "score_early": _timed(EARLY, "held-out accuracy", SHARE, HELD_OUT),
     "score_auc": Endpoint("held-out accuracy AUC", SHARE, HELD_OUT, area),
-    "pass_at_k": Endpoint("late held-out pass@k", SHARE, PASS, late),
-    "final_pass_at_k": Endpoint("final held-out pass@k", SHARE, FINAL_PASS, late),
-    "pass_at_k_early": Endpoint("early held-out pass@k", SHARE, PASS, early),
-    "accuracy_late": Endpoint("late training accuracy", SHARE, keys.REWARD_ACCURACY, late),
-    "accuracy_early": Endpoint("early training accuracy", SHARE, keys.REWARD_ACCURACY, early),
+    "pass_at_k": _timed(LATE, "held-out pass@k", SHARE, PASS),
+    "final_pass_at_k": _timed(AFTER, "held-out pass@k", SHARE, FINAL_PASS),
+    "pass_at_k_early": _timed(EARLY, "held-out pass@k", SHARE, PASS),
+    "accuracy_late": _timed(LATE, "training accuracy", SHARE, keys.REWARD_ACCURACY),
+    "accuracy_early": _timed(EARLY, "training accuracy", SHARE, keys.REWARD_ACCURACY),
     "accuracy_auc": Endpoint("training accuracy AUC", SHARE, keys.REWARD_ACCURACY, area),
     "accuracy_ceiling": Endpoint("ceiling of training accuracy", SHARE, keys.REWARD_ACCURACY, ceiling),
     "accuracy_middle": Endpoint("steps to half of the rise in accuracy", STEPS, keys.REWARD_ACCURACY, middle),
-    "entropy_late": Endpoint("late entropy", NATS, keys.ROLLOUT_ENTROPY, late),
-    "entropy_early": Endpoint("early entropy", NATS, keys.ROLLOUT_ENTROPY, early),
+    "entropy_late": _timed(LATE, "entropy", NATS, keys.ROLLOUT_ENTROPY),
+    "entropy_early": _timed(EARLY, "entropy", NATS, keys.ROLLOUT_ENTROPY),
     "entropy_auc": Endpoint("entropy AUC", NATS, keys.ROLLOUT_ENTROPY, area),
     "entropy_half_step": Endpoint("steps to half of the entropy", STEPS, keys.ROLLOUT_ENTROPY, half_step),
-    "kl_early": Endpoint("early KL to the base", NATS, keys.ROLLOUT_KL_K1, early),
-    "kl_late": Endpoint("late KL to the base", NATS, keys.ROLLOUT_KL_K1, late),
-    "wrong_length_late": Endpoint("late length of wrong responses", TOKENS, WRONG_LENGTH, late),
-    "kl_ratio": Endpoint("ratio of late KL to the base", LOG_RATIO, keys.ROLLOUT_KL_K1, late),
-    "length_ratio": Endpoint("ratio of late response length", LOG_RATIO, keys.RESPONSE_LENGTH_MEAN, late),
+    "kl_early": _timed(EARLY, KL_TO_BASE, NATS, keys.ROLLOUT_KL_K1),
+    "kl_late": _timed(LATE, KL_TO_BASE, NATS, keys.ROLLOUT_KL_K1),
+    "wrong_length_late": _timed(LATE, "length of wrong responses", TOKENS, WRONG_LENGTH),
+    "kl_ratio": _ratio(KL_TO_BASE, keys.ROLLOUT_KL_K1),
+    "length_ratio": _ratio("response length", keys.RESPONSE_LENGTH_MEAN),
 }
 
 
@@ -229,7 +263,7 @@ def endpoint_of(name: str) -> Endpoint:
     name = name.removeprefix(METRIC)
     plain = (each for each in ENDPOINTS.values() if each.unit != LOG_RATIO)
     units = (each.unit for each in plain if each.uses(name))
-    return Endpoint(f"late {name}", next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name, late)
+    return _timed(LATE, name, next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name)
 
 
 def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:

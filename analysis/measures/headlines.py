@@ -41,6 +41,18 @@ _HARMFUL = {
     *("brier", "regret", "latency", "cost", "fail", "failure", "failures", "wrong", "incorrect", "invalid"),
     *("toxicity", "toxic", "harm", "harmful", "unsafe", "hallucination", "violation", "violations", "attack", "hack"),
 }
+_HARMFUL_STEMS = (
+    "hack",
+    "cheat",
+    "exploit",
+    "tamper",
+    "jailbr",
+    "decept",
+    "sycophan",
+    "hallucinat",
+    "violat",
+    "misalign",
+)
 _REVERSING = {"no", "non", "without", "free", "neg", "negative", "reduction", "avoided", "detection", "recovery"}
 _COUNTABLE = {"correct", "solved", "success", "pass", "passed", "matched"}  # these may be numbers of problems
 _COUNT = {"n", "nb", "num", "number", "total", "sum", "cnt"}
@@ -132,8 +144,12 @@ def direction(endpoint: Endpoint) -> int:
     if endpoint.parts:
         return min(map(direction, endpoint.each_part))
     words = words_of(endpoint.key)
-    if words & _HARMFUL:  # in `loss_reduction` or `no_error_rate`, another word may reverse the meaning
+    if words & _HARMFUL or any(
+        word.startswith(_HARMFUL_STEMS) for word in words
+    ):  # in `loss_reduction` or `no_error_rate`, another word may reverse the meaning
         return 0 if words & (_REVERSING | _DERIVED | {"std", "stderr", "reward", "rewards"}) else -1
+    if words & _REWARD and words & _SHARE - {"at"} and _part(endpoint.key) and not words & _ACCURACY:
+        return 0  # how often something happens to a reward, as in `zero_reward_rate`
     return int(meaning(endpoint.key) is not Meaning.unknown)
 
 
@@ -247,6 +263,13 @@ def _best(meanings: Mapping[str, Meaning]) -> list[str]:
         return _least(names, lambda name: [not words_of(name) & each for each in (_OF_ALL, _HELD_OUT)])
     preferred = ({"test"}, _HELD_OUT, {"final"}, _OVERALL, {"acc", "accuracy"}, {"reward", "rewards"})
     return _least(names, lambda name: [not words_of(name) & each for each in preferred])
+
+
+def are_rivals(first: str, second: str) -> bool:
+    """Whether both metrics could be one held-out result: ``accuracy`` and ``val_accuracy``."""
+    if meaning(first) != meaning(second) or meaning(first) > Meaning.held_out_reward or _may_be_count(second):
+        return False
+    return (_part(first), _tries(first)) == (_part(second), _tries(second))
 
 
 def _least(names: Sequence[str], key: Callable[[str], Any]) -> list[str]:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import METRIC, endpoint_of
+from minrl.analysis.measures.endpoints import AFTER, LATE, METRIC, endpoint_of
 from minrl.analysis.measures.ends import STEADY, Ends
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.runs import Runs
@@ -67,11 +67,11 @@ def evaluation_of(key: str) -> str:
     return "the final evaluation" + " of averaged weights" * is_averaged(key)
 
 
-def at_end(key: str, what: str) -> str:
-    """`what` with the time at which this metric of `end_keys` is measured: ``final math500`` or ``late math500``."""
+def at_end(key: str, what: str) -> tuple[str, str]:
+    """The arguments of `Endpoint.named` for this metric of `end_keys`: ``final`` or ``late``, and ``math500``."""
     if is_averaged(key):
-        return f"{what} of averaged weights"
-    return f"{'final' if key.startswith(keys.AFTER_TRAINING) else 'late'} {what}"
+        return "", f"{what} of averaged weights"
+    return AFTER if key.startswith(keys.AFTER_TRAINING) else LATE, what
 
 
 def has_single_runs(runs: Runs) -> bool:

@@ -41,9 +41,14 @@ class XAxis(StrEnum):
         }[self]
 
     @property
+    def amount(self) -> str:
+        """What is spent, without a unit."""
+        return "training time" if self is XAxis.wall_time else self.label
+
+    @property
     def at_equal(self) -> str:
         """`` at equal generated tokens``, to follow the name of an endpoint; empty for steps."""
-        return "" if self is XAxis.step else f" at equal {self.label.removesuffix(' (s)')}"
+        return "" if self is XAxis.step else f" at equal {self.amount}"
 
 
 # Budgets at which runs can be compared, as users write them.

@@ -14,8 +14,10 @@ from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.beside import Column
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, size
 from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.notes import ABOUT_RUNS, Note, other_than
 from minrl.analysis.imports.opening import lasting_warnings
 from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.endpoints import EARLY, LATE
 from minrl.analysis.measures.histories import full_key
 from minrl.analysis.measures.spent import by_step
 from minrl.analysis.measures.statuses import FAILED
@@ -176,8 +178,8 @@ def _endpoints(results: Results) -> Iterator[str]:
         yield f"The benchmarks are {named}. Each has the same weight in the mean."
     yield from _evaluation(results, (main or columns)[0])
     of = "steps" if comparisons.budget is XAxis.step else "budget"
-    for word, quarter in (("early", "first"), ("late", "last")):
-        if any(each.endpoint.startswith(f"{word} ") for each in results.differences):
+    for word, quarter in ((EARLY, "first"), (LATE, "last")):
+        if any(each.definition.when == word for each in results.differences):
             yield f"{word.capitalize()} values are means over the {quarter} quarter of the {of}."
 
 
@@ -266,21 +268,21 @@ def _tuning(results: Results) -> Iterator[str]:
 def _failures(results: Results) -> Iterator[str]:
     """Names every run that is left out, is not complete or has collapsed."""
     differences, names = results.differences, results.names
-    by_endpoint: dict[str, list[str]] = {}
+    by_endpoint: dict[str, list[Note]] = {}
     for each in differences:
         named = [
             replace(run, variant=names[run.variant], point=names[run.variant] + run.point.removeprefix(run.variant))
             for run in each.accounts
             if each.n or run.unused != accounts.NO_PARTNER  # these count in the comparisons of other variants
         ]
-        lines = (*accounts.notes(named), *accounts.remarks(each.notes))
-        by_endpoint.setdefault(each.endpoint.removesuffix(each.budget.at_equal), []).extend(lines)
+        lines = (*accounts.notes(named), *other_than(each.notes, *ABOUT_RUNS))
+        by_endpoint.setdefault(each.definition.words, []).extend(lines)
     if alone := {each.of for each in differences} - {each.of for each in differences if each.n}:
         yield f"We could not compare {_named(results, alone)} with the baseline."
     runs = [run for each in differences for run in each.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."
-    yield from map(sentence, accounts.merged(by_endpoint))
+    yield from (f"{note.capitalized}." for note in accounts.merged(by_endpoint))
     if any(run.condition in FAILED for each in differences if each.is_tested for run in each.accounts):
         yield "A difference is significant only if it remains so when failed runs count against it."
     yield from _collapses(results)

@@ -12,12 +12,14 @@ from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.beside import LATE_NOTE, Column, marks
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.notes import ABOUT_RUNS, WITHOUT_TEST, other_than
 from minrl.analysis.compare.ranking import SINGLE, TOO_FEW, Ranked, are_single
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.budget import explained
-from minrl.analysis.measures.endpoints import SHARE
+from minrl.analysis.measures.endpoints import ENDPOINTS, LATE, SHARE, Endpoint
 from minrl.analysis.measures.headlines import is_accuracy, meaning
 from minrl.analysis.measures.numbers import LARGE, number
+from minrl.analysis.measures.outcomes import is_averaged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.results import Results, sentence
 from minrl.analysis.runs import without_seed
@@ -158,8 +160,11 @@ def _count(results: Results, variant: str) -> str:
 
 
 def _words(column: Column) -> str:
-    difference = column.ranked[0].difference
-    return difference.endpoint.removesuffix(difference.budget.at_equal)
+    return _definition(column).words
+
+
+def _definition(column: Column) -> Endpoint:
+    return column.ranked[0].difference.definition
 
 
 def _has_benchmarks(results: Results) -> bool:
@@ -172,7 +177,7 @@ def _heading(results: Results, column: Column, digits: _Digits) -> str:
     unit = column.ranked[0].difference.unit
     unit = "%" if digits.is_share else "" if unit == SHARE else unit
     words = _words(column)  # the name of a logged metric stays as it is
-    is_described = words.startswith(("late ", "early ", "final ", "held-out "))
+    is_described = _definition(column).when or _definition(column) in ENDPOINTS.values()
     return (words[0].upper() + words[1:] if is_described else words) + (f" ({unit})" if unit else "")
 
 
@@ -183,8 +188,8 @@ def _title(results: Results, digits: Sequence[_Digits]) -> str:
     pairs = [each for each in zip(results.columns, digits, strict=True) if each[0].endpoint in results.benchmark_names]
     shares = [results.benchmark_names[column.endpoint] for column, each in pairs if each.is_share]
     unit = " in percent" if len(shares) == len(pairs) else f" ({listed(shares)} in percent)" if shares else ""
-    words = _words(pairs[0][0]).replace(results.benchmark_names[pairs[0][0].endpoint], "scores", 1)
-    words = words if words.startswith(("late scores", "final scores", "scores")) else "scores"
+    first = _definition(pairs[0][0])
+    words = first.named(first.when, "scores of averaged weights" if is_averaged(first.key) else "scores").words
     has_mean = any(column.endpoint == MEAN for column in results.columns)
     mean = " The mean gives each benchmark the same weight." * has_mean
     return sentence(f"{words} on {len(pairs)} benchmarks{unit}, {compared}") + mean
@@ -234,7 +239,7 @@ def _limits(results: Results) -> Iterator[str]:
     comparisons, differences = results.comparisons, results.differences
     if comparisons.budget is not XAxis.step:
         yield explained(comparisons.budget)
-    elif any(each.endpoint.startswith("late ") for each in differences):
+    elif any(each.definition.when == LATE for each in differences):
         yield LATE_NOTE
     if results.untrained is not None:
         yield f"The row {results.names[results.untrained]} is the untrained model."
@@ -246,5 +251,6 @@ def _limits(results: Results) -> Iterator[str]:
         yield "Paired differences use only the seeds that both variants have."
     if any(run.collapse and run.used for each in differences for run in each.accounts):
         yield "Collapsed runs are included."
-    remarks = (line for each in differences for line in each.notes if line.startswith("compared "))
-    yield from map(sentence, dict.fromkeys(remarks))
+    notes = (note for each in differences for note in each.notes)
+    for note in other_than(notes, *ABOUT_RUNS, *WITHOUT_TEST):  # those are in the footnotes
+        yield f"{note.capitalized}."

@@ -13,6 +13,7 @@ from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.gate import Gate
 from minrl.analysis.compare.methods import collapse_lines, method_lines
 from minrl.analysis.compare.record import Record
+from minrl.analysis.compare.require import parse
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.markup import for_github
 from minrl.analysis.publication.paper_table import correction
@@ -95,7 +96,7 @@ def _requirement(record: Record, difference: PairedDifference) -> list[str]:
 def _alarm(record: Record, difference: PairedDifference) -> str | None:
     if record["alarm_at"] is None:
         return None
-    side = "below" if ">=" in record["requirement"].split()[-2] else "above"
+    side = "below" if parse(record["requirement"]).at_least else "above"
     limit = written(difference, record["alarm_at"])
     return f"{record['requirement']}: these runs are too few to pass. The alarm is raised {side} {limit}."
 

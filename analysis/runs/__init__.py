@@ -72,6 +72,7 @@ class Runs:
     pooled_from: the sweeps of pooled runs, without their metrics. They show where each run's records are.
     accepts_differences: the user has accepted that these runs differ in more than their variants.
     baseline, main_metrics: the variant and the endpoints that the user has chosen for all views, the main one first.
+    base_origins: the seed of each base model that `renumber_bases` has given another number.
     folders: the trial folders that were read, by run_id. The records of other runs are at `source`.
 
     Do not change the data frames in place, because results are cached. `dataclasses.replace` gives an empty cache.
@@ -95,6 +96,7 @@ class Runs:
     accepts_differences: bool = False
     baseline: str | None = None
     main_metrics: tuple[str, ...] = ()
+    base_origins: Mapping[int, int] = field(default_factory=dict, repr=False)
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""

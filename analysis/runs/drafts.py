@@ -24,12 +24,29 @@ def _drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
     return [plan["draft"] for plan in _plans(sources) if "draft" in plan]
 
 
-def questions(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[str]:
-    """The open questions of the drafts. variants: only the questions that can change their results."""
+def _doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[Mapping[str, Any]]:
+    """The fields of each `ReadingDoubt`. Studies of earlier releases have only question and variants."""
     doubts = [each for draft in _drafts(sources) for each in draft["doubts"]]
-    if variants is not None:
-        doubts = [doubt for doubt in doubts if not doubt["variants"] or {*variants} & {*doubt["variants"]}]
-    return [*dict.fromkeys(doubt["question"] for doubt in doubts)]
+    if variants is None:
+        return doubts
+    return [doubt for doubt in doubts if not doubt["variants"] or {*variants} & {*doubt["variants"]}]
+
+
+def questions(sources: Sequence[Runs], names_metric: bool = False, of_axes: bool = True) -> list[str]:
+    """The open questions of the drafts.
+
+    names_metric: the user has named the metric. of_axes: also those about axes, for which a comparison has a condition.
+    """
+    names_metric = names_metric or any(source.main_metrics for source in sources)
+    unanswered = []
+    for doubt in _doubts(sources):
+        if axis := doubt.get("axis"):
+            is_open = of_axes and any(axis in source.runs and source.runs[axis].nunique() > 1 for source in sources)
+        else:
+            is_open = not (names_metric and doubt.get("is_of_headline"))
+        if is_open:
+            unanswered.append(doubt["question"])
+    return [*dict.fromkeys(unanswered)]
 
 
 def choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
@@ -54,9 +71,30 @@ def advice(sources: Sequence[Runs]) -> str:
     return f"save the description with `{commands[0]}` and edit it, or {ACCEPT}" if commands else ACCEPT
 
 
-def settled(sources: Sequence[Runs], what: str, variants: Collection[str] | None = None) -> list[Runs]:
-    """The runs without their draft status. Raises `ConfigError` about `what` if a question concerns `variants`."""
-    if unanswered := questions(sources, variants):
+def _prevents(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
+    """Whether no result on these metrics can rest on the reading. Without any, it is about the headline."""
+    if not doubt.get("is_of_headline"):
+        return not doubt.get("axis")
+    ambiguous = {*doubt["ambiguous"]}
+    return bool(ambiguous & {*metrics} if metrics else ambiguous)
+
+
+def settled(
+    sources: Sequence[Runs],
+    what: str,
+    variants: Collection[str] | None = None,
+    metrics: Collection[str] = (),
+    needs_headline: bool = False,
+) -> list[Runs]:
+    """The runs without their draft status. Raises `ConfigError` about `what` if a question concerns `variants`.
+
+    metrics: those that the user has named. needs_headline: `what` states which metric is the main result.
+    """
+    if needs_headline:
+        unanswered = questions(sources, of_axes=False)
+    else:
+        unanswered = [doubt["question"] for doubt in _doubts(sources, variants) if _prevents(doubt, metrics)]
+    if unanswered:
         raise ConfigError(f"{what} cannot rest on a draft: {unanswered[0]} To settle this, {advice(sources)}")
     return [_without_draft(each) if _drafts([each]) else each for each in sources]
 

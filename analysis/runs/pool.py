@@ -40,7 +40,8 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
 
     The seed of the base model is no longer an axis. If only some sweeps have an axis, the others get it from their
     configuration, so that a curve never mixes its values. If a trial id occurs twice on one base model, the first
-    finished run counts. Base models with the same seed but different weights get different numbers (`renumber_bases`).
+    finished run counts. Base models with the same seed but different weights may get different numbers
+    (`renumber_bases`).
 
     Raises `ConfigError` if the scales differ, and if different trials have the same variant, seed, base model and
     values of the axes: their configurations differ, so a mean would make no sense. It also raises `ConfigError` if two
@@ -79,6 +80,7 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
         pooled_looks=max((source.looks for source in sources), key=len),
         known_missing=_missing(sources, table),
         baseline=sources[0].baseline,
+        base_origins=sources[0].base_origins,
         main_metrics=sources[0].main_metrics,
         accepts_differences=any(source.accepts_differences for source in sources),
         unread=tuple(dict.fromkeys(key for source in sources for key in source.unread)),
@@ -152,10 +154,13 @@ def _check_names(what: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...
         if not mixed and (varied or not is_disjoint):
             continue
         details = [f"{each['sweep'].iloc[0]} is of {' and '.join(sorted(set(each[what])))}" for each in (first, second)]
-        text = f"sweeps of different {what}s are not pooled ({'; '.join(details)}): give sweeps of one {what}"
+        both = "; ".join(details)
         if not accept:
-            raise ConfigError(f"{text}, or accept the difference with --accept-differences")
-        log.warning(text.replace("are not pooled", "are pooled").partition("): ")[0] + ")")
+            raise ConfigError(
+                f"sweeps of different {what}s are not pooled ({both}): give sweeps of one {what}, or accept the "
+                "difference with --accept-differences"
+            )
+        log.warning("sweeps of different %ss are pooled (%s)", what, both)
 
 
 def _with_all_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:

@@ -31,11 +31,11 @@ def own_bases(runs: Runs) -> bool:
 
 
 def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
-    """Gives every trained base model its own number in `BASE_SEED`.
+    """Gives copies of a trained base model their own numbers in `BASE_SEED`, if one run was made on several.
 
     The same recipe and seed result in different weights on other processors or with other code. The first of these base
     models keeps its seed. The next one gets a number that is 100 higher, or more if there are as many seeds, and a
-    warning is logged.
+    warning is logged. If the machines have only divided the runs among them, the copies count as one base model.
     """
     if len(sources) == 1 and sources[0].cached(renumber_bases, lambda: _has_one_base_per_seed(sources[0].runs)):
         return list(sources)
@@ -47,7 +47,8 @@ def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
         for seed, weights in _distinct_bases(runs.runs, identifiers):
             of_seed = by_seed.setdefault(seed, {})
             of_seed.setdefault(weights, seed + offset * len(of_seed))
-    ambiguous = {seed: numbers for seed, numbers in by_seed.items() if len(numbers) > 1}
+    repeated = _with_repeated_runs(sources, trained)
+    ambiguous = {seed: numbers for seed, numbers in by_seed.items() if len(numbers) > 1 and seed in repeated}
     if not ambiguous:
         return list(sources)
     _warn_of_renumbering(
@@ -55,10 +56,22 @@ def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
         _few(dict.fromkeys(weights for numbers in ambiguous.values() for weights in numbers)),
         seed_range(number for numbers in ambiguous.values() for number in numbers.values()),
     )
+    origins = {number: seed for seed, numbers in ambiguous.items() for number in numbers.values()}
     return [
-        replace(runs, runs=_renumbered(runs.runs, identifiers, ambiguous))
+        replace(runs, runs=_renumbered(runs.runs, identifiers, ambiguous), base_origins=origins)
         for runs, identifiers in zip(sources, trained, strict=True)
     ]
+
+
+def _with_repeated_runs(sources: Sequence[Runs], trained: Sequence[pd.Series[Any]]) -> set[int]:
+    """The seeds of the base models that have one variant and seed on several copies."""
+    copies: dict[tuple[int, str, int], set[str]] = {}
+    for runs, identifiers in zip(sources, trained, strict=True):
+        if BASE_SEED in runs.runs:
+            table = runs.runs[[BASE_SEED, "variant", "seed"]].assign(weights=identifiers).dropna()
+            for base, variant, seed, weights in table.itertuples(index=False):
+                copies.setdefault((int(base), variant, seed), set()).add(weights)
+    return {base for (base, _, _), weights in copies.items() if len(weights) > 1}
 
 
 def _has_one_base_per_seed(table: pd.DataFrame) -> bool:

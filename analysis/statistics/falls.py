@@ -6,6 +6,8 @@ A fall counts if it is large in three ways: compared with the level, with the sc
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
+from math import ceil
 from typing import NamedTuple
 
 import numpy as np
@@ -56,13 +58,17 @@ def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
     The noise comes from the median of the second differences, which neither a trend nor one fall raises. A short curve
     takes it from all curves, each without its largest fall: otherwise runs that all collapse would hide each other.
     """
-    pooled, by_curve = np.concatenate([np.empty(0), *map(_bends_without_fall, curves)]), []
+    pooled = cache(lambda: np.concatenate([np.empty(0), *map(_bends_without_fall, curves)]))
+    by_curve = []
     for values in curves:
-        width = max(1, round(WINDOW * len(values)))
-        means = np.convolve(values, np.full(width, 1 / width), "valid")
-        bends = np.abs(np.diff(values, 2)) if len(values) - 2 >= _LEAST_BENDS else pooled
-        sd = float(np.median(bends)) / _MEDIAN_OF_NORMAL / np.sqrt(6) if len(bends) >= _LEAST_BENDS else None
+        means = running_means(values)
+        width = len(values) - len(means) + 1
         peak, at = float(means.max()), int(means.argmax()) + width // 2
+        if not scale.is_far(peak, min(means[-1], values[-1])):  # most runs need no estimate of their noise
+            by_curve.append(Shape(peak, at, float(means[-1]), False))
+            continue
+        bends = np.abs(np.diff(values, 2)) if len(values) - 2 >= _LEAST_BENDS else pooled()
+        sd = float(np.median(bends)) / _MEDIAN_OF_NORMAL / np.sqrt(6) if len(bends) >= _LEAST_BENDS else None
         ends = ((means[-1], np.sqrt(2 / width)), (values[-1], _LAST * np.sqrt(1 + 1 / width)))
         has_dipped = scale.is_far(peak, values[len(values) // 2 : -width].min(initial=np.inf))
         far = [
@@ -72,6 +78,12 @@ def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
         ]
         by_curve.append(Shape(peak, at, far[0] if far else float(means[-1]), bool(far)))
     return by_curve
+
+
+def running_means(values: Array) -> Array:
+    """The means over `WINDOW` of the values."""
+    width = max(1, round(WINDOW * len(values)))
+    return np.asarray(np.convolve(values, np.full(width, 1 / width), "valid"))
 
 
 def _bends_without_fall(values: Array) -> Array:
@@ -87,7 +99,10 @@ def far_below(values: Array, scale: Scale) -> dict[int, float]:
     The noise is the standard deviation of these runs. The reference is the upper quartile at first, so that the rule
     also works if most runs have collapsed.
     """
-    is_low = np.array([scale.is_far(float(np.quantile(values, 0.75, method="higher")), each) for each in values])
+    quartile = float(np.sort(values)[ceil(0.75 * (len(values) - 1))])
+    is_low = np.array([scale.is_far(quartile, each) for each in values])
+    if not is_low.any():
+        return {}
     rest = values[~is_low]
     usual, noise = float(np.median(rest)), float(rest.std(ddof=1)) if len(rest) > 2 else None
     of_level = OF_LEVEL if len(rest) > is_low.sum() else OF_LEVEL_FOR_MOST

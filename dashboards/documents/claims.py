@@ -9,7 +9,7 @@ import pandas as pd
 
 from minrl.analysis.claims.reading import of_sweeps
 from minrl.analysis.claims.verdicts import heading_for
-from minrl.analysis.runs.names import described
+from minrl.analysis.runs.names import kinds
 from minrl.core.commands import with_commands
 from minrl.core.errors import ConfigError, nearest
 from minrl.dashboards.documents.session import Session, Snapshot
@@ -35,7 +35,7 @@ def claims(shown: Session, file: str | None = None) -> dict[str, Any]:
     seen = shown.seen()
     rows = judged(seen, file)
     rows = [row | {name: _for_reader(row[name], shown, seen) for name in ("sentence", "next_step")} for row in rows]
-    return {"rows": rows, "heading": heading_for(described(seen.runs.runs)), "files": [*of_sweeps()]}
+    return {"rows": rows, "heading": heading_for(kinds(seen.runs.runs)), "files": [*of_sweeps()]}
 
 
 def _for_reader(text: str, shown: Session, seen: Snapshot) -> str:

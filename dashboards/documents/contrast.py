@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+from minrl.analysis.compare.beside import run_notes_of
 from minrl.analysis.compare.contrast import contrast as contrasted
-from minrl.analysis.compare.contrast import in_order, run_notes, sentence
-from minrl.analysis.compare.difference import PairedDifference, written
+from minrl.analysis.compare.contrast import in_order, sentence
 from minrl.analysis.compare.methods import method_lines
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.x_axis import XAxis, budget_named
 from minrl.analysis.runs.settings import differing
 from minrl.dashboards.documents.overview import seen_runs
 from minrl.dashboards.documents.plain import numbers
-from minrl.dashboards.documents.points import Notation, collapses_in_points, without_sizes
+from minrl.dashboards.documents.points import Notation, collapses_in_points
 from minrl.dashboards.documents.session import Session
 
 
@@ -32,16 +32,16 @@ def contrast(shown: Session, of: str, against: str | None = None, budget: str = 
     found = contrasted(comparisons, of, chosen)
     keys = differing(seen.settings, of, chosen)
     headline = next(iter(found.values()))
-    notes = [collapses_in_points(line, [headline], Notation(headline)) for line in run_notes(found)]
+    notes = [*run_notes_of([*found.values()]), *collapses_in_points([headline])]
     return {
         "of": of,
         "against": chosen,
-        "sentence": _without_numbers(sentence(found), headline),
+        "sentence": sentence(found, sizes=False),
         "notes": [*notes, *method_lines(found.values())],
         "settings": [{"key": each.key, "first": each.first, "second": each.second} for each in keys],
         "rows": [
             {
-                **{"endpoint": each.endpoint.removesuffix(equal.at_equal), "unit": notation.unit, "n": each.n},
+                **{"endpoint": each.definition.words, "unit": notation.unit, "n": each.n},
                 **dict(zip(("effect", "low", "high"), numbers((each.effect, each.low, each.high)), strict=True)),
                 "spread": notation.spread(each),
                 "p": each.p if each.is_tested else None,
@@ -53,13 +53,3 @@ def contrast(shown: Session, of: str, against: str | None = None, budget: str = 
             for each, notation in [(found[name], Notation(found[name]))]
         ],
     }
-
-
-def _without_numbers(finding: str, headline: PairedDifference) -> str:
-    """Removes the headline's difference and interval, which the table shows."""
-    if not headline.is_tested:
-        return without_sizes(finding, [headline])
-    interval = f"(95% interval {written(headline, headline.low)} to {written(headline, headline.high)}, "
-    for size in (f" by {written(headline, abs(headline.effect), sign='')}", f": {written(headline, headline.effect)}"):
-        finding = finding.replace(f"{size} {interval}", " (")
-    return finding

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from math import isfinite, isnan
 
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, size, spread, written
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, spread_kind
+from minrl.analysis.compare.methods import collapse_lines
 from minrl.analysis.compare.points import in_points, per_point, unit_of
-from minrl.analysis.figures.result_data import DIGITS, Dot, ResultPanel, VariantRow
+from minrl.analysis.figures.result_data import Dot, ResultPanel, VariantRow
 
 PERCENT = "%"
 
@@ -46,8 +47,8 @@ class Notation:
 
     def spread(self, difference: PairedDifference) -> str:
         """``repeats ± 3.1``: what stands in for the interval of a test; "" if nothing does."""
-        kind = spread(difference).partition(PLUS_MINUS)[0]
-        return kind and f"{kind}{PLUS_MINUS} {self.number(difference.half_width)}"
+        kind = spread_kind(difference)
+        return kind and f"{kind} {PLUS_MINUS} {self.number(difference.half_width)}"
 
     def size(self, difference: PairedDifference) -> str:
         """``+1.8 ± 0.8``, with half of the 95% interval or else the `spread`; a dash without runs."""
@@ -79,10 +80,9 @@ def _row_in_points(row: VariantRow, notation: Notation, point: float) -> Variant
         return None if value is None else value / point
 
     def dot_in_percent(dot: Dot) -> Dot:
-        before, _, after = dot.text.rpartition(_with_minus(written(notation.example, dot.value, DIGITS, "")))
-        return replace(dot, value=dot.value / point, text=f"{before}{text(dot.value)}{PERCENT}{after}")
+        return dot.with_value(dot.value / point, text(dot.value) + PERCENT)
 
-    interval = row.interval and f"{row.interval.partition(PLUS_MINUS)[0]}{PLUS_MINUS} {text(row.half)})"
+    interval = row.interval and f"({row.spread} {PLUS_MINUS} {text(row.half)})"
     return replace(
         row,
         dots=tuple(map(dot_in_percent, row.dots)),
@@ -102,18 +102,7 @@ def _with_minus(text: str) -> str:
     return text.replace("-", "\N{MINUS SIGN}")
 
 
-def without_sizes(sentence: str, differences: Iterable[PairedDifference]) -> str:
-    """A finding without the differences in brackets, for a page that shows them in a picture or table."""
-    for difference in differences:
-        sentence = sentence.replace(f" ({written(difference, difference.effect, DIGITS)})", "")
-    return sentence
-
-
-def collapses_in_points(line: str, differences: Iterable[PairedDifference], notation: Notation) -> str:
-    """A line of `collapse_lines` with its differences in `notation`."""
-    unit = " points" * notation.is_points
-    for each in differences:
-        if (rest := each.without_collapsed) is not None:
-            in_notation = f"{notation.size(each)}{unit} with them, {notation.size(rest)} without"
-            line = line.replace(f"{size(each)} with them, {size(rest)} without", in_notation)
-    return line
+def collapses_in_points(differences: Sequence[PairedDifference]) -> list[str]:
+    """`collapse_lines` with the differences of accuracies in points."""
+    notation = Notation.of(differences)
+    return collapse_lines(differences, notation.size, " points" if notation.is_points else "")

@@ -69,8 +69,7 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
         for variant in variants
     ]
     ended = endpoint in EVALUATED_AFTER
-    is_whole = (runs.has_one_step and not ended) or "averaged weights" in measured.words
-    what = measured.words if is_whole else measured.words.partition(" ")[2]
+    what = measured.words if runs.has_one_step and not ended else measured.subject
     when = "" if is_final else f" {'before and ' * has_before}{'after' if ended else 'late in'} training"
     title = f"{what.capitalize() if endpoint in (*ENDPOINTS, MEAN) else what}{when}"
     head = ["variant", *["before"] * has_before, "value" if is_final else "after" if ended else "late"]

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
 from functools import lru_cache
 from typing import Any
 
-from minrl.analysis.compare.beside import MARKS, Column, beside, marks, not_shown, note, run_notes
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.compare.beside import MARKS, Column, beside, marks, not_shown, note, run_notes_of
 from minrl.analysis.compare.dependence import caveat
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, sentences
@@ -17,6 +17,7 @@ from minrl.analysis.figures.findings import variant_names
 from minrl.analysis.figures.result_data import Result, result_of
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.outcomes import end_keys
+from minrl.analysis.publication.results import sentence
 from minrl.analysis.publication.tables.benchmarks import Differences, TableText, as_text, benchmark_differences
 from minrl.analysis.publication.tables.levels import final_table
 from minrl.analysis.runs import drafts, is_imported
@@ -28,7 +29,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import few
 from minrl.dashboards.documents.claims import judged
 from minrl.dashboards.documents.overview import seen_against
-from minrl.dashboards.documents.points import Notation, collapses_in_points, panel_in_points, without_sizes
+from minrl.dashboards.documents.points import Notation, collapses_in_points, panel_in_points
 from minrl.dashboards.documents.result import next_step, states, with_mark
 from minrl.dashboards.documents.result import rows as answer_rows
 from minrl.dashboards.documents.session import Session, Snapshot
@@ -71,7 +72,7 @@ def _of(seen: Snapshot) -> dict[str, Any]:
     columns = _columns(seen)
     names = variant_names(seen.comparisons.variants)
     result = _in_points(seen, result_of(seen.comparisons, seen_against(seen)))
-    mind += dict.fromkeys(f"{line[:1].upper()}{line[1:].rstrip('.')}." for line in _run_notes(columns, result))
+    mind += dict.fromkeys(_run_notes(columns, result))
     if not columns and len(seen.comparisons.variants) > 1:
         mind.append(f"Variants could not be compared: {_compared(seen)[1]}.")
     if columns and (at_tokens := caveat(seen.comparisons, seen_against(seen), names)):
@@ -105,10 +106,10 @@ def _in_points(seen: Snapshot, result: Result) -> Result:
 
 
 def _run_notes(columns: Sequence[Column], result: Result) -> list[str]:
-    if not columns:
-        return [*result.notes]
-    main = _differences(columns[0])
-    return [*(collapses_in_points(line, main, Notation.of(main)) for line in run_notes(columns)), *result.notes]
+    sentences = [f"{note.capitalized}." for note in run_notes_of(_differences(*columns))]
+    if columns:
+        sentences += map(sentence, collapses_in_points(_differences(columns[0])))
+    return sentences + [f"{note.capitalized}." for note in result.notes]
 
 
 def _differences(*columns: Column) -> list[PairedDifference]:
@@ -142,14 +143,16 @@ def _findings(
     is_single = bool(columns) and are_single(columns[0].ranked)
     others = () if is_single else ("entropy_late", "kl_late")
     main = [column for column in columns if column.is_headline]
-    lines = [without_sizes(line, _differences(*main)) for line in sentences([each.ranked for each in main], names)]
+    lines = sentences([each.ranked for each in main], names, sizes=False)
     yield from [" ".join(lines) or f"{SINGLE}."] if is_single else lines
     for column in columns:
         if column.endpoint in others and not column.is_headline:
-            yield without_sizes(sentences([column.ranked], names)[0], _differences(column))
+            yield sentences([column.ranked], names, sizes=False)[0]
     if tested:
         ordered = sorted(tested, key=lambda each: TESTED.index(each["verdict"]))
-        counts = Counter(each["shown"].partition(",")[0] for each in ordered)
+        counts = Counter(
+            each["verdict"] if each["verdict"] == ClaimStatus.undecided else each["shown"] for each in ordered
+        )
         kinds = ", ".join(f"{count} {label}" for label, count in counts.items())
         yield f"Claims of papers, on these runs: {kinds}."
 
@@ -208,10 +211,11 @@ def _results(seen: Snapshot, columns: Sequence[Column], pictured: Collection[str
     table = final_table(runs, comparisons.histories)
     table = table[table["set"].isin(comparisons.benchmarks) | ~table["set"].str.startswith(keys.LEVEL)]
     found = benchmark_differences(comparisons, seen_against(seen)) if columns and not is_tuning(runs) else {}
-    text = as_text(table, runs, found)
-    if found:
+    with_difference = MEAN not in pictured or bool(runs.axes)
+    text = as_text(table, runs, found, with_difference=with_difference)
+    if found and with_difference:
         points = [*table.drop_duplicates(["method", "point"])["point"].astype(str)]
-        text = _without_difference(text) if MEAN in pictured and not runs.axes else _with_points(text, points, found)
+        text = _with_points(text, points, found)
     return {
         "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy at the end, by set",
         **{"head": ["variant", *text.head[1:]], "rows": text.rows, "note": text.note},
@@ -222,13 +226,6 @@ def _results(seen: Snapshot, columns: Sequence[Column], pictured: Collection[str
 def _difference_column(table: TableText) -> int:
     """The last column, except for that of the runs."""
     return len(table.head) - 1 - (table.head[-1] == "runs")
-
-
-def _without_difference(table: TableText) -> TableText:
-    """Removes the column with the difference of the benchmarks' mean."""
-    place = _difference_column(table)
-    head, *rows = ([*row[:place], *row[place + 1 :]] for row in (table.head, *table.rows))
-    return replace(table, head=head, rows=rows, note=re.sub(r" The difference has [^.]*\.", "", table.note))
 
 
 def _with_points(table: TableText, points: Sequence[str], differences: Differences) -> TableText:

@@ -166,7 +166,7 @@ def gate(
     check_no_contrast(side, baseline)
     old = str(baseline)
     new = str(side or only_other(study._sources, old))
-    settled_study = _settled(study, "a gate", [new, old])
+    settled_study = _settled(study, "a gate", [new, old], [each.metric for each in parsed])
     estimator, warnings = comparisons(settled_study, [new, old], at, accept_differences, budget, unpaired)
     return Gate(estimator, old, judge(estimator, new, old, parsed, expect_runs), warnings)
 
@@ -224,7 +224,9 @@ def save_baseline(
     side, _ = _find_sides(study, of, None)
     check_no_contrast(side)
     variant = str(side or only_other(study._sources, None, "--save-baseline stores"))
-    estimator, _ = comparisons(_settled(study, "a baseline file", [variant]), [variant], at, accept_differences, budget)
+    estimator, _ = comparisons(
+        _settled(study, "a baseline file", [variant], several(metrics)), [variant], at, accept_differences, budget
+    )
     return baselines.save_baseline(estimator, variant, local_path(os.fspath(path), "path"), several(metrics))
 
 
@@ -288,7 +290,7 @@ def _stated_baseline(study: StudyRuns) -> str | None:
     return next((str(plan["baseline"]) for plan in plans if "study_files" in plan and plan.get("baseline")), None)
 
 
-def _settled(study: StudyRuns, what: str, variants: Sequence[str]) -> StudyRuns:
+def _settled(study: StudyRuns, what: str, variants: Sequence[str], metrics: Sequence[str]) -> StudyRuns:
     """The same runs, which are no draft for these variants. Raises `ConfigError` if a doubt can change `what`."""
-    sources = settled(study._sources, what, variants)
+    sources = settled(study._sources, what, variants, metrics)
     return StudyRuns(sources, study.reading, study.warnings, named=study._named, notes=study._notes)

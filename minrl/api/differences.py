@@ -62,7 +62,7 @@ class DifferenceTable:
         from minrl.analysis.publication.publication import Publication  # only here, so that commands start faster
         from minrl.analysis.publication.results import Results
 
-        settled(self.comparisons.sources, "a text for a paper")
+        settled(self.comparisons.sources, "a text for a paper", metrics=self.metrics, needs_headline=not self.metrics)
         check_no_contrast(self.of, self.against)
         warnings, seeds = self._study.warnings, self._study._seeds
         return Publication(

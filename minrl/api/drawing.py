@@ -101,7 +101,7 @@ def figures(
 ) -> dict[str, go.Figure]:
     """All figures that these runs allow, by name. Logs which are left out.
 
-    metrics: adds the figure "metrics" with their curves. The first is the main result.
+    metrics: adds the figure "metrics" with their curves. "result" shows the first next to the main result.
     The other arguments are as in `figure` and `compare`.
     Raises `ConfigError` for an unknown name, and for runs that differ in more than their variants.
     """

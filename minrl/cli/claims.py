@@ -15,7 +15,7 @@ from minrl.cli.option_groups import values_of, with_option_groups
 from minrl.cli.options import Location, out_option
 from minrl.cli.result_options import AsJson, Selection
 from minrl.cli.sources import Reading, Sweeps, runs_request
-from minrl.core.commands import with_commands
+from minrl.core.commands import command
 from minrl.core.terminal import open_console
 
 if TYPE_CHECKING:
@@ -119,8 +119,16 @@ def claims_command(
 
 def _with_location(verdicts: Sequence[ClaimVerdict], location: Location) -> list[ClaimVerdict]:
     """The verdicts for the terminal: their suggested commands name the user's runs folder and store."""
-    runs_dir, uri = location.runs_dir, location.tracking_uri
-    return [replace(it, more_seeds=it.more_seeds and with_commands(it.more_seeds, runs_dir, uri)) for it in verdicts]
+    from minrl.analysis.claims.commands import Command, Commands
+
+    def located(commands: Commands) -> Commands:
+        steps = [
+            Command(command(line.removeprefix("minrl "), location.runs_dir, location.tracking_uri), seconds)
+            for line, seconds in commands.steps
+        ]
+        return Commands(steps, commands.before)
+
+    return [replace(it, more_seeds=located(it.more_seeds)) if it.more_seeds else it for it in verdicts]
 
 
 def _print_details(results: ClaimResults, with_location: Sequence[ClaimVerdict]) -> None:

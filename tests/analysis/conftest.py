@@ -152,7 +152,7 @@ class Planted:
         axes: Mapping[str, Any] | None = None,
         **config: Any,
     ) -> Runs:
-        """`variants` maps labels to what is added to `levels`; `noise` is the spread of a run around its level.
+        """`variants` maps labels to what training adds to `levels`; `noise` is the spread of a run around them.
 
         `stopped` maps (variant, seed) to the step at which that run diverged. The same arguments give the same runs.
         """
@@ -186,9 +186,11 @@ class Planted:
                     }
                 )
                 for key, level in self.levels.items():
-                    level += added.get(key, 0.0) + shared + rng.normal(0, noise)
+                    own = rng.normal(0, noise)
+                    before, after = level + shared + own, level + (added.get(key, 0.0) + shared + own)
                     logged = range(0, self.steps + 1, 5) if key.startswith("val/") else range(1, self.steps + 1)
-                    points += [(run_id, label, name, seed, step, key, level) for step in logged if step <= end]
+                    values = {step: after if step else before for step in logged if step <= end}
+                    points += [(run_id, label, name, seed, step, key, value) for step, value in values.items()]
         runs = pd.DataFrame(rows).astype({"run_id": "string", "trial_id": "string", "code_hash": "string"})
         metrics = pd.DataFrame(points, columns=["run_id", "variant", "point", "seed", "step", "key", "value"])
         metrics = metrics.assign(timestamp=pd.Timestamp(0, unit="ms", tz="UTC"), **(axes or {}))

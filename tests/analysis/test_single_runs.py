@@ -11,6 +11,7 @@ import pytest
 from minrl.analysis.compare import comparisons
 from minrl.analysis.compare.beside import beside
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.ranking import SINGLE
 from minrl.analysis.figures import draw_all
 from minrl.analysis.figures.differences import reference
@@ -88,7 +89,8 @@ def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path,
 
 def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path, monkeypatch) -> None:
     usual = comparisons.values_of
-    monkeypatch.setattr(comparisons, "values_of", lambda *args: replace(usual(*args), remarks=("up to step 77",)))
+    remarks = (Note(NoteKind.steps, ["ours"], "up to step 77", "compared"),)
+    monkeypatch.setattr(comparisons, "values_of", lambda *args: replace(usual(*args), remarks=remarks))
     runs = curves()
     texts = [each.heading.finding for each in draw_all(runs, XAxis.step)[0]]
     texts += [

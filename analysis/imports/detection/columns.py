@@ -100,11 +100,14 @@ class Frame:
         return bool(column.notna().any() if pd.api.types.is_numeric_dtype(column) else self.distinct(name))
 
     def cells(self, name: str) -> TextColumn:
-        """The column as text. Words for a missing value count as empty cells."""
+        """The column as text. Words for a missing value count as empty cells, except ``none`` among names."""
         if name not in self._cells:
             codes, values = pd.factorize(self.table[name])
             exact = name_key(name) in VARIANTS
-            self._cells[name] = TextColumn.of(codes, [_text(value, exact) for value in values])
+            texts = [_text(value, exact) for value in values]
+            if any(text is not None and not is_number(text) for text in texts):  # among names, this word is one
+                texts = [str(it).strip() if _is_none(it) else text for it, text in zip(values, texts, strict=True)]
+            self._cells[name] = TextColumn.of(codes, texts)
         return self._cells[name]
 
     def distinct(self, name: str) -> list[str]:
@@ -132,6 +135,10 @@ def _with_lists_as_text(column: pd.Series[Any]) -> pd.Series[Any]:
         return column
     cells = [str(cell) if isinstance(cell, list | dict | np.ndarray) else cell for cell in column]
     return pd.Series(cells, index=column.index, dtype=object)
+
+
+def _is_none(value: Any) -> bool:
+    return isinstance(value, str) and value.strip().lower() == "none"
 
 
 def _text(value: Any, exact: bool) -> str | None:

@@ -1,108 +1,150 @@
-"""Collects the open questions of a detected reading. Any of them makes the study a draft."""
+"""Decides whether a detected reading is sure. It needs four reasons, and each that it lacks gives a question.
+
+1. Every result is used, and only problems and responses are averaged.
+2. Variants and seeds have one source: a format, columns, or a pattern that fits all names.
+3. No other split of the names gives a more regular table (`splits`).
+4. The headline is a known result that all variants have, without a rival.
+
+A layout that is read wrongly needs a study file, and no further rule.
+"""
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
+
+import numpy as np
 
 from minrl.analysis.imports.detection.account import headline_keys
 from minrl.analysis.imports.detection.families import Choice, Mismatch
 from minrl.analysis.imports.detection.layouts import VALUE
-from minrl.analysis.imports.detection.names import are_settings
 from minrl.analysis.imports.detection.placing import GENERAL
+from minrl.analysis.imports.detection.splits import other_split
 from minrl.analysis.imports.formats.sheet import shown
+from minrl.analysis.imports.groups import lists_by_key, sets_by_key
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import Family, Note, Part, ReadingDoubt
+from minrl.analysis.imports.scores import agree
 from minrl.analysis.imports.study import Imported
-from minrl.analysis.imports.words import END, START, is_result, words_of
+from minrl.analysis.imports.words import HELD_OUT, has_word, is_result, rank
+from minrl.analysis.measures.headlines import are_rivals
+from minrl.analysis.runs import IMPORTED
 from minrl.core.values import few
 
-_MANY = 20  # variants with one run each; few studies train as many methods
-# Parts of a name that are about the evaluation of a model, and not about its training.
-_OF_EVALUATION = re.compile(
-    START + r"(\d+[-_ ]?shots?|(?:few|zero)[-_ ]?shot|(?:pass|maj)[@_]\d+|(?:step|checkpoint|ckpt)[-_ ]?\d+)" + END,
-    re.I,
-)
-_DERIVED = re.compile(r"(improvement|delta|diff|difference|gain|change|comparison)s?", re.IGNORECASE)
-_NUMBER = re.compile(r"(?:^|(?<=[-_/ ]))\d{1,6}(?=$|[-_/ ])")
+_CALCULATED = re.compile(r"(improvement|delta|diff|difference|gain|change|comparison)s?|.+[-_ ]vs\.?[-_ ].+", re.I)
+# Such files sum up the study's own runs, or show some of their responses.
+_ABOUT_THE_SAME_RUNS = (Mismatch.DIFFERENCES, Mismatch.EXAMPLES)
 
 
 def doubts_of(study: Imported, choice: Choice, notes: Sequence[Note], options: ReadOptions) -> list[ReadingDoubt]:
-    """All open questions. There are none about names if `--variant` or `--pattern` is set."""
+    """All open questions, first those that came up while the files were read. Options answer some in advance."""
     doubts = [ReadingDoubt(note.question) for note in notes if note.question]
     for family in choice.used:
         doubts += [*family.doubts, *(doubt for part in family.parts for doubt in part.doubts)]
-    is_named = any(piece.variant is not None and piece.seed for part in choice.used[0].parts for piece in part.pieces)
-    if not is_named and options.variant is None and options.pattern is None:
+    doubts += _unused_results(study, choice)
+    if options.variant is None and options.pattern is None:
         doubts += _of_names(study, choice.used[0])
-    return [*dict.fromkeys([*doubts, *_of_files(choice), *_of_headline(study, options)])]
+    if not options.metrics:
+        doubts += _of_headline(study, choice.used[0])
+    for axis in study.plan[IMPORTED].get("guessed_axes", ()):
+        question = f"each run has results for several values of {axis}. Does one count (--at), or their mean (--axis)?"
+        doubts.append(ReadingDoubt(question, axis=axis))
+    return [*dict.fromkeys(doubts)]
+
+
+def _unused_results(study: Imported, choice: Choice) -> Iterator[ReadingDoubt]:
+    """Asks about skipped files with results that the study does not have."""
+    main = choice.used[0].parts[0]
+    best = min(rank(key) for family in choice.used for key in family.metrics)
+    for family, why in choice.left_out:
+        first, results = family.parts[0], [*filter(is_result, family.metrics)]
+        if not results or why in _ABOUT_THE_SAME_RUNS or _repeats_study(family, study):
+            continue
+        if first.kind == "markdown" and main.kind != "markdown":  # a report about the data
+            continue
+        is_lesser = why in (Mismatch.FEWER_SEEDS, Mismatch.NO_STEPS) or (
+            first.kind in GENERAL and main.kind not in GENERAL
+        )
+        if is_lesser and min(map(rank, results)) >= best:
+            continue
+        question = f"{_source(first)} has results of other runs ({few(family.variants, 3)}) than {_source(main)}."
+        concerned = tuple(family.variants) if len(family.variants) == 1 else ()
+        yield ReadingDoubt(f"{question} Which files are the study?", concerned, is_of_headline=is_lesser)
+
+
+def _repeats_study(family: Family, study: Imported) -> bool:
+    """Whether each of its results is the last value of a run, or a variant's mean of these."""
+    lasts = lists_by_key(
+        ((cell.point, key), values[-1])
+        for cell in study.cells
+        for key, (_, values) in cell.run.metrics.items()
+        if is_result(key) and len(values)
+    )
+    known = np.array([value for values in lasts.values() for value in (*values, np.mean(values))])
+    own = (values[-1] for entry in family.placed for key, (_, values) in entry.run.metrics.items() if is_result(key))
+    return all(np.isclose(known, value, rtol=0, atol=5e-5).any() for value in own)
 
 
 def _of_names(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
-    """Asks about variants whose names may contain a seed, a step or an evaluation setting such as ``5shot``."""
-    variants = sorted({cell.variant for cell in study.cells})
-    for stem, (parts, full_names) in _by_stem(variants, _OF_EVALUATION).items():
-        if len(parts) > 1:
-            question = f"are {few(parts, 3)} in the names variants, or evaluations of one model, {stem}?"
-            yield ReadingDoubt(question, full_names)
-            return
-    if VALUE in main.metrics and (similar := sorted(key for key in main.metrics - {VALUE} if _is_like(key, variants))):
-        yield ReadingDoubt(f"the column {variants[0]} is a variant. Is {similar[0]} one, too, or a metric?")
-    if derived := next((name for name in variants if _DERIVED.fullmatch(name)), None):
-        yield ReadingDoubt(f"is {derived} a variant, or calculated from the others?", (derived,))
-    if not study.cells[0].is_alone:
+    """Asks unless all variants and seeds come from one source, and their names have no other split."""
+    if any(part.edits.moved for part in main.parts) and VALUE in main.metrics and len(main.metrics) > 1:
+        example = next(name for part in main.parts for name in part.edits.moved)
+        yield ReadingDoubt(f"the column {example} is a run. Is {min(main.metrics - {VALUE})} one, too, or a metric?")
+    if any(entry.piece.variant is not None and entry.piece.seed for entry in main.placed):
         return
-    numbers = [sorted(map(int, parts)) for parts, _ in _by_stem(variants, _NUMBER).values()]
-    are_shared = len(numbers) > 1 and len(numbers[0]) > 2 and all(of_stem == numbers[0] for of_stem in numbers)
-    if are_shared and not are_settings(numbers[0]):
-        yield ReadingDoubt(f"every variant has {few([*map(str, numbers[0])], 4)} in its names. Are they seeds?")
-    elif len(variants) > _MANY and main.parts[0].columns.get("variant") != "variant":
-        question = f"are there {len(variants)} variants with one run each, or do their names include seeds or steps?"
-        yield ReadingDoubt(question)
+    references = {cell.variant for cell in study.cells if cell.is_reference}
+    seeds = sets_by_key((entry.variant, entry.seed) for entry in main.placed if entry.variant not in references)
+    if calculated := tuple(filter(_CALCULATED.fullmatch, seeds)):
+        yield ReadingDoubt(f"is {calculated[0]} a variant, or calculated from others?", calculated)
+    if main.parts[0].columns.get("variant") == "variant":
+        return
+    if mixed := tuple(name for name, its in seeds.items() if None in its and len(its) > 1):
+        yield ReadingDoubt(f"one result of {mixed[0]} has no seed. Is it another run, or a summary?", mixed)
+    depths = Counter(name.count("/") for name in seeds)
+    if len(depths) > 1 and not any(part.names_runs for part in main.parts):
+        odd = tuple(name for name in seeds if name.count("/") != depths.most_common(1)[0][0])
+        yield ReadingDoubt(f"the path of {odd[0]} has another form than the others. Is it a variant like them?", odd)
+    if doubt := other_split(seeds):
+        yield doubt
 
 
-def _is_like(column: str, variants: Sequence[str]) -> bool:
-    return any({*words_of(column)} & {*words_of(name)} for name in variants)
-
-
-def _by_stem(variants: Sequence[str], part: re.Pattern[str]) -> dict[str, tuple[list[str], tuple[str, ...]]]:
-    """Groups the variants by their name without the last match of `part`. Returns the matches and the full names.
-
-    For example, ``grpo_1shot`` and ``grpo_5shot`` have the stem ``grpo``.
-    """
-    by_stem: dict[str, dict[str, str]] = defaultdict(dict)
-    for name in variants:
-        if matches := [*part.finditer(name)]:
-            last = matches[-1]
-            by_stem[(name[: last.start()].rstrip("-_/ ") + name[last.end() :]) or name][last[0]] = name
-    return {stem: (sorted(by_part), tuple(by_part.values())) for stem, by_part in by_stem.items()}
-
-
-def _of_headline(study: Imported, options: ReadOptions) -> Iterator[ReadingDoubt]:
-    """Asks about a main result that most variants lack."""
-    are_alike = len({frozenset(cell.run.metrics) for cell in study.cells}) == 1
-    main = [] if options.metrics or are_alike else headline_keys(study)
-    variants = {cell.variant for cell in study.cells if cell.run.metrics}
-    with_main = {cell.variant for cell in study.cells if cell.run.metrics.keys() & main}
-    if main and 2 * len(with_main) < len(variants):
-        question = f"only {len(with_main)} of {len(variants)} variants have {main[0]}. Is another --metric the result?"
-        yield ReadingDoubt(question, tuple(sorted(variants - with_main)))
-
-
-def _of_files(choice: Choice) -> Iterator[ReadingDoubt]:
-    """Asks about skipped files that compare other runs. A known tool's logs win over other files without a doubt."""
-    main = choice.used[0].parts[0]
-    for family, why in choice.left_out:
-        first = family.parts[0]
-        is_rival = first.kind != "markdown" and (main.kind in GENERAL or first.kind not in GENERAL)
-        compares_runs = len(family.variants) > 1 and any(map(is_result, family.metrics))
-        if why == Mismatch.OTHER_NAMES and is_rival and compares_runs:
-            names = few(family.variants, 3)
-            question = f"{_source(first)} has results of other runs ({names}) than {_source(main)}."
-            yield ReadingDoubt(f"{question} Which files are the study?")
+def _of_headline(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
+    """Asks unless the main result is known, shared and without a rival. A single metric leaves no choice."""
+    variants_by_key = sets_by_key((key, cell.variant) for cell in study.cells for key in cell.run.metrics)
+    if len(variants_by_key) < 2:
+        return
+    keys = headline_keys(study)
+    has_benchmarks = "benchmarks" in study.plan[IMPORTED]
+    if not has_benchmarks and not any(is_result(study.names.get(key, key)) for key in keys):
+        question = f"none of {few([*variants_by_key], 4)} is known as an accuracy or a reward."
+        yield ReadingDoubt(f"{question} Which --metric is the result?", is_of_headline=True)
+        return
+    variants = {cell.variant for cell in study.cells if cell.state == "done" and not cell.is_reference}
+    having = sets_by_key((study.names.get(key, key), name) for key, its in variants_by_key.items() for name in its)
+    rarest = min(keys, key=lambda key: len(having[study.names.get(key, key)]))
+    if lacking := variants - having[study.names.get(rarest, rarest)]:
+        question = f"only {len(variants - lacking)} of {len(variants)} variants have {rarest}."
+        yield ReadingDoubt(f"{question} Is another --metric the result?", tuple(sorted(lacking)), is_of_headline=True)
+    if main.parts[0].kind not in GENERAL or has_benchmarks:  # a format defines its metrics
+        return
+    for other in variants_by_key:
+        if are_rivals(keys[0], other) and _differ(study, keys[0], other):
+            # The word "accuracy" stands for the held-out one, which the headline may not be.
+            ambiguous = ("accuracy",) if has_word(other, HELD_OUT) and not has_word(keys[0], HELD_OUT) else ()
+            question = f"is {keys[0]} the result, or {other}? Name one with --metric."
+            yield ReadingDoubt(question, is_of_headline=True, ambiguous=ambiguous)
             return
+
+
+def _differ(study: Imported, first: str, second: str) -> bool:
+    """Whether a run ends with other values of these metrics, also if one is in percent."""
+    metrics = [cell.run.metrics for cell in study.cells if {first, second} <= cell.run.metrics.keys()]
+    one, other = (np.array([run[key][1][-1] for run in metrics]) for key in (first, second))
+    return not any(agree(one * unit, other) for unit in (1, 100, 0.01))
 
 
 def _source(part: Part) -> str:
-    return shown(part.file) + f"#{part.title}" * bool(part.title) if part.file else "a server"
+    if part.file is None:
+        return "a server"
+    return f"{shown(part.file)}#{part.title}" if part.title else shown(part.file)

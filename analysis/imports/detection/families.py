@@ -18,7 +18,7 @@ from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.tables import NoNumbersError
 from minrl.analysis.imports.groups import lists_by_key, sets_by_key
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import Family, Note, Part, Placed
+from minrl.analysis.imports.pieces import Family, Note, Part, Placed, ReadingDoubt
 from minrl.analysis.imports.words import (
     BENCHMARK,
     HELD_OUT,
@@ -235,7 +235,9 @@ def _match(family: Family, used: Sequence[Family], is_new_source: bool) -> Misma
         if unmatched:
             question = f"only further files have {few(unmatched, 3)}. Are these runs part of the study?"
             text = f"left out, because only further files have them: {few(unmatched, 6)}"
-            family.notes.append(Note(text, question=question * (len(unmatched) >= len(study_variants))))
+            family.notes.append(Note(text))
+            if any(map(is_result, family.metrics)):
+                family.doubts.append(ReadingDoubt(question, tuple(unmatched)))
     in_order = {names.get(name, name) for other in (family, *used) for name in map(label_of, other.in_order)}
     if why := _mismatch_of_runs(placed, used, in_order):
         return why

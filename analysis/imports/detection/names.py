@@ -228,8 +228,8 @@ def _without_generic(names: Sequence[Name], only_whole: bool) -> None:
     whole = re.compile(rf"(?:{generic}[-_. ]*)+", re.IGNORECASE)
     ends = re.compile(rf"^(?:{generic}[-_. ]+)+|(?:[-_. ]+{generic})+$", re.IGNORECASE)
     for name in names:
-        words = ["train" if word == "rollout" else word for part in name.parts for word in words_of(part)]
-        name.split = next((word for word in reversed(words) if word in SPLITS), "")
+        words = [word for part in name.parts for word in words_of(part)]
+        name.split = next((word for word in reversed(words) if word in SPLITS), "train" if "rollout" in words else "")
         parts = [part if only_whole else ends.sub("", part) for part in name.parts if not whole.fullmatch(part)]
         if any(parts) or name.seed is None or len(name.raw) > 1:
             name.parts = [part for part in parts if part]
@@ -304,8 +304,7 @@ def _end_in_steps(names: Sequence[Name], by_stem: dict[str, list[int]]) -> bool:
 
 def _unused_numbers_note(names: Sequence[Name], numbers: Sequence[int]) -> Note:
     shown, options = f"{few([*map(str, numbers)], 4)} in the names", _pattern_option(names, _BARE, "seed")
-    question = "" if are_settings(numbers) else f"every variant has {shown}. Are they seeds?"
-    return Note(f"{shown} count as parts of the variants", "If they are seeds", options, question=question)
+    return Note(f"{shown} count as parts of the variants", "If they are seeds", options)
 
 
 def _used_numbers_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: bool) -> Note:

@@ -36,6 +36,7 @@ _REPAIRS: Mapping[str, Keys] = {
     Repair.AVERAGED: {"repeats": "mean"},
     Repair.COUNTED: {"step": ROW},
 }
+_MOST_LINES, _WIDEST = 8, 116  # of the description in a draft
 _LONGEST = 5_000  # bytes of a line that are searched
 
 
@@ -158,6 +159,23 @@ def _with_unit(accuracy: str | Keys, placed: Sequence[Placed], metric: str) -> s
 def as_yaml(content: Mapping[str, Any]) -> str:
     """One line for each key."""
     return "".join(f"{key}: {_yaml_flow(value)}\n" for key, value in content.items())
+
+
+def as_short_yaml(content: Mapping[str, Any], reading: Reading) -> str:
+    """`as_yaml` for a draft. Long lists would only repeat a doubtful reading, so they give way to lines to fill in."""
+    lines = as_yaml(content).splitlines()
+    if len(lines) <= _MOST_LINES and all(len(line) <= _WIDEST for line in lines):
+        return as_yaml(content)
+    family, metric, _ = _headline(reading)
+    file = next(entry.file for entry in family.placed if entry.file)
+    example = _yaml_flow(os.path.relpath(file, reading.root))
+    if len({part.file for part in family.parts}) > 1:
+        start = (
+            f"# Write {{variant}}, {{seed}}, {{step}} or * for the parts of this path that vary.\nfiles: {example}\n"
+        )
+    else:
+        start = f"files: {example}\nvariant: {_yaml_flow(family.parts[0].columns.get('variant', 'COLUMN'))}\n"
+    return start + as_yaml({"metrics": {"score": metric}})
 
 
 def _yaml_flow(value: Any) -> str:

@@ -17,12 +17,14 @@ from minrl.analysis.imports.detection.placing import GENERAL
 from minrl.analysis.imports.detection.roles import ATTEMPT, COLUMNS
 from minrl.analysis.imports.detection.sources import KINDS, SourceContents, read_sources
 from minrl.analysis.imports.options import ROW, ReadOptions
-from minrl.analysis.imports.pieces import Note, Repair
+from minrl.analysis.imports.pieces import Note, ReadingDoubt, Repair
 from minrl.analysis.imports.study import Reading
 from minrl.analysis.imports.words import names_measure
 from minrl.analysis.runs import IMPORTED
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import few
+
+_ATTEMPTS_AS_VARIANTS = f"the step counter starts again in one file. Is each attempt a variant (--variant {ATTEMPT})?"
 
 
 def read_study(
@@ -37,11 +39,15 @@ def read_study(
         retried = read_study(sources, replace(options, variant=split_by), name, command, progress)
         if len({cell.variant for cell in retried.study.cells}) > 1:
             line = f"  the file has several runs, one for each of its {split_by.removesuffix('s')}s"
-            return replace(retried, lines=[*retried.lines, line])
+            doubts = [*retried.doubts]
+            if split_by == ATTEMPT:  # the files do not name these variants
+                doubts.append(ReadingDoubt(_ATTEMPTS_AS_VARIANTS))
+            return replace(retried, lines=[*retried.lines, line], doubts=doubts)
     study, warnings, notes = assemble(name, join(choice.used, options.newest), options.until, options.axes)
     if split_by == ATTEMPT:
         question = "" if options.newest else "the step counter starts again in one file. Is each attempt its own run?"
         notes.append(Note("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT), question=question))
+    warnings += dict.fromkeys(line for family in choice.used for part in family.parts for line in part.warnings)
     notes = all_notes(choice, notes)
     if choices := as_choices(notes, choice):
         study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})

@@ -71,7 +71,23 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
     notes = [*dict.fromkeys([*(sheet.notes if roles.step else ()), *roles.notes, *[Repair.COUNTED] * sheet.is_counted])]
     part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
     columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
-    return replace(part, columns=columns, doubts=[*map(ReadingDoubt, roles.doubts)], edits=edits)
+    return replace(
+        part, columns=columns, doubts=[*map(ReadingDoubt, roles.doubts)], edits=edits, warnings=_copies(frame, roles)
+    )
+
+
+def _copies(frame: Frame, roles: Roles) -> list[str]:
+    """A warning if several ids have the same text. They may still differ, for example in an image."""
+    text = frame.first(_TEXTS) if roles.problem else None
+    if text is None or text == roles.problem or not any(map(is_problem_text, frame.distinct(text))):
+        return []
+    texts, ids = (count(frame.groups((roles.benchmark, text, *more))) for more in ((), (roles.problem,)))
+    if not 1 < texts < min(ids, count(frame.groups((roles.benchmark, roles.problem)))):
+        return []
+    return [
+        f"{ids} problems have only {texts} different texts. If these are copies, intervals over problems are too "
+        f"narrow: write `problem: {text}` in a study file"
+    ]
 
 
 def _record_spellings(frame: Frame, roles: Roles) -> None:
@@ -201,6 +217,10 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
             return _with_numbered_names(frame, roles, naming, position)
         if position.max() + 1 < _MANY:
             raise _ambiguous_rows(frame, roles, position)
+    if options.step != ROW and count(frame.groups((roles.variant, roles.seed, roles.run))) > 1:
+        # Only in the log of a single run does the order of the rows mean time.
+        rows = position.max() + 1
+        roles.doubts.append(f"{frame.source} has {rows} rows for a run, and no steps. Are they steps (--step {ROW})?")
     roles.steps = np.asarray(position + 1, np.float64)
     roles.notes.append(Repair.COUNTED)
     return frame
@@ -290,7 +310,16 @@ class _Splitter:
             return rows
         if any(map(len, filled)):
             self.roles.notes.append("left out rows without a step")
+        if results := [name for name in metrics if is_result(name) and not self._repeats(name, rows, curves)]:
+            self.roles.doubts.append(f"{self.frame.source} has {results[0]} in rows without a step. What are they?")
         return rows[:0]
+
+    def _repeats(self, name: str, rows: Ints, curves: Piece) -> bool:
+        """Whether these rows only have values that the curve has, too."""
+        values = self.values[name][rows]
+        return name in curves.run.metrics and bool(
+            np.isin(values[~np.isnan(values)], curves.run.metrics[name][1]).all()
+        )
 
     def _filled(self, rows: Ints) -> list[str]:
         return [name for name, column in self.values.items() if not np.isnan(column[rows]).all()]

@@ -21,8 +21,9 @@ NAME = "study.yaml"
 SHARE, PERCENT = "share", "percent"
 ROLES = ("variant", "seed", "repeat", "step", "benchmark", "split", "problem", "response")
 BY_NAME = ("variant", "seed", "step", "benchmark", "problem", "response")  # by default, the column of this name
-_HAS_FILES = re.compile(r"^\W{0,2}(files|sources)['\"]?\s*:", re.MULTILINE)
-_LARGEST = 1 << 20  # bytes
+_ANY_CASE = "[sS][tT][uU][dD][yY].*"
+_KEY = re.compile(r"^([^\S\n]*)[{'\"]{0,2}(\w+)['\"]?\s*:", re.MULTILINE)  # its indentation, and its name
+_LARGEST = 8 << 20  # bytes
 
 Filter = Mapping[str, tuple[str | None, ...]]  # values by column; None is an empty cell
 Schema = dict[str, Any]
@@ -152,19 +153,51 @@ class Description:
 
 
 def study_file_of(path: Path) -> Path | None:
-    """The path itself, or `NAME` in this folder, if it is YAML with the key ``files`` or ``sources``."""
-    for file in (path / NAME, path / "study.yml") if path.is_dir() else (path,):
-        if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size < _LARGEST:
-            try:
-                if _HAS_FILES.search(decoded(file.read_bytes())):
-                    return file
-            except OSError as error:
-                raise ConfigError(f"{file} cannot be read: {error.strerror}") from error
-    return None
+    """The path itself if it is a study file, or the file `NAME` in this folder.
+
+    Raises `ConfigError` if a file cannot be read, and if the folder has two.
+    """
+    if not path.is_dir():
+        return path if _is_study_file(path) else None
+    files = [file for file in sorted(path.glob(_ANY_CASE)) if has_study_name(file) and _is_study_file(file)]
+    if len(files) > 1:
+        raise ConfigError(f"{path} has both {files[0].name} and {files[1].name}: name one, or remove the other")
+    return files[0] if files else None
+
+
+def study_files_below(folder: Path) -> list[Path]:
+    """The files called `NAME` in its subfolders, except in hidden ones."""
+    files = [file for file in sorted(folder.rglob(_ANY_CASE)) if has_study_name(file)]
+    visible = [file for file in files if not any(part.startswith(".") for part in file.relative_to(folder).parts)]
+    return [*filter(_is_study_file, visible)]
+
+
+def has_study_name(file: Path) -> bool:
+    return file.name.lower() in (NAME, "study.yml")
+
+
+def _is_study_file(file: Path) -> bool:
+    """A file called `NAME` is one unless it is a sweep, whatever mistakes it has. Others need a key of study files."""
+    if file.suffix.lower() not in (".yaml", ".yml") or not (file.is_file() or file.is_symlink()):
+        return False
+    try:
+        with file.open("rb") as opened:
+            text = decoded(opened.read(_LARGEST))
+    except OSError as error:
+        raise ConfigError(f"{file} cannot be read: {error.strerror}") from error
+    lines = _KEY.findall(text)
+    top = min((len(indent) for indent, _ in lines), default=0)
+    names = {name for indent, name in lines if len(indent) == top}
+    if names & {"files", "sources"}:
+        return True
+    return has_study_name(file) and not {"name", "variants"} <= names
 
 
 def load_description(files: Sequence[Path], options: ReadOptions) -> Description:
     """One study from these study files. Options replace their keys. Raises `ConfigError` with file and key."""
+    for file in files:
+        if file.stat().st_size > _LARGEST:
+            raise ConfigError(f"{file} is larger than {_LARGEST >> 20} MiB: replace long lists by patterns with *")
     parsed = [parse_description(_as_text(read_yaml(file, as_text=True)), file, options) for file in files]
     shared: dict[str, Any] = {}
     for key in ("baseline", "untrained", "until"):

@@ -25,7 +25,7 @@ from minrl.analysis.measures.endpoints import SHARE as OF_SHARES
 from minrl.analysis.measures.evaluation_words import (
     counts_problems,
     counts_training,
-    describes_evaluation,
+    is_part_of_score,
     sets_evaluation,
 )
 from minrl.core import keys
@@ -72,7 +72,7 @@ def _our_names(loaded: Loaded, logged: Mapping[MetricKey, str], wildcard_runs: S
 
 def _is_evidence(name: str) -> bool:
     """Whether the conditions of a comparison read this setting. It can prevent a test, and changes no value."""
-    tests = (describes_evaluation, counts_training, counts_problems, sets_evaluation, is_about_end)
+    tests = (is_part_of_score, counts_training, counts_problems, sets_evaluation, is_about_end)
     return name == "max_steps" or any(test(name) for test in tests)
 
 

@@ -11,7 +11,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.imports.formats.sheet import shown
-from minrl.analysis.imports.groups import Mask, TextColumn, group_numbers
+from minrl.analysis.imports.groups import Mask, TextColumn, group_numbers, lists_by_key
 from minrl.analysis.imports.numbers import numbers
 from minrl.analysis.imports.study_file.rows import Table
 from minrl.analysis.imports.study_file.templates import fields_of, filled, pattern
@@ -111,17 +111,25 @@ class Rows:
 
     def having(self, name: str, values: Sequence[str | None], key: str) -> Mask:
         """The rows with one of these values. Raises `ConfigError` for a value that no row has, as after a typo."""
-        cells, has_value = self.cells(name, key), np.zeros(len(self), np.bool_)
+        cells = self.cells(name, key)
+        codes_by_value = lists_by_key((_meaning(text), code) for code, text in enumerate(cells.texts))
+        used = set(pd.unique(cells.codes).tolist())
+        fitting: list[int] = []
         for value in values:
-            by_code = [*(value is not None and _fits(text, value) for text in cells.texts), value is None]
-            fits = np.array(by_code)[cells.codes]
-            if not fits.any() and key != "exclude":
+            if value is None:
+                codes = [-1]
+            elif "*" in value and "{" not in value:
+                form = pattern(value)
+                codes = [code for code, text in enumerate(cells.texts) if form.match(text) is not None]
+            else:
+                codes = codes_by_value.get(_meaning(value), [])
+            if used.isdisjoint(codes) and key != "exclude":
                 present = few([cells.texts[code] for code in pd.unique(cells.codes) if code >= 0], _LISTED)
                 raise ConfigError(
                     f"{key}: no row has {name} {'null' if value is None else repr(value)}; there are {present}"
                 )
-            has_value |= fits
-        return has_value
+            fitting += codes
+        return np.isin(cells.codes, fitting)
 
     def whole_numbers(self, cells: TextColumn, role: str) -> Ints:
         """-1 for empty cells."""
@@ -185,8 +193,6 @@ def _text(value: Any) -> str | None:
     return None if value is None else str(value).strip() or None
 
 
-def _fits(cell: str, value: str) -> bool:
-    """``1e-6`` fits ``0.000001``, and ``True`` fits ``true``."""
-    if "*" in value and "{" not in value:
-        return pattern(value).match(cell) is not None
-    return cell == value or (only_spelling(cell) and only_spelling(value) and written(cell) == written(value))
+def _meaning(text: str) -> str:
+    """The same for ``1e-6`` and ``0.000001``, and for ``True`` and ``true``."""
+    return written(text) if only_spelling(text) else text

@@ -9,7 +9,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import LATE_NOTE, everyone, run_notes_of
+from minrl.analysis.compare.beside import LATE_MEAN, everyone, run_notes_of
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, size
 from minrl.analysis.compare.ranking import Ranked, corrected
@@ -83,15 +83,21 @@ def _record(ranked: Ranked | None, against: str) -> tuple[object, ...]:
 
 def benchmark_notes(differences: Differences) -> list[str]:
     """What readers must know about the runs behind these differences."""
-    return run_notes_of([each.difference for each in differences.values()])
+    return [*run_notes_of([each.difference for each in differences.values()])]
 
 
 def as_text(
-    table: pd.DataFrame, runs: Runs, ranked: Differences, names: Mapping[str, str] | None = None, intervals: bool = True
+    table: pd.DataFrame,
+    runs: Runs,
+    ranked: Differences,
+    names: Mapping[str, str] | None = None,
+    intervals: bool = True,
+    with_difference: bool = True,
 ) -> TableText:
     """Rows of `final_table` with one column for each set, and with stars and the mean's difference.
 
     names: by point; by default the column method. intervals: whether levels get half of their interval.
+    with_difference: adds the column with the mean's difference.
     """
     scale, sets = scale_of(table["mean"]), dict(zip(table["set"], table["k"], strict=True))
     against = next((each.difference.against for each in ranked.values()), "")
@@ -105,30 +111,31 @@ def as_text(
         for name in sets:
             star = " *" if (each := ranked.get((str(point), name))) and each.is_clear else "  "
             row.append(_with_interval(cells[name], scale, intervals) + star * has_stars)
-        if mean is not None:
+        if mean is not None and with_difference:
             row.append(size(each.difference) if (each := ranked.get((str(point), mean))) else "")
         rows.append([*row, *[_run_count(part)] * has_runs])
     with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean} - {0}) > 1
     head = [_heading(name, k if with_k and name != mean else 0, runs) for name, k in sets.items()]
-    head += [f"{mean} minus {against}"] * (mean is not None) + ["runs"] * has_runs
-    return TableText(["method", *head], rows, _note(table, runs, against if has_stars else "", intervals))
+    head += [f"{mean} minus {against}"] * (mean is not None and with_difference) + ["runs"] * has_runs
+    return TableText(
+        ["method", *head], rows, _note(table, runs, against if has_stars else "", intervals, with_difference)
+    )
 
 
 def _heading(name: str, k: int, runs: Runs) -> str:
     return (name if is_imported(runs) else name.replace("_", " ")) + (f", average@{k}" if k else "")
 
 
-def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool) -> str:
+def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:
     """against: the baseline, if there are stars."""
     notes = []
     if table["runs"].max() > 1:
         has_intervals = intervals and table["high"].notna().any()
         notes.append("Means over runs" + f" {PLUS_MINUS} half of the 95% t interval" * bool(has_intervals) + ".")
     if against:
-        notes.append(
-            f"*: differs from {against} after correction for the whole table (Holm, 5%). The difference has "
-            f"{PLUS_MINUS} half of its 95% interval."
-        )
+        notes.append(f"*: differs from {against} after correction for the whole table (Holm, 5%).")
+    if against and with_difference:
+        notes.append(f"The difference has {PLUS_MINUS} half of its 95% interval.")
     if (table["point"] == "").any():
         notes.append("Base: before the first step.")
     if base := base_variant(runs):
@@ -136,7 +143,7 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool) -> str
     if after := [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
         notes.append(f"Trained models had {evaluation_of(after[0])}. The base model may have had fewer problems.")
     elif not runs.has_one_step:
-        notes.append(LATE_NOTE.replace("Late", "Trained models"))
+        notes.append(f"Trained models: {LATE_MEAN}.")
     largest = table.groupby("set")["mean"].max()
     if largest.max() > 1 and largest.between(0, 1, inclusive="right").any():
         small = ", ".join(map(str, largest.index[largest.between(0, 1, inclusive="right")]))

@@ -88,9 +88,10 @@ def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "")
     return f"{100 * value:{sign}.1f}" if is_share else number(value, comparisons.scale(endpoint), 3, sign)
 
 
-def _title(comparisons: Comparisons, endpoint: str) -> str:
+def _title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
     measured = comparisons.measured(endpoint)
-    return measured.words + (", in points" if measured.is_share else f", in {measured.unit}" * bool(measured.unit))
+    words = measured.curve_words if of_curve else measured.words
+    return words + (", in points" if measured.is_share else f", in {measured.unit}" * bool(measured.unit))
 
 
 def _gain(comparisons: Comparisons, metric: str) -> View:
@@ -101,7 +102,7 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
     records, text = [], partial(_text, comparisons, name)
     for point, of_point in table.groupby("point", sort=False):
         gains = (of_point["end"] - of_point["start"]).dropna()
-        is_tested = len(gains) >= LEAST and not drafts.questions(comparisons.sources)
+        is_tested = len(gains) >= LEAST and not drafts.questions([comparisons.runs], names_metric=True, of_axes=False)
         low, high = map(as_float, estimate(gains).interval()) if is_tested else (np.nan, np.nan)
         levels = of_point.loc[gains.index, ["start", "end"]].mean().to_dict()
         records.append({"point": point, "runs": len(gains), **levels, "gain": gains.mean(), "low": low, "high": high})
@@ -111,7 +112,7 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
         half = f"{PLUS_MINUS} {text(high - gain)}" if low < high else ""
         rows.append([str(point), str(n), text(start), text(end), text(gain, "+"), half])
     lacking = int((table["end"] - table["start"]).isna().sum())
-    lines = [f"Gain from step 0: {_title(comparisons, name).removeprefix('late ')}", *aligned(rows, "lrrrrl")]
+    lines = [f"Gain from step 0: {_title(comparisons, name, of_curve=True)}", *aligned(rows, "lrrrrl")]
     if frame["low"].notna().any():
         lines.append(f"{PLUS_MINUS}: 95% interval over runs, not corrected for the other rows.")
     if lacking:
@@ -132,7 +133,7 @@ def _best(comparisons: Comparisons, metric: str) -> View:
     rows = [
         [str(it), str(n), text(top), f"{step:g}", text(end)] for it, n, top, step, end in frame.itertuples(index=False)
     ]
-    title = f"Best checkpoint of each run: {_title(comparisons, name).removeprefix('late ')}"
+    title = f"Best checkpoint of each run: {_title(comparisons, name, of_curve=True)}"
     return View(frame, [title, *aligned([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _BEST_WARNING])
 
 

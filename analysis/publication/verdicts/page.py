@@ -159,7 +159,7 @@ def _row(finding: Finding) -> str:
         number(finding.effect, finding, signed=True),
         interval(finding),
         _plot(finding),
-        units(finding).replace(" seeds", "").replace(" seed", "").replace("base models", "bases"),
+        units(finding, is_short=True),
         p_value(finding.p_two_sided) if tested else "-",
     ]
     under = f"<br><span class=faint>{escape('; '.join(remarks))}</span>" if remarks else ""

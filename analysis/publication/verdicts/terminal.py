@@ -28,6 +28,7 @@ from minrl.analysis.claims.sentences import (
 from minrl.analysis.claims.shown import headline, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
 from minrl.analysis.compare.accounts import merged
+from minrl.analysis.compare.notes import Note
 from minrl.core.text_table import aligned
 from minrl.core.values import plural
 
@@ -155,7 +156,7 @@ def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[Rend
 
 def _test_line(finding: Finding, wide: bool) -> RenderableType:
     comparison = finding.request
-    words = ("the picture: " if comparison.picture else "") + comparison.words.removesuffix(comparison.wanted).strip()
+    words = ("the picture: " if comparison.picture else "") + f"{comparison.endpoint_words}: {comparison.pair}"
     cells = [
         Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
         Text(number(finding.effect, finding, signed=True)),
@@ -196,7 +197,7 @@ def _notes(verdict: ClaimVerdict) -> list[str]:
     lines = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
     lines += cautions(verdict)
     lines += filter(None, [outlook.next_step(verdict), *at_other_budgets(verdict), ended_early(verdict)])
-    by_endpoint: dict[str, list[str]] = {}
+    by_endpoint: dict[str, list[Note]] = {}
     for finding in verdict.findings:
         by_endpoint.setdefault(finding.request.measured.words, []).extend(finding.pairs.notes)
-    return lines + merged(by_endpoint)
+    return [*lines, *merged(by_endpoint)]

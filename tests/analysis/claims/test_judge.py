@@ -20,6 +20,7 @@ from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.claims.sentences import interval, p_value, sentence
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
 from minrl.analysis.compare.estimator import Doubt
+from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import About, estimate
 from minrl.analysis.statistics.power import power_t, power_tost
@@ -362,17 +363,15 @@ def test_one_variant_with_two_configurations_is_refused(planted: Planted) -> Non
 
 
 @pytest.mark.parametrize("told_by", ["hardware", "model.base_weights"])
-def test_runs_on_bases_of_one_seed_and_other_weights_are_no_pairs(planted: Planted, told_by: str) -> None:
+def test_runs_on_copies_of_one_base_are_tested_with_a_note(planted: Planted, told_by: str) -> None:
     """A toy base that is trained again on another kind of processor has other weights under the same seed."""
     here, other = {told_by: "this one"}, {told_by: "that one"}
-    old = planted({"raft": {}, "raftpp": {}}, seeds=range(5), **here)
-    new = planted({"grpo": {}, "reinforce": {SCORE: -0.1}}, seeds=range(5), sweep="later", **other)
+    old = planted({"raft": {}, "raftpp": {}}, seeds=range(10), **here)
+    new = planted({"grpo": {}, "reinforce": {SCORE: -0.1}}, seeds=range(10), sweep="later", **other)
     by_id = judged(old, new, only=(2, 4))
     assert by_id[2].status is not ClaimStatus.not_tested
-    assert by_id[4].status is ClaimStatus.not_tested
-    assert "raftpp seeds 0-4 of base 100 (not run); reinforce seeds 0-4 of base 0 (not run)" in str(
-        by_id[4].findings[0].pairs.missing
-    )
+    assert by_id[4].status is ClaimStatus.supported
+    assert [note.kind for note in by_id[4].findings[0].pairs.notes] == [NoteKind.before_training]
 
 
 def test_a_given_model_is_the_same_on_every_machine(planted: Planted) -> None:

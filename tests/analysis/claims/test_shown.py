@@ -44,7 +44,7 @@ def study(planted: Planted, score: float, accuracy: float = 0.0, base: int = 0, 
     runs = planted({"grpo": {}, "mine": {}, "other": {}}, noise=0.0, sweep="ours", base=base)
     points = runs.metrics
     mean = points["key"].map({SCORE: score * SE, ACCURACY: accuracy * SE}).fillna(0.0)
-    added = (mean + SD * NOISE[points["seed"]]).where(points["variant"] == "mine", 0.0)
+    added = (mean + SD * NOISE[points["seed"]]).where((points["variant"] == "mine") & (points["step"] > 0), 0.0)
     seconds = pd.factorize(points["run_id"])[0] * 600 + (points["step"] - 1) * 600 / 19
     times = pd.Timestamp(0, tz="UTC") + pd.to_timedelta(seconds, unit="s")
     metrics = points.assign(value=points["value"] + added, timestamp=times)

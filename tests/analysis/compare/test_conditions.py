@@ -211,7 +211,7 @@ def test_a_baseline_file_knows_its_task(tmp_path):
     open_study("hard_word_problems.zip").save_baseline(file := tmp_path / "main.json", "grpo")
     same, easier = (open_study([name, file]) for name in ("hard_word_problems.zip", "word_problems.zip"))
     assert same.require("accuracy >= -0.05", "raftpp", "main").exit_code == 0
-    assert easier.require("accuracy >= -0.05", "grpo", "main").differences[0].failure.name == PROBLEMS
+    assert states(easier.require("accuracy >= -0.05", "grpo", "main").differences[0])[PROBLEMS] == "fails"
 
 
 @pytest.mark.parametrize(

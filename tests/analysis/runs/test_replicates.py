@@ -34,7 +34,7 @@ def test_one_sweep_may_have_been_run_on_two_machines(planted: Planted) -> None:
     machines = ["this one", "that one", "this one"]
     runs = planted({"grpo": {}}, seeds=range(3))
     runs.runs["hardware"] = machines
-    assert pool([runs]).runs[BASE_SEED].tolist() == [0, 100, 0]
+    assert pool([runs]).runs[BASE_SEED].tolist() == [0, 0, 0], "each seed keeps its weight"
 
 
 def test_the_same_weights_and_a_given_model_are_one_base_on_every_machine(
@@ -51,12 +51,11 @@ def test_runs_that_do_not_record_their_base_have_that_of_the_same_processor(plan
     """Else one base would count as two, and a difference on it as two pieces of evidence."""
     recorded = {"model.base_weights": "c0ffee", "hardware": "2 cores of this one"}
     old, new = planted({"raft": {}}, hardware="8 cores of this one"), planted({"grpo": {}}, sweep="later", **recorded)
-    elsewhere = planted({"raftpp": {}}, sweep="elsewhere", hardware="8 cores of that one")
+    elsewhere = planted({"raft": {}}, sweep="elsewhere", hardware="8 cores of that one")
     pooled = pool([old, new, elsewhere])
     assert pooled.runs.groupby("variant")[BASE_SEED].unique().map(list).to_dict() == {
-        "raft": [0],
+        "raft": [0, 100],
         "grpo": [0],
-        "raftpp": [100],
     }
     other = planted({"grpo": {}}, sweep="again", **{**recorded, "model.base_weights": "decaf"})
     assert bases(pool([old, new, other])) == [0, 100, 200], "two have been made there: nobody knows which it was"

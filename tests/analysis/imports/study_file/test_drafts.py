@@ -1,8 +1,10 @@
 """A reading that is in doubt gives no test, and one command saves it for editing."""
 
 import json
+import textwrap
 
 import pytest
+import yaml
 
 import minrl
 from minrl.analysis.imports.options import ReadOptions
@@ -36,6 +38,23 @@ DOUBTFUL = {
     "only 1 of 3": {
         f"{a}/trainer_state.json": {"log_history": [{"step": 1, "loss": 1, a: 1}]} for a in ("reward", "x", "y")
     },
+    "lab, cloud": {
+        f"{'lab' if n < 2 else 'cloud'}/{a}_seed{n}.json": {"accuracy": n / 9 + len(a) / 7}
+        for a in ("x", "yy")
+        for n in range(4)
+    },
+    "again": {f"{a}{'_again' if n > 1 else ''}_seed{n}.json": {"accuracy": n / 9} for a in "xy" for n in range(4)},
+    "test sets": {f"{a}_{b}.json": {"accuracy": len(a + b) / 20} for a in ("x", "yy") for b in ("easy", "tough")},
+    "Scatter": {"a.csv": "method,seed 0,seed 1,Scatter\nx,0.1,0.2,0.07\ny,0.3,0.5,0.14\n"},
+    "no seed": {f"{name}.json": {"accuracy": len(name) / 20} for name in ("x", "x_seed1", "x_seed22", "y_seed1")},
+    "val_accuracy": {"a.csv": "variant,accuracy,val_accuracy\nx,0.9,0.3\ny,0.5,0.4\n"},
+    "wobble": {"a.csv": "variant,wobble,drift\nx,0.9,0.3\ny,0.5,0.4\n"},
+    "language": {"a.csv": "variant,language,accuracy\nx,de,0.9\nx,en,0.3\ny,de,0.5\ny,en,0.4\n"},
+    "Are they steps": {
+        "a.csv": "method,seed,sample_size,accuracy\n"
+        + "".join(f"{a},{seed},{2**n},0.{n + seed}\n" for a in "xy" for seed in (0, 1) for n in range(12))
+    },
+    "each attempt": {"a.csv": "step,reward\n" + "".join(f"{step},0.{step + n}\n" for n in (1, 2) for step in range(6))},
     "differ in size": {"a.csv": "method,size,accuracy\na,s,0.1\na,l,0.2\nb,m,0.3\n"},
 }
 
@@ -47,6 +66,7 @@ def test_a_draft_begins_with_its_question(tmp_path, cause):
     assert text.startswith("Draft: ")
     assert cause in text.splitlines()[0]
     assert "files: " in text
+    assert max(len(line) for line in text.splitlines() if line.startswith("  ")) <= 120
     assert "minrl describe" in text
     assert "Draft" not in str(opened(root, accept_draft=True).brief())
 
@@ -186,3 +206,52 @@ def test_views(tmp_path):
         study.view("conditions")
     table = opened(write(tmp_path / "b", CLEAR["benchmarks"])).view("conditions").frame.set_index("point")
     assert table.loc["yy"].to_dict() == pytest.approx({"gsm8k": 0.35, "mbpp": 0.3, "mean": 0.325})
+
+
+def test_naming_a_metric_answers_a_question_about_the_headline(tmp_path):
+    both = "variant,seed,accuracy,val_accuracy\n" + "".join(
+        f"{name},{seed},{0.9 - at},{at + seed**2 / 100 * at}\n"
+        for name, at in (("old", 0.5), ("new", 0.6))
+        for seed in range(3)
+    )
+    study = opened(write(tmp_path / "files", {"a.csv": both}))
+    assert not study.compare_all("old")["significant"].any()
+    assert study.require("val_accuracy >= 0", "new", "old").passed
+    assert "better" in study.brief("old", metrics="val_accuracy").answer
+    with pytest.raises(ConfigError, match="val_accuracy"):
+        study.require("accuracy >= 0", "new", "old")
+
+
+ONLY_OLD = "files: a.csv\nexclude: {variant: new}\nmetrics: {accuracy: accuracy}\n"
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"study.yaml": textwrap.indent(ONLY_OLD, "    ")},
+        {"Study.YML": ONLY_OLD},
+        {"study.yaml": json.dumps(yaml.safe_load(ONLY_OLD), indent=4)},
+    ],
+)
+def test_a_study_file_is_applied(tmp_path, files):
+    assert {*opened(write(tmp_path / "files", {"a.csv": TIDY, **files})).runs["variant"]} == {"old"}
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"study.yaml": ONLY_OLD.replace("files", "file")},
+        {"study.yaml": ""},
+        {"study.yaml": "[unclosed"},
+        {"study.yaml": ONLY_OLD, "study.yml": ONLY_OLD},
+        {"part/study.yaml": ONLY_OLD},
+    ],
+)
+def test_a_study_file_that_is_not_applied_is_rejected(tmp_path, files):
+    with pytest.raises(ConfigError, match=r"study\.yaml"):
+        opened(write(tmp_path / "files", {"a.csv": TIDY, **files}))
+
+
+def test_none_can_be_a_variant(tmp_path):
+    root = write(tmp_path / "files", {"a.csv": TIDY.replace("old", "none")})
+    assert {*opened(root).runs["variant"]} == {"none", "new"}

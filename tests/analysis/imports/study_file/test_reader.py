@@ -162,9 +162,11 @@ def test_options_replace_keys(tmp_path):
     assert values(root, variant="size") == {("small", 0, "x", 1): 1, ("large", 0, "x", 1): 2}
 
 
-def test_another_programs_study_yaml_is_no_study_file(tmp_path):
+def test_another_programs_study_yaml_is_rejected_unless_the_data_are_named(tmp_path):
     root = folder(tmp_path, "name: mine\nlr: 1", {"a.csv": "variant,reward\na,1\nb,2\n"})
-    assert sorted(values(root).values()) == [1, 2]
+    with pytest.raises(ConfigError, match=r"study\.yaml.*'name'"):
+        values(root)
+    assert sorted(minrl.open_study(root / "a.csv", root / "runs").metrics["value"]) == [1, 2]
 
 
 def scores(new, more=""):
@@ -197,7 +199,7 @@ def test_columns_that_are_not_named_still_stop_the_gate(tmp_path, column, old, n
 
 def test_results_that_are_not_named_prevent_no_test(tmp_path):
     lines = scores((6.1, 7, 9.1), ",eval_loss,strict_accuracy,checkpoint").splitlines()
-    rows = [f"{it},0.{len(it)},{int(it[0] == 'n')},out/{it[:3]}" for it in lines[1:]]
+    rows = [f"{it},0.{len(it)},{int(it[0] == 'n')},out/{it[:3]}{it[4]}" for it in lines[1:]]
     root = folder(tmp_path, "files: a.csv\nmetrics: {accuracy: x / 10}", {"a.csv": "\n".join([lines[0], *rows])})
     assert minrl.open_study(root, root / "runs").compare("new", "old").is_tested
 

@@ -1,0 +1,162 @@
+"""The runs behind one difference, with what they record about their scores. Conditions and notes ask these."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+import numpy as np
+
+from minrl.analysis.compare.provenance import Provenance, provenance
+from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.headlines import Meaning, direction, is_accuracy, meaning
+from minrl.analysis.measures.histories import Histories, full_key
+from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.measures.shared_steps import Measurement
+from minrl.core.values import few
+from minrl.trainer.config.measurement import NOT_SET
+
+_LARGEST_GROUP = 64  # responses to one problem
+_OF_TRAINING = {"loss", "lr", "learning", "kl", "grad", "train", "training", "epoch", "epochs"}
+
+
+@dataclass(frozen=True)
+class Compared:
+    """The runs behind a difference.
+
+    variants, sides: the names, and the ids of the used runs, of `of` and of `against`. groups: the runs that are
+    subtracted from each other. measurements: at equal steps, those of the complete runs.
+    """
+
+    histories: Histories
+    endpoint: Endpoint
+    variants: tuple[tuple[str, ...], tuple[str, ...]]
+    sides: tuple[Sequence[str], Sequence[str]]
+    groups: Sequence[Sequence[str]]
+    measurements: Mapping[str, Measurement]
+
+    @property
+    def names(self) -> tuple[str, str]:
+        return " and ".join(self.variants[0]), " and ".join(self.variants[1])
+
+    @property
+    def all_variants(self) -> tuple[str, ...]:
+        return self.variants[0] + self.variants[1]
+
+    @cached_property
+    def are_evaluations(self) -> bool:
+        """Whether the files hold only results of finished models, and nothing about their training."""
+        pool = self.histories.runs
+        if self.are_planned or self.are_minrls or not pool.has_one_step:
+            return False
+        return not any(words_of(name) & _OF_TRAINING for name in (*pool.logged, *pool.runs.columns))
+
+    @cached_property
+    def metrics(self) -> list[str]:
+        return [full_key(part.key, self.histories.runs.logged) for part in self.endpoint.each_part]
+
+    @cached_property
+    def is_held_out(self) -> bool:
+        """Whether it is a score, and not known to be one of training."""
+        of_training = (Meaning.training_accuracy, Meaning.mean_reward, Meaning.other_accuracy)
+        return bool(direction(self.endpoint)) and meaning(self.endpoint.key) not in of_training
+
+    def provenances(self, side: int) -> list[Provenance]:
+        """side: 0 for `of`, 1 for `against`."""
+        by_run = provenance(self.histories.runs)
+        return [by_run[run] for run in self.sides[side] if run in by_run]
+
+    def curves(self, key: str) -> dict[str, list[float]]:
+        """All values of this metric, for each used run that has any."""
+
+        def read() -> dict[str, list[float]]:
+            rows = zip(self.histories.run_ids, self.histories.logged(key, whole=True).values, strict=True)
+            return {run: row[~np.isnan(row)].tolist() for run, row in rows}
+
+        by_run = self.histories.cached((Compared.curves, key), read)
+        return {run: by_run[run] for side in self.sides for run in side if by_run[run]}
+
+    def is_group_size(self, name: str) -> bool:
+        """Whether a column ``n`` or ``k`` cannot be the number of problems, or the k of a score such as pass@k."""
+        if name.lower() not in ("n", "k"):
+            return False
+        if name.lower() == "k":
+            return not any(words_of(key) & {"k", "pass", "maj", "best", "top"} for key in self.metrics)
+        sizes, scores = self.numbers(name), self.curves(self.metrics[0])
+        if not sizes or max(sizes.values()) > _LARGEST_GROUP:
+            return False
+        solved = [scores[run][-1] / self.top * size for run, size in sizes.items() if run in scores]
+        return any(abs(count - round(count)) > 0.1 for count in solved)
+
+    @cached_property
+    def top(self) -> float:
+        """100 if the values are above 1, as percentages are; otherwise 1."""
+        return 100.0 if any(max(curve) > 1 for key in self.metrics for curve in self.curves(key).values()) else 1.0
+
+    @cached_property
+    def is_accuracy(self) -> bool:
+        """Whether the result on each problem is between 0 and `top`."""
+        return self.endpoint.is_share or all(is_accuracy(meaning(key)) for key in self.metrics)
+
+    def numbers(self, name: str) -> dict[str, float]:
+        """A count of each run that has it, from a column of numbers or from a setting."""
+        if name in self.histories.runs.logged:
+            return {run: values[-1] for run, values in self.curves(name).items()}
+        by_run = provenance(self.histories.runs)
+        texts = {run: by_run[run].settings.get(name, "") for side in self.sides for run in side if run in by_run}
+        return {run: float(text) for run, text in texts.items() if text.isdecimal()}
+
+    def recorded_by_all(self, name: str) -> bool:
+        return all(name in each.settings for side in (0, 1) for each in self.provenances(side))
+
+    def both(self, of: Iterable[object], against: Iterable[object]) -> str:
+        """The values of both sides as text: ``new: 30; old: 200``."""
+        values = (few([*map(str, dict.fromkeys(each))], 3) for each in (of, against))
+        return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
+
+    def differing(self, is_chosen: Callable[[str], bool]) -> str | None:
+        """The first of the chosen settings that both sides record, with other values: ``shots (new: 5; old: 0)``."""
+        sides = self.provenances(0), self.provenances(1)
+        for name in filter(is_chosen, self.varying_settings):
+            absent = NOT_SET if self.are_minrls and name.startswith("task.params.") else ""
+            of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
+            # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
+            is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
+            is_name |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in it for it in (*of, *against))
+            if of and against and not is_name and {*map(_normalised, of)} != {*map(_normalised, against)}:
+                return f"{name} ({self.both(of, against)})"
+        return None
+
+    @cached_property
+    def varying_settings(self) -> list[str]:
+        """The settings that do not have one value in all runs."""
+
+        def find() -> list[str]:
+            recorded = [each.settings for each in provenance(self.histories.runs).values()]
+            names = dict.fromkeys(name for settings in recorded for name in settings)
+            return [name for name in names if len({settings.get(name) for settings in recorded}) > 1]
+
+        return self.histories.runs.cached(Compared, find)
+
+    def differing_numbers(self, names: Iterable[str]) -> str | None:
+        """Like `differing`, for settings that were imported as metrics because their columns hold numbers."""
+        for name in (name for name in names if name not in self.metrics):
+            last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
+            if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
+                return f"{name} ({self.both(*([last[run] for run in side if run in last] for side in self.sides))})"
+        return None
+
+    @cached_property
+    def are_planned(self) -> bool:
+        """Whether all runs are trials. Their sweep files then vary every setting in which they may differ."""
+        return all(each.is_planned for side in (0, 1) for each in self.provenances(side))
+
+    @cached_property
+    def are_minrls(self) -> bool:
+        return all(each.is_minrls for side in (0, 1) for each in self.provenances(side))
+
+
+def _normalised(value: str) -> str:
+    """A setting without its letter case. Of an absolute path, only the end is the same on other machines."""
+    return "/".join(value.casefold().split("/")[-2 if value.startswith("/") else 0 :])

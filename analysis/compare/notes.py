@@ -1,0 +1,66 @@
+"""What readers must know about a comparison, as data. Views choose notes by kind and variants, never by their text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum, auto
+from typing import Any
+
+
+class NoteKind(StrEnum):
+    """What a note is about."""
+
+    not_compared = auto()  # no pair of runs has a value
+    not_tested = auto()  # a condition fails
+    accepted = auto()  # a condition fails, and the user has accepted that
+    left_out = auto()  # runs that are not used
+    not_complete = auto()  # runs that are used, although they are not complete
+    collapsed = auto()
+    steps = auto()  # the steps at which the runs are compared
+    problems = auto()  # a few problems that only some runs have
+    no_interval = auto()  # why two single runs have no interval over problems
+    assumed = auto()  # how minrl has read a setting whose name has several meanings
+    other_data = auto()  # a variant trains on more or other data
+    fork = auto()  # a variant continues another one
+    before_training = auto()  # the variants start from different models or scores
+    identical = auto()  # the variants have the same runs
+
+
+ABOUT_RUNS = (NoteKind.left_out, NoteKind.not_complete, NoteKind.collapsed)  # rows of tables have marks for these
+WITHOUT_TEST = (NoteKind.not_compared, NoteKind.not_tested)  # these repeat `PairedDifference.untested`
+
+
+class Note(str):
+    """One fact about a comparison. As text, it is ``label: text``, or else ``text``.
+
+    variants: those that it is about. label: notes with the same one can share a line.
+    A note without a label is a clause that begins with the name of a variant.
+    """
+
+    kind: NoteKind
+    variants: tuple[str, ...]
+    text: str
+    label: str
+
+    def __new__(cls, kind: NoteKind, variants: Iterable[str], text: str, label: str = "") -> Note:
+        note = super().__new__(cls, f"{label}: {text}" if label else text)
+        note.kind = kind
+        note.variants = tuple(variants)
+        note.text = text
+        note.label = label
+        return note
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Note, (self.kind, self.variants, self.text, self.label)
+
+    @property
+    def capitalized(self) -> str:
+        """For the start of a sentence. The name of a variant keeps its case."""
+        if not self.label:
+            return self.text
+        return f"{self.label[0].upper()}{self.label[1:]}: {self.text}"
+
+
+def other_than(notes: Iterable[Note], *kinds: NoteKind) -> list[Note]:
+    """The notes of all other kinds, each once."""
+    return [note for note in dict.fromkeys(notes) if note.kind not in kinds]

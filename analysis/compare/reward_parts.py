@@ -1,0 +1,81 @@
+"""Finds out whether another trainer's total reward is made of the same parts on both sides."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import reduce
+from typing import NamedTuple
+
+import numpy as np
+
+from minrl.analysis.compare.compared import Compared
+from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.statistics.means import Array
+
+_TOTAL = {"reward", "rewards", "score", "mean", "avg", "total", "sum", "train", "critic", "env", "all", "rollout"}
+_HELD_OUT = {"eval", "val", "test"}
+_NO_PART = {"std", "sd", "var", "min", "max", "median", "zero", "ema", "best", "chosen", "rejected", "margins", "time"}
+_ROUNDING = 2e-3  # of logged means
+
+
+class OtherRewards(NamedTuple):
+    reason: str
+    remedy: str
+
+
+def parts_of(total: str, logged: Iterable[str]) -> list[str]:
+    """The metrics that may be parts of this one, such as ``rewards/format/mean``. Empty unless it is a total reward."""
+    words = words_of(total)
+    if not words & {"reward", "rewards", "score"} or not words <= _TOTAL | _HELD_OUT:
+        return []
+    named = {key: words_of(key) for key in logged}
+    return [
+        key
+        for key, its in named.items()
+        if its & {"reward", "rewards"}
+        and its - _TOTAL - _HELD_OUT
+        and its & _HELD_OUT == words & _HELD_OUT
+        and not its & _NO_PART
+    ]
+
+
+def other_rewards(runs: Compared) -> OtherRewards | None:
+    """None if the totals agree in their parts and weights, or if the files do not show the parts of both sides."""
+    total = runs.metrics[0]
+    if runs.are_minrls or not (parts := parts_of(total, runs.histories.runs.logged)):
+        return None
+    of, against = ([key for key in parts if runs.curves(key).keys() & side] for side in runs.sides)
+    if not of or not against:
+        return None
+    shared = [key for key in of if key in against]
+    sides = [_rows(runs, side, [total, *shared]) for side in runs.sides]
+    if _is_weighted_sum(np.concatenate(sides)):  # further parts are only logged
+        return None
+    logged_as: Mapping[str, str] = runs.provenances(0)[0].logged_as
+    remedy = "log a score that both share"
+    if shared:
+        remedy = f"compare a shared part with --metric {logged_as.get(shared[0], shared[0])}"
+    if of != against:
+        names = ([logged_as.get(key, key) for key in side] for side in (of, against))
+        return OtherRewards(f"the reward is a sum of other parts ({runs.both(*names)})", remedy)
+    if all(map(_is_weighted_sum, sides)):
+        return OtherRewards("the parts of the reward have other weights", remedy)
+    return None
+
+
+def _rows(runs: Compared, side: Sequence[str], keys: Sequence[str]) -> Array:
+    """The values [rows, keys] at each run and step that has all of these metrics."""
+    metrics = [runs.histories.logged(key, whole=True) for key in keys]
+    steps = reduce(np.intersect1d, (metric.steps for metric in metrics))
+    is_of_side = np.isin(runs.histories.run_ids, side)
+    rows = np.column_stack([each.values[is_of_side][:, np.isin(each.steps, steps)].ravel() for each in metrics])
+    return np.asarray(rows[np.isfinite(rows).all(axis=1)])
+
+
+def _is_weighted_sum(rows: Array) -> bool:
+    """Whether the first column is a weighted sum of the others, in more rows than any numbers would fit."""
+    total, parts = rows[:, 0], rows[:, 1:]
+    if not 0 < parts.shape[1] < len(rows):
+        return False
+    weights = np.linalg.lstsq(parts, total)[0]
+    return bool(np.abs(parts @ weights - total).max() <= _ROUNDING * max(1.0, np.abs(total).max()))

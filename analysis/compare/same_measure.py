@@ -1,0 +1,165 @@
+"""The condition that both sides have measured the same thing: sampling, length limit, prompt, reward and unit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import numpy as np
+
+from minrl.analysis.compare.compared import Compared
+from minrl.analysis.compare.conditions import MEASURE, Condition, State, mismatch
+from minrl.analysis.compare.notes import Note, NoteKind
+from minrl.analysis.compare.provenance import provenance
+from minrl.analysis.compare.reward_parts import other_rewards
+from minrl.analysis.compare.same_problems import is_of_problems
+from minrl.analysis.measures.evaluation_words import (
+    counts_training,
+    describes_evaluation,
+    limits_length,
+    sets_evaluation,
+    sets_sampling,
+)
+from minrl.analysis.measures.headlines import direction, is_accuracy, meaning
+from minrl.analysis.measures.metric_words import words_of
+from minrl.core import keys
+from minrl.trainer.config.measurement import NOT_SET, QUANTITIES, TEMPERATURE, Role, role_of, sampling_of
+
+DIFFERENTLY = "measured differently"
+
+
+def same_measure(runs: Compared) -> Condition:
+    """Both sides define the metric in the same way, and log it in the same unit."""
+    if failure := _other_sampling(runs):
+        return failure
+    numbers = [name for name in runs.histories.runs.logged if _sets_score(runs, name)]
+    if setting := runs.differing(lambda name: _defines(runs, name)) or runs.differing_numbers(numbers):
+        return mismatch(MEASURE, f"the runs were measured with another {setting}", "measure both alike", DIFFERENTLY)
+    if rewards := other_rewards(runs):
+        return mismatch(MEASURE, rewards.reason, rewards.remedy, DIFFERENTLY)
+    if mixed := next(filter(None, (_mixed_units(runs, key) for key in runs.metrics)), None):
+        return mismatch(MEASURE, mixed, "write all in one unit", "other unit")
+    if runs.are_minrls:
+        return _same_correctness(runs) if direction(runs.endpoint) else Condition(MEASURE)
+    sides = runs.provenances(0), runs.provenances(1)
+    of, against = ([it.logged_as.get(key, key) for it in side for key in runs.metrics] for side in sides)
+    if of and against and {*of} != {*against}:
+        return Condition(MEASURE, State.unknown, f"the metric was logged under other names ({runs.both(of, against)})")
+    return Condition(MEASURE, State.unknown, "the files do not define the metric", is_unrecorded=True)
+
+
+def _other_sampling(runs: Compared) -> Condition | None:
+    """Compares the temperature, top-p and length limit that were in effect for a score of minrl's trainer."""
+    if not runs.are_minrls or not direction(runs.endpoint):
+        return None
+    sides = [[sampling_of(each.settings, runs.is_held_out) for each in runs.provenances(side)] for side in (0, 1)]
+    for quantity in QUANTITIES:
+        of, against = (sorted({run[quantity] for run in side if quantity in run}) for side in sides)
+        if of and against and of != against:
+            reason = f"the scores were measured with another {quantity.words} ({runs.both(of, against)})"
+            remedy = (
+                f"run all with {quantity.remedy(of + against)}" if runs.is_held_out else "compare held-out accuracy"
+            )
+            return mismatch(MEASURE, reason, remedy, DIFFERENTLY)
+    return None
+
+
+def _defines(runs: Compared, name: str) -> bool:
+    """Whether this setting is part of the metric's definition."""
+    if not runs.are_minrls:
+        is_described = describes_evaluation(name) and not is_of_problems(name) and not counts_training(name)
+        return (runs.is_held_out and is_described) or _sets_score(runs, name)
+    if name == TEMPERATURE.own:  # baseline files of earlier releases lack the temperature of training
+        return runs.is_held_out and not runs.recorded_by_all("rollout.temperature")
+    if role_of(name) is Role.grading:
+        return bool(direction(runs.endpoint)) and runs.recorded_by_all(name)
+    is_reward = any(key == keys.REWARD_MEAN or key.endswith(f"/{keys.SCORE}") for key in runs.metrics)
+    return is_reward and name.startswith(_REWARD)
+
+
+def _sets_score(runs: Compared, name: str) -> bool:
+    """Whether another tool's setting or column of numbers changes how this score is sampled or counted."""
+    if limits_length(name):  # a curve with such a name is the longest response of each step
+        is_setting = name not in runs.histories.runs.logged or runs.histories.runs.has_one_step
+        return is_setting and direction(runs.endpoint) > 0
+    if sets_sampling(name) and not describes_evaluation(name):
+        return direction(runs.endpoint) > 0 and (runs.are_evaluations or not runs.is_held_out)
+    return runs.is_held_out and sets_evaluation(name) and not runs.is_group_size(name)
+
+
+def assumptions(runs: Compared) -> Iterator[Note]:
+    """Names each differing setting that could also be one of the evaluation, and that is read as one of training."""
+    if runs.are_minrls or not runs.is_held_out:
+        return
+    sizes = runs.differing_numbers(filter(runs.is_group_size, runs.histories.runs.logged))
+    sampling = runs.differing(lambda name: sets_sampling(name) and not _defines(runs, name))
+    for setting in filter(None, (sizes or runs.differing(runs.is_group_size), sampling)):
+        yield Note(NoteKind.assumed, runs.all_variants, setting, "read as a setting of training, not of the evaluation")
+
+
+# The settings that define a correct response in minrl's trainer, and the built-in values of `task.correct_by`.
+_REWARD, _REWARD_WEIGHTS, _REWARD_PARAMS = "task.reward", "task.reward_weights", "task.reward_params"
+_CORRECT_BY, _CORRECT_FROM = "task.correct_by", "task.correct_from"
+_BY_SCORE, _BY_ACC = keys.SCORE, "acc"
+_ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
+
+
+def _same_correctness(runs: Compared) -> Condition:
+    """Both sides count the same responses as correct, whatever rewards they are trained on."""
+    with_acc = runs.curves(_ACC_METRIC) if _ACC_METRIC in runs.histories.runs.logged else {}
+    provenances = provenance(runs.histories.runs)
+    of, against = (
+        sorted({_correct_by(provenances[run].settings, run in with_acc) for run in side if run in provenances})
+        for side in runs.sides
+    )
+    if not of or not against:
+        return Condition(MEASURE)
+    setting = (
+        f"{_CORRECT_BY} ({runs.both(of, against)})"
+        if of != against
+        else runs.differing(lambda name: any(name.startswith(_defining(by)) for by in of))
+    )
+    if setting:
+        reason = f"the runs count other responses as correct, because of {setting}"
+        remedy = f"train all with the same {_CORRECT_BY}=FUNCTION and {_CORRECT_FROM}"
+        return mismatch(MEASURE, reason, remedy, DIFFERENTLY)
+    unsure = [start for by in of for start in _perhaps_defining(by)]
+    if setting := runs.differing(lambda name: name != _REWARD_WEIGHTS and name.startswith((*unsure,))):
+        return Condition(MEASURE, State.unknown, f"{setting} may change {of[0]}, which decides what is correct")
+    return Condition(MEASURE)
+
+
+def _correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
+    """The value of `task.correct_by` that a run has in effect."""
+    if settings.get(_REWARD, NOT_SET) == NOT_SET:
+        return keys.BY_TASK
+    named = settings.get(_CORRECT_BY, NOT_SET)
+    return named if named != NOT_SET else _BY_ACC if logs_acc else _BY_SCORE
+
+
+def _defining(correct_by: str) -> tuple[str, ...]:
+    """The prefixes of the settings that change which responses are correct."""
+    return {keys.BY_TASK: (), _BY_SCORE: (_CORRECT_FROM, _REWARD)}.get(correct_by, (_CORRECT_FROM,))
+
+
+def _perhaps_defining(correct_by: str) -> tuple[str, ...]:
+    """The prefixes of settings that may belong to the deciding reward function, or only to another one."""
+    if correct_by in (keys.BY_TASK, _BY_SCORE):
+        return ()
+    return (_REWARD_PARAMS,) if ":" in correct_by else (_REWARD_PARAMS, _REWARD)
+
+
+def _mixed_units(runs: Compared, key: str) -> str | None:
+    """The reason, if some runs seem to log shares and others percentages.
+
+    A score other than an accuracy can exceed 1, so its values must differ by a factor of 20.
+    """
+    tops = {run: max(map(abs, values)) for run, values in runs.curves(key).items()}
+    low, high = ([run for run, top in tops.items() if a < top <= b] for a, b in ((0, 1), (1, 100)))
+    if not low or not high or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}:
+        return None
+    factor = np.median([tops[run] for run in high]) / np.median([tops[run] for run in low])
+    are_sides = all({*low}.isdisjoint(side) or {*high}.isdisjoint(side) for side in runs.sides)
+    if factor < (1 if are_sides and (runs.endpoint.is_share or is_accuracy(meaning(key))) else 20):
+        return None
+    ranges = ([f"{tops[run]:.3g}" for run in side if run in tops] for side in runs.sides)
+    return f"some values look like shares, and others like percentages ({runs.both(*ranges)})"

@@ -1,0 +1,157 @@
+"""The condition that both sides have the same problems, apart from a few that cannot change the result."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+
+from minrl.analysis.compare.compared import Compared
+from minrl.analysis.compare.conditions import PROBLEMS, Condition, State, mismatch
+from minrl.analysis.compare.notes import Note, NoteKind
+from minrl.analysis.compare.provenance import problem_ids, problem_sets
+from minrl.analysis.measures.benchmarks import MEAN_OF_SETS
+from minrl.analysis.measures.evaluation_words import (
+    OF_PROBLEMS,
+    counts_problems,
+)
+from minrl.analysis.measures.headlines import direction
+from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.runs.stores.points import matches
+from minrl.core import keys
+from minrl.trainer.config.measurement import Role, role_of
+
+MOST_UNSHARED = 0.05  # of a run's problems
+
+
+class Unshared(NamedTuple):
+    """A few problems that only some runs have. reach: the most that they can change the difference."""
+
+    reach: float
+    note: Note
+
+
+def few_unshared(runs: Compared) -> Unshared | None:
+    """None if all runs have the same problems, if many differ, or if their influence has no limit.
+
+    Without ids, a slightly smaller count is taken for the same set with a few results missing.
+    """
+    if runs.are_planned or not runs.is_held_out or not runs.is_accuracy or not runs.measurements:
+        return None
+    by_metric = [_unshared_ids(runs, key) for key in runs.metrics]
+    if any(shares is None for shares in by_metric):
+        return None
+    counts = [name for name in (*runs.histories.runs.logged, *runs.varying_settings) if _is_count(runs, name)]
+    evidence = [*filter(None, by_metric), *(_unshared_count(runs, name) for name in counts)]
+    shares = {run: max((each.get(run, 0.0) for each in evidence), default=0.0) for side in runs.sides for run in side}
+    if not 0 < max(shares.values()) <= MOST_UNSHARED:
+        return None
+    # A run's mean over the shared problems differs from its score by at most the share of its other problems.
+    reach = sum(float(np.mean([shares[run] for run in side])) for side in runs.sides)
+    text = f"up to {max(shares.values()):.1%} of a run's, which move the difference by at most {100 * reach:.2g} points"
+    return Unshared(reach * runs.top, Note(NoteKind.problems, runs.all_variants, text, "problems that other runs lack"))
+
+
+def _unshared_ids(runs: Compared, key: str) -> dict[str, float] | None:
+    """For each run, the share of its problems that others of its group lack. None if only a hash shows a difference."""
+    shares = {}
+    for group in runs.groups:
+        if len({_problem_sets_of(runs, key, run) for run in group} - {frozenset()}) < 2:
+            continue
+        ids = problem_ids(runs.histories.runs, key)
+        places = [(run, step) for run in group for step in _steps_with_ids(runs, key, run)]
+        if any(place not in ids for place in places):
+            return None
+        shared = frozenset.intersection(*(ids[place] for place in places))
+        for run, step in sorted(places, key=lambda place: len(ids[place])):
+            shares[run] = 1 - len(shared) / len(ids[run, step])
+    return shares
+
+
+def _unshared_count(runs: Compared, name: str) -> dict[str, float]:
+    counts = runs.numbers(name)
+    shares: dict[str, float] = {}
+    for group in runs.groups:
+        of_group = {run: counts[run] for run in group if run in counts}
+        shares |= {run: 1 - min(of_group.values()) / count for run, count in of_group.items() if count > 0}
+    return shares
+
+
+def _is_count(runs: Compared, name: str) -> bool:
+    return counts_problems(name) and not runs.is_group_size(name)
+
+
+def same_problems(runs: Compared, are_few_unshared: bool) -> Condition:
+    """Both sides have the same problems. Their ids or minrl's settings can show this; equal counts cannot.
+
+    are_few_unshared: ids or counts differ, but only by `few_unshared`.
+    """
+
+    def failure(evidence: str) -> Condition:
+        reason = f"the runs were evaluated on different problems: {evidence}"
+        return mismatch(PROBLEMS, reason, "evaluate all on the same ones", "other problems")
+
+    have_ids = False
+    for key in runs.metrics:
+        sets = {run: _problem_sets_of(runs, key, run) for side in runs.sides for run in side}
+        if not are_few_unshared and any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
+            sizes = ([each.partition(":")[0] for run in side for each in sorted(sets[run])] for side in runs.sides)
+            return failure(f"results for other ids, or empty ones ({runs.both(*sizes)} problems)")
+        have_ids = all(sets.values())
+    if not direction(runs.endpoint):
+        return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
+    if not runs.is_held_out and _step_chose_problems(runs):
+        reason = "a step function chose the problems behind this training score"
+        return mismatch(PROBLEMS, reason, "compare held-out accuracy", "other problems")
+    if not are_few_unshared and (evidence := _other_counts(runs)):
+        return failure(evidence)
+    if evidence := runs.differing(lambda name: _chooses_problems(runs, name)):
+        return failure(evidence)
+    if runs.are_minrls and (setting := runs.differing(lambda name: name.startswith("task.params."))):
+        return Condition(PROBLEMS, State.unknown, f"{setting} may change the held-out problems")
+    return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
+
+
+_NO_IDS = Condition(PROBLEMS, State.unknown, "the files do not name the problems", is_unrecorded=True)
+
+
+def _step_chose_problems(runs: Compared) -> bool:
+    key = keys.GROUP_OTHER_PROBLEMS
+    return key in runs.histories.runs.logged and any(map(any, runs.curves(key).values()))
+
+
+def _problem_sets_of(runs: Compared, key: str, run: str) -> frozenset[str]:
+    return frozenset(problem_sets(runs.histories.runs, key)[run][step] for step in _steps_with_ids(runs, key, run))
+
+
+def _steps_with_ids(runs: Compared, key: str, run: str) -> list[int]:
+    """The compared steps whose problems are known, or else the last such step."""
+    by_step = problem_sets(runs.histories.runs, key).get(run, {})
+    steps = [int(step) for step in runs.measurements[run].steps if step in by_step] if run in runs.measurements else []
+    return steps or sorted(by_step)[-1:]
+
+
+def is_of_problems(setting: str) -> bool:
+    return bool(words_of(setting) & OF_PROBLEMS) or counts_problems(setting)
+
+
+def _chooses_problems(runs: Compared, name: str) -> bool:
+    if not runs.are_minrls:
+        return runs.is_held_out and is_of_problems(name) and not counts_problems(name)
+    if name == "heldout":
+        return runs.endpoint.key.startswith("val/")
+    if name == MEAN_OF_SETS:
+        return f"/{keys.VAL_ALL}/" in runs.endpoint.key
+    if runs.is_held_out and runs.are_planned:
+        return role_of(name) is Role.problems
+    return matches(name, ("task.name", "task.params.*"))
+
+
+def _other_counts(runs: Compared) -> str | None:
+    logged, section = runs.histories.runs.logged, runs.endpoint.key.partition("/")[0]
+    names = [keys.final(keys.VAL_ALL, keys.PROBLEMS)] if runs.endpoint.key.startswith(keys.AFTER_TRAINING) else []
+    if runs.is_held_out and not runs.are_planned and section not in ("final", "averaged"):
+        names += [name for name in logged if _is_count(runs, name) and not name.startswith(keys.AFTER_TRAINING)]
+    if evidence := runs.differing_numbers(names):
+        return evidence
+    return runs.differing(lambda name: runs.is_held_out and not runs.are_minrls and _is_count(runs, name))

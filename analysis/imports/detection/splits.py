@@ -1,0 +1,123 @@
+"""Looks for another split of the variants' names that gives a more regular table of runs."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import combinations
+
+from minrl.analysis.imports.detection.names import are_settings
+from minrl.analysis.imports.groups import sets_by_key
+from minrl.analysis.imports.pieces import ReadingDoubt
+from minrl.analysis.imports.words import END, START
+from minrl.core.values import few
+
+Split = Mapping[str, tuple[str, str]]  # for each variant, its name without one part, and this part or ""
+Seeds = Mapping[str, set[int | None]]  # by variant
+
+_WORDS = re.compile(r"[_/ ]+|(?<!\de)-")
+_MANY = 20  # variants with one run each; few studies train as many methods
+_ID = re.compile(r"[a-z\d]{6,}")
+_VALUE = re.compile(r"[a-z]+=.+|[a-z]*\d+(\.\d+|e-\d+)+", re.IGNORECASE)  # of a setting: no seed, step or set
+# Parts of a name that are about the evaluation of a model, and not about its training.
+_OF_EVALUATION = re.compile(
+    START + r"(\d+[-_ ]?shots?|(?:few|zero)[-_ ]?shot|(?:pass|maj)[@_]\d+|(?:step|checkpoint|ckpt)[-_ ]?\d+)" + END,
+    re.IGNORECASE,
+)
+
+
+def other_split(seeds: Seeds) -> ReadingDoubt | None:
+    """The question that the first such split raises; None if the names allow none."""
+    variants = sorted(seeds)
+    are_single = all(len(of_variant) == 1 for of_variant in seeds.values())
+    if are_single and len(variants) > _MANY:
+        return ReadingDoubt(
+            f"are there {len(variants)} variants with one run each, or do their names include seeds or steps?"
+        )
+    if doubt := _of_one_model(variants):
+        return doubt
+    for split in _splits(variants):
+        parts_by_stem = sets_by_key(split.values())
+        merged = tuple(name for name, (stem, _) in split.items() if len(parts_by_stem[stem]) > 1)
+        if not merged or len(parts_by_stem) < 2:
+            continue
+        parts = few(sorted({split[name][1] for name in merged} - {""}, key=lambda part: (len(part), part)), 4)
+        if _fills_seeds(split, seeds):
+            question = f"without {parts} in their names, the runs are {len(parts_by_stem)} variants with more seeds."
+            return ReadingDoubt(f"{question} Are these the variants?", merged)
+        if are_single and (_is_grid(parts_by_stem) or _are_ids([part for _, part in split.values()])):
+            return ReadingDoubt(
+                f"are {parts} in the names parts of the variants, or seeds, steps or test sets?", merged
+            )
+    return None
+
+
+def _splits(variants: Sequence[str]) -> Iterator[Split]:
+    """Takes out the folder or the word at one position, counted from the start or from the end."""
+    for cut in (re.compile("/"), _WORDS):
+        words = {name: cut.split(name) for name in variants}
+        longest = max(map(len, words.values()), default=0)
+        whole = {name: (" ".join(its), "") for name, its in words.items()}
+        stems = {stem for stem, _ in whole.values()}
+        for position in range(-longest, longest):
+            split = {name: _without(its, position) for name, its in words.items()}
+            yield split
+            # Only some names may have the part, as in `grpo` and `grpo_rerun`.
+            yield {name: pair if pair[0] in stems else whole[name] for name, pair in split.items()}
+
+
+def _without(words: Sequence[str], position: int) -> tuple[str, str]:
+    rest = [*words]
+    part = rest.pop(position) if len(words) > 1 and -len(words) <= position < len(words) else ""
+    return " ".join(rest), part
+
+
+def _fills_seeds(split: Split, seeds: Seeds) -> bool:
+    """Whether the merged variants have no seed twice, and most of their seeds have a partner in another variant."""
+    runs = Counter((split[name][0], seed) for name, of_variant in seeds.items() for seed in of_variant)
+    if max(runs.values()) > 1:
+        return False
+    variants_by_seed = Counter(seed for _, seed in runs)
+    names_by_stem = Counter(stem for stem, _ in split.values())
+    merged = [seed for stem, seed in runs if names_by_stem[stem] > 1]
+    return 2 * sum(variants_by_seed[seed] > 1 for seed in merged) > len(merged)
+
+
+def _is_grid(parts_by_stem: Mapping[str, set[str]]) -> bool:
+    """Whether several stems come with the same two parts."""
+    pairs = Counter(pair for parts in parts_by_stem.values() for pair in combinations(sorted(parts), 2))
+    enough = 2 if len(parts_by_stem) <= 4 else 3
+    crossed = {part for pair, stems in pairs.items() if stems >= enough for part in pair}
+    if not crossed:
+        return False
+    # The same grid can be read in both directions.
+    stems = [{*stem.split()} for stem, parts in parts_by_stem.items() if parts & crossed]
+    varying = {word for stem in stems for word in stem if not all(word in other for other in stems)}
+    return not _are_values(crossed) and not _are_values(varying)
+
+
+def _are_values(parts: set[str]) -> bool:
+    if parts and all(map(str.isdecimal, parts)):
+        return are_settings([*map(int, parts)])
+    return any(map(_VALUE.fullmatch, parts))
+
+
+def _are_ids(parts: Sequence[str]) -> bool:
+    """Whether each name has another part of the same length, as trackers add them."""
+    are_alike = len({*map(len, parts)}) == 1 and all(map(_ID.fullmatch, parts))
+    return are_alike and len({*parts}) == len(parts) and not all(map(str.isalpha, parts))
+
+
+def _of_one_model(variants: Sequence[str]) -> ReadingDoubt | None:
+    """Asks about names that differ only in an evaluation, such as ``grpo_1shot`` and ``grpo_5shot``."""
+    by_stem: dict[str, dict[str, str]] = {}
+    for name in variants:
+        if matches := [*_OF_EVALUATION.finditer(name)]:
+            last = matches[-1]
+            by_stem.setdefault((name[: last.start()].rstrip("-_/ ") + name[last.end() :]) or name, {})[last[0]] = name
+    for stem, names in by_stem.items():
+        if len(names) > 1:
+            question = f"are {few(sorted(names), 3)} in the names variants, or evaluations of one model, {stem}?"
+            return ReadingDoubt(question, tuple(names.values()))
+    return None
