@@ -17,7 +17,7 @@ from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.measures.endpoints import HELD_OUT, SET_ACCURACY
 from minrl.analysis.measures.evaluation_words import names_model, sets_sampling
 from minrl.analysis.runs import MARK
-from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.analysis.runs.replicates import BASE_SEED, base_copies
 from minrl.analysis.statistics.means import Array, estimate
 from minrl.analysis.statistics.sampling_noise import is_above_noise, responses_of_mean
 from minrl.analysis.statistics.unpaired import welch
@@ -63,8 +63,8 @@ def before_training(runs: Compared) -> Start:
         reason = f"one base model scores differently before training ({size} at step 0)"
         remedy = f"use the same {setting}" if setting else "check that model, prompts and evaluation are the same"
         return Start(mismatch(MEASURE, reason, remedy, "differs at step 0"))
-    if runs.differing(lambda name: name == keys.PARAM_BASE_WEIGHTS) and _has_one_base(runs):
-        return Start(note=_note(runs, f"has another copy of the base model, and {was_there}"), scores=to_subtract)
+    if _has_other_copies(runs):
+        return Start(note=_note(runs, f"has another copy of the base model, and {was_there}"), scores=scores)
     return Start(scores=to_subtract)
 
 
@@ -117,6 +117,16 @@ def _has_one_base(runs: Compared) -> bool:
         )
     of, against = _bases(runs)
     return of == against
+
+
+def _has_other_copies(runs: Compared) -> bool:
+    """Whether the sides have base models of the same recipe and seeds, but from other machines."""
+    copies = base_copies(runs.histories.runs)
+    of, against = ({copies[run] for run in side if run in copies} for side in runs.sides)
+    if not of or not against or of == against:
+        return False
+    bases = _bases(runs)
+    return bases[0] == bases[1]
 
 
 def _bases(runs: Compared) -> list[dict[str, float]]:

@@ -63,6 +63,16 @@ def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
     ]
 
 
+def base_copies(runs: Runs) -> Mapping[str, str]:
+    """By run_id, what identifies the weights of a base model that minrl has trained."""
+
+    def find() -> dict[str, str]:
+        table = runs.runs[["run_id"]].assign(weights=_trained_bases([runs.runs])[0]).dropna()
+        return dict(zip(table["run_id"], table["weights"], strict=True))
+
+    return runs.cached(base_copies, find)
+
+
 def _with_repeated_runs(sources: Sequence[Runs], trained: Sequence[pd.Series[Any]]) -> set[int]:
     """The seeds of the base models that have one variant and seed on several copies."""
     copies: dict[tuple[int, str, int], set[str]] = {}
