@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from minrl.analysis.compare.notes import Note, NoteKind
@@ -145,11 +145,11 @@ def notes(accounts: Sequence[Account]) -> tuple[Note, ...]:
     )
 
 
-def mark(accounts: Sequence[Account], variant: str, partners: bool = True) -> str:
+def mark(accounts: Sequence[Account], variant: str, partners: bool = True, stated: Collection[str] = ()) -> str:
     """``2 diverged, 1 without a partner``, for the variant's row; "" if all of its runs are complete and used.
 
     partners: also counts runs that are left out of this pair of variants only. The baseline's row omits them, because
-    it belongs to many pairs.
+    it belongs to many pairs. stated: statuses that the row already shows.
     """
     runs = [each for each in accounts if each.variant == variant and (partners or each.condition != Status.not_run)]
     complete = [each for each in runs if each.condition == Status.complete]
@@ -157,7 +157,8 @@ def mark(accounts: Sequence[Account], variant: str, partners: bool = True) -> st
         each.unused or each.flaw or "with gaps" * each.thin for each in complete if partners or each.thin or each.flaw
     ]
     others = (f"{reasons.count(reason)} {reason}" for reason in dict.fromkeys(reasons) if reason)
-    return ", ".join(filter(None, (counted(each.condition for each in runs), *others, collapse_count(runs, variant))))
+    statuses = counted(each.condition for each in runs if each.condition not in stated)
+    return ", ".join(filter(None, (statuses, *others, collapse_count(runs, variant))))
 
 
 def marks(accounts: Sequence[Account]) -> list[str]:

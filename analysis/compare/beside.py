@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import nan
 
@@ -204,16 +204,19 @@ def _record(ranked: Ranked) -> dict[str, object]:
     }
 
 
-def marks(columns: Sequence[Column]) -> dict[str, str]:
+def marks(columns: Sequence[Column], stated: Mapping[str, Collection[str]] | None = None) -> dict[str, str]:
     """The mark of each variant's row, such as ``2 diverged``. Variants whose runs are all complete have none.
 
     A mark that applies to only some of the columns follows their headings.
+    stated: by variant, the statuses that its row already shows.
     """
+    stated = stated or {}
     against = columns[0].ranked[0].difference.against
     by_variant: dict[str, dict[str, list[str]]] = {}
     for column in columns:
-        in_column = {each.difference.of: _mark(each.difference, column) for each in column.ranked}
-        in_column[against] = accounts.mark(column.ranked[0].difference.accounts, against, partners=False)
+        differences = [each.difference for each in column.ranked]
+        in_column = {each.of: _mark(each, column, stated.get(each.of, ())) for each in differences}
+        in_column[against] = accounts.mark(differences[0].accounts, against, False, stated.get(against, ()))
         for variant, mark in in_column.items():
             by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
     texts = {}
@@ -223,9 +226,10 @@ def marks(columns: Sequence[Column]) -> dict[str, str]:
     return {variant: mark for variant, mark in texts.items() if mark}
 
 
-def _mark(difference: PairedDifference, column: Column) -> str:
+def _mark(difference: PairedDifference, column: Column, stated: Collection[str]) -> str:
     words = endpoint_words(difference)
-    return ", ".join(filter(None, (difference.mark, f"by {words}" if difference.n and words != column.words else "")))
+    other_endpoint = f"by {words}" if difference.n and words != column.words else ""
+    return ", ".join(filter(None, (difference.mark_without(stated), other_endpoint)))
 
 
 def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[list[str], list[list[str]]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import exp, inf, isfinite, nan
 from typing import NamedTuple
@@ -157,8 +157,12 @@ class PairedDifference:
     @property
     def mark(self) -> str:
         """``2 diverged``: the runs of `of` that are not complete or not used, for its row. Raises nothing."""
+        return self.mark_without(())
+
+    def mark_without(self, stated: Collection[str]) -> str:
+        """`mark` for a row that already shows these statuses."""
         variants = dict.fromkeys(each.variant for each in self.accounts if each.variant in self.sides[0])
-        marks = [accounts.mark(self.accounts, variant) for variant in variants]
+        marks = [accounts.mark(self.accounts, variant, stated=stated) for variant in variants]
         return ", ".join(filter(None, (*marks, self.failure.mark if self.failure else None)))
 
     @property

@@ -173,7 +173,7 @@ def _check_settings(cells: Sequence[StudyCell]) -> tuple[list[str], list[str]]:
             if is_short and len({*by_variant.values()}) > 1 and not _names_variants(by_variant):
                 listed = few([f"{variant} {value}" for variant, value in by_variant.items()], _MOST_VALUES)
                 between_variants.append(f"{name} ({listed})")
-        elif len(set(values)) < len(values) and not _depend_on(values, seeds):
+        elif len(set(values)) < len(values) and not _is_another_seed(values, seeds):
             within_variant.append(f"{name} ({few(sorted(set(values)), MOST_NAMED)})")
     warnings = []
     if within_variant:
@@ -183,6 +183,11 @@ def _check_settings(cells: Sequence[StudyCell]) -> tuple[list[str], list[str]]:
         listed = few(between_variants, MOST_NAMED, "; ")
         warnings.append(f"the variants also differ in {listed}: a difference may come from there")
     return variant_settings, warnings
+
+
+def _is_another_seed(values: Sequence[str], seeds: Sequence[object]) -> bool:
+    """Whether each seed has its own value, as with the seed of the data. A value of several seeds groups them."""
+    return _depend_on(values, seeds) and _depend_on(seeds, values)
 
 
 def _chosen_settings(cells: Sequence[StudyCell]) -> Iterable[tuple[str, list[str]]]:

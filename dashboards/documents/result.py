@@ -110,10 +110,13 @@ def states(seen: Snapshot) -> dict[str, str]:
     return {variant: _state(found) for variant, found in counts.items()}
 
 
-def with_mark(state: str, mark: str) -> str:
-    """Adds to a text of `states` what a comparison has found about the same runs, unless it is already there."""
-    new = [part for part in mark.split(", ") if part not in state and not part.endswith(Status.unfinished)]
-    return ", ".join([state, *new])
+def stated_statuses(seen: Snapshot) -> dict[str, set[str]]:
+    """By variant, the statuses of runs that `states` covers."""
+    stated: dict[str, set[str]] = {}
+    for runs in seen.sources:
+        for variant, standing in _standings(runs):
+            stated.setdefault(variant, {Status.unfinished}).add(standing)
+    return stated
 
 
 def _standings(runs: Runs) -> list[tuple[str, str]]:

@@ -30,7 +30,7 @@ from minrl.core.values import few
 from minrl.dashboards.documents.claims import judged
 from minrl.dashboards.documents.overview import seen_against
 from minrl.dashboards.documents.points import Notation, collapses_in_points, panel_in_points
-from minrl.dashboards.documents.result import next_step, states, with_mark
+from minrl.dashboards.documents.result import next_step, stated_statuses, states
 from minrl.dashboards.documents.result import rows as answer_rows
 from minrl.dashboards.documents.session import Session, Snapshot
 from minrl.sweeps.progress.logged_warnings import logged_warnings
@@ -54,9 +54,9 @@ def summary(shown: Session) -> dict[str, Any]:
     ranked = _ranked(seen)
     state = states(seen)
     answer = found["answer"]
-    marked = marks(_columns(seen)[:1]) if ranked else {}
+    marked = marks(_columns(seen)[:1], stated_statuses(seen)) if ranked else {}
     rows = zip(answer["variants"], answer["rows"], strict=True)
-    lines = [[*row, with_mark(state.get(variant, ""), marked.get(variant, ""))] for variant, row in rows]
+    lines = [[*row, ", ".join(filter(None, (state.get(variant), marked.get(variant))))] for variant, row in rows]
     table = {**answer, "head": [*answer["head"], "state"], "rows": lines}
     return {**found, "answer": {**table, "next": next_step(seen, shown, ranked)}}
 

@@ -20,7 +20,9 @@ from minrl.analysis.imports.detection.account import headline_keys
 from minrl.analysis.imports.detection.families import Choice, Mismatch
 from minrl.analysis.imports.detection.layouts import VALUE
 from minrl.analysis.imports.detection.placing import GENERAL
+from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.splits import other_split
+from minrl.analysis.imports.detection.tables import NoNumbersError
 from minrl.analysis.imports.formats.sheet import shown
 from minrl.analysis.imports.groups import lists_by_key, sets_by_key
 from minrl.analysis.imports.options import ReadOptions
@@ -37,12 +39,15 @@ _CALCULATED = re.compile(r"(improvement|delta|diff|difference|gain|change|compar
 _ABOUT_THE_SAME_RUNS = (Mismatch.DIFFERENCES, Mismatch.EXAMPLES)
 
 
-def doubts_of(study: Imported, choice: Choice, notes: Sequence[Note], options: ReadOptions) -> list[ReadingDoubt]:
+def doubts_of(
+    study: Imported, contents: SourceContents, choice: Choice, notes: Sequence[Note], options: ReadOptions
+) -> list[ReadingDoubt]:
     """All open questions, first those that came up while the files were read. Options answer some in advance."""
     doubts = [ReadingDoubt(note.question) for note in notes if note.question]
     for family in choice.used:
         doubts += [*family.doubts, *(doubt for part in family.parts for doubt in part.doubts)]
     doubts += _unused_results(study, choice)
+    doubts += _unreadable_results(contents)
     if options.variant is None and options.pattern is None:
         doubts += _of_names(study, choice.used[0])
     if not options.metrics:
@@ -71,6 +76,15 @@ def _unused_results(study: Imported, choice: Choice) -> Iterator[ReadingDoubt]:
         question = f"{_source(first)} has results of other runs ({few(family.variants, 3)}) than {_source(main)}."
         concerned = tuple(family.variants) if len(family.variants) == 1 else ()
         yield ReadingDoubt(f"{question} Which files are the study?", concerned, is_of_headline=is_lesser)
+
+
+def _unreadable_results(contents: SourceContents) -> Iterator[ReadingDoubt]:
+    """Asks about files that cannot be read, if they are named like results or are most of the files."""
+    unreadable = [file for file, error in contents.errors.items() if not isinstance(error, NoNumbersError)]
+    if len(unreadable) <= len({part.file for part in contents.parts}):
+        unreadable = [file for file in unreadable if is_result(file.stem)]
+    if unreadable:
+        yield ReadingDoubt(f"{few([*map(shown, unreadable)], 2)} cannot be read. Are results of the study missing?")
 
 
 def _repeats_study(family: Family, study: Imported) -> bool:

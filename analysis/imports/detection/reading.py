@@ -52,7 +52,8 @@ def read_study(
     if choices := as_choices(notes, choice):
         study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})
     lines = account(study, contents, choice, notes, [command, *sources], options)
-    return Reading(study, lines, warnings, doubts_of(study, choice, notes, options), choice.used, contents.root)
+    doubts = doubts_of(study, contents, choice, notes, options)
+    return Reading(study, lines, warnings, doubts, choice.used, contents.root)
 
 
 def _runs_in_one_file(choice: Choice) -> str | None:

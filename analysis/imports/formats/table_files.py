@@ -82,9 +82,15 @@ def documents_in(file: Path) -> list[Any]:
     return content if isinstance(content := json_in(file), list) else [content]
 
 
-def _other_form(file: Path) -> list[Any]:
+def _other_form(file: Path) -> Any:
     try:
         return _lines(file)
+    except LimitError:
+        raise
+    except ValueError:
+        pass
+    try:
+        return parsed_json(decoded(file.read_bytes()))  # one indented document, whatever the file is called
     except LimitError:
         raise
     except ValueError:

@@ -55,6 +55,7 @@ DOUBTFUL = {
         + "".join(f"{a},{seed},{2**n},0.{n + seed}\n" for a in "xy" for seed in (0, 1) for n in range(12))
     },
     "each attempt": {"a.csv": "step,reward\n" + "".join(f"{step},0.{step + n}\n" for n in (1, 2) for step in range(6))},
+    "cannot be read": {"a.csv": TIDY, "gsm8k_accuracy.json": "{'accuracy': 0.3"},
     "differ in size": {"a.csv": "method,size,accuracy\na,s,0.1\na,l,0.2\nb,m,0.3\n"},
 }
 
@@ -255,3 +256,14 @@ def test_a_study_file_that_is_not_applied_is_rejected(tmp_path, files):
 def test_none_can_be_a_variant(tmp_path):
     root = write(tmp_path / "files", {"a.csv": TIDY.replace("old", "none")})
     assert {*opened(root).runs["variant"]} == {"none", "new"}
+
+
+def test_indented_json_is_read_whatever_its_file_is_called(tmp_path):
+    files = {f"{name}.jsonl": json.dumps({"accuracy": len(name) / 10}, indent=2) for name in ("x", "yy")}
+    assert opened(write(tmp_path / "files", files)).compare("yy", "x").effect == pytest.approx(0.1)
+
+
+def test_a_column_that_groups_the_seeds_is_named(tmp_path):
+    header, *rows = TIDY.splitlines()
+    lines = [f"{header},stage", *(f"{row},{'pilot' if ',0,' in row else 'main'}" for row in rows)]
+    assert any("stage" in line for line in opened(write(tmp_path / "files", {"a.csv": "\n".join(lines)})).warnings)
