@@ -28,7 +28,7 @@ from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
 from minrl.analysis.measures.budget import Budget, check_budget
 from minrl.analysis.measures.collapses import Collapses
-from minrl.analysis.measures.cost import cost_of
+from minrl.analysis.measures.cost import training_seconds
 from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, SHARE, Endpoint, as_stated, endpoint_of, late
 from minrl.analysis.measures.ends import END, ENDS, STEADY, Ends
 from minrl.analysis.measures.headlines import headlines, is_accuracy, meaning
@@ -329,7 +329,7 @@ class Comparisons:
         for name in {*variants} - {*self._seconds}:
             sources = [each for each in self.sources if (each.runs["variant"] == name).any()]
             among = self.runs.runs["run_id"][self.runs.runs["variant"] == name].tolist()
-            self._seconds[name] = cost_of(sources[0], [name], among).training if sources else 0.0
+            self._seconds[name] = training_seconds(sources[0], [name], among) if sources else 0.0
         trained = [name for name in variants if name != UNTRAINED]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import cached_property
 from typing import Any
 
 from minrl.analysis.measures.budget import is_measurable
@@ -68,7 +69,7 @@ class Request:
     custom_endpoint: Endpoint | None = None  # if `endpoint` is not built in, such as one from a claims file
     budget: XAxis = XAxis.step
 
-    @property
+    @cached_property
     def measured(self) -> Endpoint | PairEndpoint:
         """The endpoint. Its description names the budget, unless it is the step."""
         if self.endpoint in PAIR_ENDPOINTS:

@@ -18,7 +18,7 @@ import pandas as pd
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.measures.statuses import Status, planned_point
 from minrl.analysis.runs import MARK, Runs, is_imported, without_seed
-from minrl.analysis.runs.comparability import check_comparable
+from minrl.analysis.runs.comparability import check_comparable, may_mismatch
 from minrl.analysis.runs.frames import means
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.slices import would_be_at
@@ -214,7 +214,7 @@ def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str]
 
         def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> None:
             table = pool.cached(_varying, lambda: _varying(pool.runs))
-            if len(table.columns) > len({*_IDENTIFYING} & {*table}) + 1:
+            if may_mismatch(table.columns, allowed):
                 check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 
         pool.cached((check_settings, accept, *run_ids, *allowed), check)  # many claims use the same runs

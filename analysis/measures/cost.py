@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass
 
@@ -32,21 +33,40 @@ def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collec
 
     variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
     """
+    runs, training = _chosen(source, variants, among), training_seconds(source, variants, among)
     spans, busy = source.cached(_training_times, lambda: _training_times(source))
     sequential = float(spans.sum())
-    runs = source.runs[["run_id", "variant", "point", "seed"]]
-    runs = runs if variants is None else runs[runs["variant"].isin(variants)]
-    runs = chosen if len(chosen := runs[runs["run_id"].isin(among)]) else runs
-    seeds = runs["seed"].nunique()
+    if not sequential:
+        return Cost(training)
+    problems, seconds = source.cached(response_seconds, lambda: (heldout_problems(source), response_seconds(source)))
+    response = seconds * problems * len(runs) / runs["seed"].nunique() * busy / sequential
+    return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
+
+
+def training_seconds(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> float:
+    """`Cost.training` alone, which is much faster to compute."""
+    runs = _chosen(source, variants, among)
+    spans, busy = source.cached(_training_times, lambda: _training_times(source))
+    sequential = float(spans.sum())
     if not sequential:  # imported runs have no timestamps, but may have logged their time
         ends = source.cached(cost_of, lambda: by_step(source, keys.PERF_WALL_TIME).max())
         logged = ends.reindex(runs["run_id"]).astype(float)
-        return Cost(float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0)
-    by_point = spans.reindex(runs["run_id"]).groupby(runs["point"].to_numpy()).sum()
-    training = float((by_point / runs.groupby("point")["seed"].nunique()).sum()) * busy / sequential
-    problems, seconds = source.cached(response_seconds, lambda: (heldout_problems(source), response_seconds(source)))
-    response = seconds * problems * len(runs) / seeds * busy / sequential
-    return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
+        return float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0
+    seconds_by_run = source.cached(training_seconds, lambda: spans.fillna(0.0).to_dict())
+    seconds: defaultdict[str, float] = defaultdict(float)
+    seeds: defaultdict[str, set[int]] = defaultdict(set)
+    for run, point, seed in zip(runs["run_id"], runs["point"], runs["seed"], strict=True):
+        seconds[point] += seconds_by_run.get(run, 0.0)
+        seeds[point].add(seed)
+    return sum(seconds[point] / len(seeds[point]) for point in seconds) * busy / sequential
+
+
+def _chosen(source: Runs, variants: Collection[str] | None, among: Collection[str]) -> pd.DataFrame:
+    runs = source.cached(_chosen, lambda: source.runs[["run_id", "variant", "point", "seed"]])
+    if variants is not None:
+        runs = runs[runs["variant"].isin(variants)]
+    named = runs[runs["run_id"].isin(among)]
+    return named if len(named) else runs
 
 
 def _training_times(source: Runs) -> tuple[pd.Series[float], float]:

@@ -7,7 +7,7 @@ configurations, so it also finds differences that nobody thought of.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from typing import Any
@@ -82,6 +82,12 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
         raise ConfigError("\n".join(lines))
     log.warning("\n".join(lines))
     return differing
+
+
+def may_mismatch(varying: Iterable[str], allowed: Collection[str]) -> bool:
+    """Whether `differences` can find anything in runs that differ only in these columns. This is much faster."""
+    patterns = (*IGNORED, *allowed)
+    return any(name == _HELDOUT or (name not in NOT_CONFIGURATION and not matches(name, patterns)) for name in varying)
 
 
 def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Difference]] | None:

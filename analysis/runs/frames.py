@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 import numpy as np
@@ -141,10 +142,11 @@ def _column(runs: Sequence[StoredRun], name: str, default: Any) -> Any:
     index_of = {text: index for index, text in enumerate(distinct)}
     quoted = kept_apart(list(filter(None, distinct)))
     distinct = [quoted.get(text or "", text) for text in distinct]
-    return _parse_distinct(distinct).take(np.array([index_of[text] for text in texts]))
+    return _parse_distinct(tuple(distinct)).take(np.array([index_of[text] for text in texts]))
 
 
-def _parse_distinct(written: Sequence[str | None]) -> Any:
+@lru_cache(256)  # many settings have the same value, such as null
+def _parse_distinct(written: tuple[str | None, ...]) -> Any:
     texts = pd.array([None if text in _MISSING else text for text in written], dtype="string")
     numbers = pd.to_numeric(pd.Series(texts, dtype="object"), errors="coerce")
     if not texts.isna().all() and (numbers.isna() == texts.isna()).all():

@@ -19,9 +19,8 @@ def are_equal_fractions(of: Array, against: Array) -> bool:
     values = np.concatenate([of, against])
     if len(of) < 2 or not np.ptp(of - against) or values.min() < 0 or values.max() > 100:
         return False
-    decimals = next(
-        (d for d in range(_MOST_DECIMALS) if np.allclose(values, values.round(d), 0, 1e-12)), _MOST_DECIMALS
-    )
+    exact = (digits for digits in range(_MOST_DECIMALS) if np.abs(values - values.round(digits)).max() <= 1e-12)
+    decimals = next(exact, _MOST_DECIMALS)
     scale = 100 if values.max() > 1 else 1
     unit, shares = 10.0**-decimals / scale, np.unique(values) / scale
     if np.ptp(of - against) / scale > 2.001 * unit:

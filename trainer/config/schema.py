@@ -375,6 +375,11 @@ def is_trained_first(model: ModelConfig) -> bool:
 
 def defaults() -> dict[str, Any]:
     """The schema's default for each dotted key. Trials from before a key existed have this value."""
+    return dict(_defaults())
+
+
+@cache
+def _defaults() -> dict[str, Any]:
     return _flat(TrialConfig(), "")
 
 
