@@ -162,3 +162,19 @@ def test_an_unknown_command_names_the_nearest(minrl: Minrl) -> None:
 @pytest.mark.parametrize("name", minrl.__all__)
 def test_scripts_import_public_names_from_the_command(name: str) -> None:
     assert getattr(minrl, name).__name__ == name
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_help_has_no_boxes_and_no_names_of_types(minrl: Minrl, command: str) -> None:
+    text = minrl(command, "--help").stdout
+    assert re.findall(r"<(?:bool|str|int|float|list|path)|\[x[<>]|[│╭]", text) == []
+    shown = main._load(command)
+    assert [
+        flag for each in shown.params if not each.hidden for flag in each.opts if "--" in flag and flag not in text
+    ] == []
+
+
+def test_a_wrong_option_is_reported_like_other_invalid_input(minrl: Minrl) -> None:
+    result = minrl("sweep", "demo", "--concurrency", "0")
+    assert (result.returncode, result.stdout) == (2, "")
+    assert re.match(r"error: .*--concurrency", result.stderr)

@@ -17,7 +17,7 @@ from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.notes import ABOUT_RUNS, Note, NoteKind, other_than
 from minrl.analysis.compare.points import in_points, unit_of
 from minrl.analysis.compare.ranking import Ranked, are_single
-from minrl.analysis.measures.endpoints import KL_TO_BASE, METRIC
+from minrl.analysis.measures.endpoints import AVERAGED, KL_TO_BASE, METRIC
 from minrl.analysis.measures.statuses import Status
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import drafts
@@ -25,6 +25,7 @@ from minrl.analysis.statistics.means import LEAST
 from minrl.core.text_table import aligned
 from minrl.core.values import few, plural
 
+AFTER_TRAINING = "The evaluation after training uses weights averaged over the late steps, to lower the noise."
 _NAMED = 3  # variants in the answer
 _ROWS, _DRAFTED = 20, 8  # rows of the table, and of a draft's table
 _SIDES = (("higher", True), ("lower", False))
@@ -64,6 +65,8 @@ def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool =
     caveats = [*_caveats(main, stated)]
     caveats += [line for column in named for line in _own_caveats(column, stated, caveats)]
     remarks = [*caveats, at_tokens, _other_metrics([it for it in columns if it not in shown])]
+    if any(column.definition.key == AVERAGED for column in shown):
+        remarks.append(AFTER_TRAINING)
     step = most_useful(comparisons, ranked)
     table = [line for column in shown for line in ("", *_table(column))][1:]
     return Brief(answer, table, [*dict.fromkeys(filter(None, remarks))], step.text if step else None)
@@ -181,6 +184,8 @@ def _table(column: Column) -> list[str]:
     how = "times that of" if is_ratio else f"{unit_of(first)} above" if unit_of(first) else "minus"
     interval = (", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%") * any(each.is_tested for each in differences)
     words = column.definition.timed_subject + first.budget.at_equal
+    if column.definition.key == AVERAGED:  # `AFTER_TRAINING` explains it below the table
+        words = "held-out accuracy after training"
     title = f"{_as_title(words, first)}, {how} {_name(first, 1)}{level}{interval}"
     title += "; lower is better" * (first.direction < 0)
     shown = column.ranked

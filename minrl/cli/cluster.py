@@ -7,19 +7,21 @@ from typing import Annotated
 
 import typer
 
+from minrl.cli.help import Command, application
+
 Address = Annotated[
     str, typer.Option(envvar="RAY_ADDRESS", help="Job server of the Ray cluster, usually http://HEAD:8265.")
 ]
 Sweep = Annotated[str, typer.Argument(help="Name of the sweep.")]
 
 
-submit_app = typer.Typer(add_completion=False, rich_markup_mode="rich", pretty_exceptions_enable=False)
+submit_app = application()
 
 
 @submit_app.command(
     "submit",
+    cls=Command,
     context_settings={
-        "help_option_names": ["-h", "--help"],
         "allow_extra_args": True,  # options for `minrl sweep`, which reads them on the cluster
         "ignore_unknown_options": True,
     },

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
@@ -57,10 +57,10 @@ ViewOption = Annotated[
 Require = Annotated[
     list[str] | None,
     typer.Option(
-        metavar="'METRIC >= NUMBER'",
-        help="Test a requirement on --of minus --against. Exit code 0: shown; 3: the opposite is shown, the runs "
-        "are not comparable, or one of --of has failed, collapsed or is missing; 4: undecided. "
-        "One or two runs can give 3, but never 0.",
+        metavar="TEST",
+        help="Test a requirement on --of minus --against, e.g. 'accuracy >= -0.02'. Exit code 0: shown; "
+        "3: the opposite is shown, the runs are not comparable, or one of --of has failed, collapsed or is missing; "
+        "4: undecided. One or two runs can give 3, but never 0.",
         show_default=False,
     ),
 ]
@@ -104,6 +104,7 @@ class Question:
 class Output:
     """What to print and write."""
 
+    heading: ClassVar[str] = "Output"
     details: Details = False
     view: ViewOption = None
     markdown: Markdown = False

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from minrl.cli.options import command_group
+from minrl.cli.help import Command, application
 from minrl.core.errors import ConfigError
 
-data_app = command_group()
+data_app = application()
 
 
 @data_app.callback()
@@ -18,11 +18,11 @@ def data() -> None:
     """Maths data sets for the task [bold]math[/].
 
     [bold]minrl data prepare math500 --source HuggingFaceH4/MATH-500 --out data/math500[/]
-    [bold]minrl train task=math task.params.train=data/math task.params.eval.math500=data/math500 ...[/]
+    [bold]minrl data prepare gsm8k --split test --source openai/gsm8k --out data/gsm8k_test[/]
     """
 
 
-@data_app.command("prepare")
+@data_app.command("prepare", cls=Command)
 def prepare_command(
     name: Annotated[
         str,

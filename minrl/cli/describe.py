@@ -31,7 +31,7 @@ def describe_command(
     force: Annotated[bool, typer.Option("--force", help="Replace the study file.")] = False,
     schema: Annotated[
         Kind | None,
-        typer.Option(help="Print the JSON schema of study files or sweep files, for editors.", show_default=False),
+        typer.Option(help="Print a JSON schema for editors: study or sweep.", show_default=False),
     ] = None,
     *,
     reading: Reading,

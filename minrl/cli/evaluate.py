@@ -77,7 +77,7 @@ def evaluate_command(
     """Measure the accuracy of a trial or any other model.
 
     [bold]minrl evaluate runs/single/grpo-seed0-1a2b3c4d[/]      a trial, on its own task
-    [bold]minrl evaluate MODEL --data data/math500 --data data/gsm8k[/]
+    [bold]minrl evaluate MODEL --data data/math500 --data data/gsm8k_test[/]
     [bold]minrl evaluate TRIAL --against MODEL --out results/new[/]
 
     average@k is the share of correct responses among k, with a 95% interval over

@@ -30,7 +30,7 @@ class FigureOptions:
     """What to draw, and the files to write."""
 
     out: Annotated[Path | None, out_option("Output folder; default: figures/ in the sweep's folder.")] = None
-    x: Annotated[XAxis, typer.Option("--x", help="Horizontal axis.")] = XAxis.step
+    x: Annotated[XAxis, typer.Option("--x", metavar="AXIS", help=f"Horizontal axis: {', '.join(XAxis)}.")] = XAxis.step
     variants: Annotated[
         str | None, typer.Option(help="Draw only these variants, e.g. [bold]raftpp,grpo[/].", show_default=False)
     ] = None

@@ -19,7 +19,8 @@ from contextlib import contextmanager, nullcontext
 from typing import Annotated, Any, NoReturn
 
 import typer
-from typer.core import TyperGroup
+
+from minrl.cli.help import HELP_FLAGS, Command, Group, application
 
 _FIRST, _RESULTS, _SWEEPS = "Start here", "More on results", "Manage sweeps"
 # command: its module and function, its panel, and its line in `minrl --help`
@@ -67,50 +68,48 @@ ON_RESULTS = (
     "dashboard",
 )
 _SHORT = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
-HELP = ["-h", "--help"]
 
 
-class LazyGroup(TyperGroup):
+class LazyGroup(Group):
     """Lists all commands from `COMMANDS` alone and imports a command's package when that command is called."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name, listed, rest = super().resolve_command(ctx, args)
-        if name in COMMANDS and name not in ON_RESULTS and not set(HELP) & set(rest):
+        if name in COMMANDS and name not in ON_RESULTS and not set(HELP_FLAGS) & set(rest):
             from minrl.core.installation import require_full  # here, as packages are imported when a command runs
 
             require_full(f"minrl {name}")
         return name, (_load(name) if name in COMMANDS else listed), rest
 
     def make_context(self, *arguments: Any, **options: Any) -> Any:
-        with _escaped_usage_errors():
+        with _plain_usage_errors():
             return super().make_context(*arguments, **options)
 
     def invoke(self, ctx: Any) -> Any:
-        with _escaped_usage_errors():
+        with _plain_usage_errors():
             return super().invoke(ctx)
 
 
 @contextmanager
-def _escaped_usage_errors() -> Iterator[None]:
-    """Typer prints these errors with its own console, which would let colours in the user's arguments through."""
+def _plain_usage_errors() -> Iterator[None]:
+    """Prints a wrong option like any other invalid input. Typer would draw a box, and let colours in it through."""
     try:
         yield
     except Exception as error:
-        if hasattr(error, "format_message") and hasattr(error, "message"):  # their class depends on Typer's version
-            from minrl.core.terminal import escape_controls  # here, as packages are imported when a command runs
+        # The classes of these errors depend on Typer's version. One of them only means that help was printed.
+        if not hasattr(error, "format_message") or type(error).__name__ == "NoArgsIsHelpError":
+            raise
+        from minrl.core.terminal import escape_controls  # here, as packages are imported when a command runs
 
-            error.message = escape_controls(error.message)
-        raise
+        context = getattr(error, "ctx", None)
+        command = "minrl" if context is None else context.command_path
+        print(f"error: {escape_controls(error.format_message())}", file=sys.stderr)
+        print(f"For all options, run `{command} --help`.", file=sys.stderr)
+        raise typer.Exit(2) from None
 
 
-app = typer.Typer(
-    cls=LazyGroup,
-    add_completion=False,
-    no_args_is_help=True,
-    rich_markup_mode="rich",
-    pretty_exceptions_enable=False,
-    # color: or `typer.echo` would silently remove sequences from text in a pipe, before `guarded` can escape them
-    context_settings={"help_option_names": HELP, "color": True},
+app = application(
+    LazyGroup,
     epilog="Try [bold]minrl compare FOLDER[/] on your logs, or [bold]minrl sweep demo[/] to train a toy model.",
 )
 
@@ -149,8 +148,8 @@ def _load(name: str) -> Any:
     found: Any = getattr(importlib.import_module(f"minrl.cli.{module}"), attribute)
     if isinstance(found, typer.Typer):  # a group of commands
         return typer.main.get_command(found)
-    alone = typer.Typer(add_completion=False, rich_markup_mode="rich", pretty_exceptions_enable=False)
-    alone.command(name, context_settings={"help_option_names": HELP})(found)
+    alone = application()
+    alone.command(name, cls=Command)(found)
     return typer.main.get_command(alone)
 
 

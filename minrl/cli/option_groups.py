@@ -1,12 +1,16 @@
-"""Lets commands declare a group of options once, as a dataclass whose fields are the options."""
+"""Lets commands declare a group of options once, as a dataclass whose fields are the options.
+
+If the class has a `heading`, help lists its options under it.
+"""
 
 from __future__ import annotations
 
+import copy
 import inspect
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from functools import wraps
-from typing import Any, get_type_hints
+from typing import Annotated, Any, get_args, get_type_hints
 
 _KIND = inspect.Parameter.POSITIONAL_OR_KEYWORD
 
@@ -36,7 +40,21 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
 
 def _parameters(group: Any) -> list[inspect.Parameter]:
     hints = get_type_hints(group, include_extras=True)
-    return [inspect.Parameter(it.name, _KIND, default=it.default, annotation=hints[it.name]) for it in fields(group)]
+    heading = getattr(group, "heading", None)
+    return [
+        inspect.Parameter(field.name, _KIND, default=field.default, annotation=_under(heading, hints[field.name]))
+        for field in fields(group)
+    ]
+
+
+def _under(heading: str | None, annotation: Any) -> Any:
+    """The same option, which help lists under this heading unless it has its own."""
+    kind, option = get_args(annotation)
+    if heading is None or option.rich_help_panel is not None:
+        return annotation
+    option = copy.copy(option)  # other commands use the original
+    option.rich_help_panel = heading
+    return Annotated[kind, option]
 
 
 def values_of(*groups: object) -> dict[str, Any]:

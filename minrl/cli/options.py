@@ -4,23 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 import typer
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name, output_path, runs_directory
-
-
-def command_group() -> typer.Typer:
-    """An empty group of commands, with the same help and errors as the main command."""
-    return typer.Typer(
-        add_completion=False,
-        no_args_is_help=True,
-        rich_markup_mode="rich",
-        pretty_exceptions_enable=False,
-        context_settings={"help_option_names": ["-h", "--help"]},
-    )
 
 
 def out_option(text: str) -> Any:
@@ -58,7 +47,9 @@ AllowCode = Annotated[
 ]
 TrackingUri = Annotated[
     str | None,
-    typer.Option(envvar="MLFLOW_TRACKING_URI", help="MLflow store; default: mlflow.db in the runs folder."),
+    typer.Option(
+        envvar="MLFLOW_TRACKING_URI", metavar="URI", help="MLflow store; default: mlflow.db in the runs folder."
+    ),
 ]
 Offline = Annotated[bool, typer.Option("--offline", help="Do not use MLflow.")]
 Storage = Annotated[
@@ -103,6 +94,7 @@ DryRun = Annotated[
 class Location:
     """Where the runs are."""
 
+    heading: ClassVar[str] = "Where the runs are"
     runs_dir: RunsDir = Path("runs")
     tracking_uri: TrackingUri = None
 
@@ -111,9 +103,10 @@ class Location:
 class Scheduling:
     """Where the trials of a sweep run, how many at a time, and which need not run."""
 
-    concurrency: Annotated[int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")] = (
-        None
-    )
+    heading: ClassVar[str] = "Scheduling"
+    concurrency: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Most trials at a time; default: as many as fit.")
+    ] = None
     address: Annotated[
         str | None,
         typer.Option(
@@ -128,6 +121,7 @@ class Scheduling:
 class Reporting:
     """Where the results and the end of a sweep are sent."""
 
+    heading: ClassVar[str] = "Storage and reporting"
     storage: Storage = None
     offline: Offline = False
     notify: Notify = None
@@ -137,6 +131,7 @@ class Reporting:
 class Consent:
     """What a sweep file may run."""
 
+    heading: ClassVar[str] = "Permissions"
     allow_code: AllowCode = None
     allow_command: AllowCommand = False
 
@@ -151,8 +146,11 @@ SweepSettings = Annotated[
 class Changing:
     """What replaces the values of a sweep file."""
 
+    heading: ClassVar[str] = "Change the sweep"
     scale: Annotated[
         str | None, typer.Option(metavar="NAME", help="Preset of model, data and machine; `minrl init` lists them.")
     ] = None
-    seeds: Annotated[str | None, typer.Option(metavar="0-2", help="Seeds in place of the sweep's own.")] = None
-    variants: Annotated[str | None, typer.Option(metavar="A,B", help="Only these variants.")] = None
+    seeds: Annotated[str | None, typer.Option(metavar="SEEDS", help="Seeds in place of the sweep's own, e.g. 0-2.")] = (
+        None
+    )
+    variants: Annotated[str | None, typer.Option(metavar="NAMES", help="Only these variants, e.g. grpo,raftpp.")] = None

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated, ClassVar
 
 import typer
 
 from minrl.analysis.measures.x_axis import BUDGETS, XAxis, budget_named
-
-if TYPE_CHECKING:
-    pass
 
 At = Annotated[
     list[str] | None,
@@ -43,8 +40,7 @@ Budget = Annotated[
     typer.Option(
         "--budget",
         parser=partial(budget_named, place="--budget"),
-        metavar="|".join(BUDGETS),
-        help="Compare the two runs of a pair at equal steps, tokens, sampled responses or training time.",
+        help=f"What the two runs of a pair have spent equally: {', '.join(BUDGETS)}.",
     ),
 ]
 Unpaired = Annotated[
@@ -75,6 +71,7 @@ AcceptDifferences = Annotated[
 class Selection:
     """Which runs and values a test uses."""
 
+    heading: ClassVar[str] = "Runs and values of the test"
     budget: Budget = XAxis.step
     only_seeds: OnlySeeds = None
     unpaired: Unpaired = False

@@ -67,6 +67,8 @@ def watch_sweep(shared: SharedFolder, console: Console) -> bool:
     assert plan is not None, "who names a sweep has found its plan"
     known = {"since": plan["submitted_at"], **noted(sweep_dir)}
     following = SweepProgress(CachedLedger(sweep_dir, plan["trials"]), sweep_dir.name, plan.get("of", ""), **known)
+    if following.of and not console.is_terminal:  # the live table has it as a heading
+        console.print(following.of, soft_wrap=True)
     try:
         with shared.followed():
             watch(console, following, partial(is_run, shared))

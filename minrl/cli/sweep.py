@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 import typer
 
@@ -30,12 +30,28 @@ class SweepOptions:
     machine: Annotated[
         str | None,
         typer.Option(
-            metavar="8xH100",
-            help="With --dry-run: plan for these GPUs instead of this machine. Two computers: 2x8xH100.",
+            metavar="GPUS",
+            help="With --dry-run: plan for these GPUs instead of this machine, e.g. 8xH100. Two computers: 2x8xH100.",
             show_default=False,
         ),
     ] = None
-    add_seeds: Annotated[str | None, typer.Option(help="Add seeds to those of the file, e.g. 5-9 or 5,7.")] = None
+    rerun_changed: Annotated[
+        bool,
+        typer.Option(
+            "--rerun-changed",
+            help="Train trials again if an earlier version of minrl computed other results; keeps their records.",
+        ),
+    ] = False
+
+
+@dataclass(frozen=True)
+class MoreSeeds:
+    """Seeds beyond those of the file."""
+
+    heading: ClassVar[str] = "More seeds"
+    add_seeds: Annotated[
+        str | None, typer.Option(metavar="SEEDS", help="Add seeds to those of the file, e.g. 5-9 or 5,7.")
+    ] = None
     confirm: Annotated[
         str | None,
         typer.Option(
@@ -51,18 +67,15 @@ class SweepOptions:
             help="Add two seeds at a time until these claims are decided, e.g. 4 or 2,4. Needs --max-seeds.",
         ),
     ] = None
-    max_seeds: Annotated[int | None, typer.Option(min=2, help="Most seeds for --until-decided.")] = None
+    max_seeds: Annotated[int | None, typer.Option(min=2, metavar="N", help="Most seeds for --until-decided.")] = None
     claims: Annotated[
         str | None,
-        typer.Option(help="Claims file for --confirm and --until-decided, as in `minrl claims`.", show_default=False),
-    ] = None
-    rerun_changed: Annotated[
-        bool,
         typer.Option(
-            "--rerun-changed",
-            help="Train trials again if an earlier version of minrl computed other results; keeps their records.",
+            metavar="FILE",
+            help="Claims file for --confirm and --until-decided, as in `minrl claims`.",
+            show_default=False,
         ),
-    ] = False
+    ] = None
 
 
 @with_option_groups
@@ -74,6 +87,7 @@ def sweep_command(
     *,
     changing: Changing,
     options: SweepOptions,
+    more_seeds: MoreSeeds,
     scheduling: Scheduling,
     location: Location,
     reporting: Reporting,
@@ -104,7 +118,8 @@ def sweep_command(
         print_built_in_sweeps()
         return
     changes = Changes.of(settings, changing.scale, changing.seeds, changing.variants)
-    request = SweepRequest(file=file, changes=changes, **values_of(options, scheduling, location, reporting, consent))
+    values = values_of(options, more_seeds, scheduling, location, reporting, consent)
+    request = SweepRequest(file=file, changes=changes, **values)
     if rehearse and dry_run:
         raise ConfigError("--dry-run trains nothing, and --rehearse trains a little: give one of them")
     if rehearse:

@@ -177,7 +177,7 @@ class PlainView:
         if time.monotonic() - self._summed_up_at >= SUMMARY_EVERY_S:
             self._summed_up_at = time.monotonic()
             phase = doing or _phases(self._following.rows())
-            self.notice(" · ".join(filter(None, (self._following.headline(), phase, self._following.of))))
+            self.notice(" · ".join(filter(None, (self._following.headline(), phase))))
 
     def notice(self, text: str) -> None:
         self._console.print(text, soft_wrap=True)

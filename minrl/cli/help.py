@@ -1,0 +1,140 @@
+"""Prints help and usage errors as plain text: a heading for each group of options, without boxes or type names."""
+
+from __future__ import annotations
+
+import inspect
+import textwrap
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any
+
+import typer
+from typer.core import TyperArgument, TyperCommand, TyperGroup
+
+if TYPE_CHECKING:
+    from rich.console import Console
+
+HELP_FLAGS = ["-h", "--help"]
+_WIDEST = 100  # characters of a line
+_LONGEST_NAME = 28  # a longer one gets its own line
+
+
+class Command(TyperCommand):
+    """A command with minrl's help."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        print_help(self, ctx)
+
+
+class Group(TyperGroup):
+    """A group of commands with minrl's help."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        print_help(self, ctx)
+
+
+def application(group: type[Group] = Group, **options: Any) -> typer.Typer:
+    """An empty Typer application. Give each of its commands ``cls=Command``."""
+    return typer.Typer(
+        cls=group,
+        add_completion=False,
+        no_args_is_help=True,
+        rich_markup_mode="rich",
+        pretty_exceptions_enable=False,
+        # Without color, `typer.echo` removes escape sequences from text in a pipe, before `guarded` can show them.
+        context_settings={"help_option_names": HELP_FLAGS, "color": True},
+        **options,
+    )
+
+
+def print_help(command: Any, context: Any) -> None:
+    """The summary, the usage, the examples, and then the commands, arguments and options by their headings."""
+    from minrl.core.terminal import open_console  # here, as packages are imported when a command runs
+
+    console = open_console(markup=True)
+    console.width = min(console.width, _WIDEST)
+    summary, _, details = inspect.cleandoc(command.help or "").partition("\n\n")
+    console.print(summary)
+    console.print(f"\n[bold]Usage:[/] {usage(command, context)}")
+    for paragraph in filter(None, details.split("\n\n")):
+        if paragraph.startswith("[bold]minrl "):
+            paragraph = f"[bold]Examples:[/]\n{textwrap.indent(paragraph, '  ')}"
+        console.print(f"\n{paragraph}", soft_wrap=True)
+    sections: dict[str, list[tuple[str, str]]] = {}
+    for heading, name, text in _entries(command, context):
+        sections.setdefault(heading, []).append((name, text))
+    for heading, rows in sections.items():
+        console.print(f"\n[bold]{heading}:[/]")
+        _print_rows(console, rows)
+    if command.epilog:
+        console.print(f"\n{command.epilog}")
+
+
+def usage(command: Any, context: Any) -> str:
+    """``minrl sweep [OPTIONS] [FILE] [SETTINGS]...``"""
+    words = [context.command_path, "[OPTIONS]"]
+    words += [_argument_name(each) for each in command.params if isinstance(each, TyperArgument)]
+    if isinstance(command, TyperGroup):
+        words.append("<COMMAND>")
+    return " ".join(words)
+
+
+def _entries(command: Any, context: Any) -> Iterator[tuple[str, str, str]]:
+    """The heading, name and text of everything that help lists."""
+    if isinstance(command, TyperGroup):
+        for name in command.list_commands(context):
+            listed = command.commands[name]
+            yield _heading(listed, "Commands"), name, inspect.cleandoc(listed.help or "").partition("\n")[0]
+    shown = [each for each in command.get_params(context) if not each.hidden]
+    for argument in shown:
+        if isinstance(argument, TyperArgument):
+            yield "Arguments", _argument_name(argument), argument.help or ""
+    options = [each for each in shown if not isinstance(each, TyperArgument)]
+    options.sort(key=lambda option: _heading(option, "") != "")  # the command's own options come first
+    for option in options:
+        yield _heading(option, "Options"), _option_name(option), _option_text(option)
+
+
+def _heading(entry: Any, default: str) -> str:
+    heading = getattr(entry, "rich_help_panel", None)
+    return heading if isinstance(heading, str) else default
+
+
+def _argument_name(argument: Any) -> str:
+    name = (argument.metavar or argument.name.upper()).removesuffix("...")
+    name = f"<{name}>" if argument.required else f"[{name}]"
+    return f"{name}..." if argument.nargs == -1 else name
+
+
+def _option_name(option: Any) -> str:
+    flags = ", ".join([*sorted(option.opts, key=len), *option.secondary_opts])
+    if option.is_flag:
+        return flags
+    value = option.metavar or option.opts[0].lstrip("-").replace("-", "_").upper()
+    return f"{flags} <{value}>"
+
+
+def _option_text(option: Any) -> str:
+    parts = [option.help or ""]
+    if option.required:
+        parts.append(r"\[required]")
+    elif option.show_default and not option.is_flag and option.default not in (None, (), [], ""):
+        parts.append(rf"\[default: {option.default}]")
+    if option.envvar:
+        parts.append(rf"\[env: {option.envvar}]")
+    return " ".join(parts)
+
+
+def _print_rows(console: Console, rows: Sequence[tuple[str, str]]) -> None:
+    """Names at the left, and their texts wrapped in a column at the right."""
+    from rich.text import Text  # as in `print_help`
+
+    indent = 4 + max((len(name) for name, _ in rows if len(name) <= _LONGEST_NAME), default=_LONGEST_NAME)
+    for name, text in rows:
+        start = Text(f"  {name}", "bold")
+        if len(name) > _LONGEST_NAME:
+            console.print(start)
+            start = Text()
+        for line in Text.from_markup(text, emoji=False).wrap(console, max(console.width - indent, 20)):
+            line.rstrip()
+            console.print(Text.assemble(start, " " * (indent - len(start)), line), soft_wrap=True)
+            start = Text()
