@@ -1,4 +1,4 @@
-"""Ablation studies of reinforcement learning for language models. docs/python.md describes these names.
+"""Ablation studies of reinforcement learning for language models. docs/reference/python.md describes these names.
 
 Each is imported on first use, so that ``import minrl`` takes no time.
 """

@@ -1,6 +1,6 @@
 """Reads and checks sweep files. Writes nothing.
 
-The table of keys in docs/sweeps.md is generated from `KEYS`.
+The table of keys in docs/reference/sweeps.md is generated from `KEYS`.
 """
 
 from __future__ import annotations

@@ -153,6 +153,14 @@ PAGES = (
 )
 
 
+@cache
+def project_files() -> list[Path]:
+    """Python, YAML and TOML files, without a search in environments and runs."""
+    folders = (*PACKAGES, "minrl", "benchmarks", "docs", "examples", "skinny", "tests", "tools")
+    found = [*ROOT.iterdir(), *(path for folder in folders for path in (ROOT / folder).rglob("*.*"))]
+    return [path for path in found if path.suffix in (".py", ".yaml", ".toml")]
+
+
 @pytest.mark.parametrize("page", PAGES)
 def test_what_a_page_links_to_is_there(page: str) -> None:
     linked = re.findall(r"\]\(([\w./-]+)\)", (ROOT / page).read_text())
@@ -162,10 +170,7 @@ def test_what_a_page_links_to_is_there(page: str) -> None:
 @pytest.mark.parametrize("page", PAGES)
 def test_a_file_that_a_page_names_is_there_with_what_it_names_in_it(page: str) -> None:
     """Like ``loop.py: learning_rate``, from any folder on; NAME and PACKAGE stand for the reader's own."""
-    files = [
-        path for path in ROOT.rglob("*.*") if path.suffix in (".py", ".yaml", ".toml") and ".venv" not in path.parts
-    ]
-    missing = []
+    files, missing = project_files(), []
     for name, _, symbol in re.findall(r"`([\w./-]+\.(py|yaml|toml))(?:: (\w+))?`", (ROOT / page).read_text()):
         found = [path for path in files if f"/{path.relative_to(ROOT).as_posix()}".endswith(f"/{name}")]
         if not re.search("NAME|PACKAGE", name) and not any(symbol in path.read_text() for path in found):
@@ -178,6 +183,7 @@ def test_a_file_that_a_page_names_is_there_with_what_it_names_in_it(page: str) -
         "control.yaml",
         "judged.py",
         "my_ablation.yaml",
+        "study.yaml",
         "clip_from_python.yaml",
     }
     of_a_trial = {"config.yaml", "report.html", "environment.json"}

@@ -1,5 +1,5 @@
 # Claims of "A Minimalist Approach to LLM Reasoning: from Rejection Sampling to Reinforce" (arXiv 2504.11343 v2), which
-# `minrl claims` tests. docs/claims.md explains how to write your own file.
+# `minrl claims` tests. docs/reference/claims.md explains how to write your own file.
 #
 # A claim holds if all of its `tests` hold. Tests in `beside` are reported, but do not affect the verdict.
 #   endpoint      what is measured (analysis/measures/endpoints.py); early and late: first and last quarter of the steps

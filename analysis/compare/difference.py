@@ -44,8 +44,8 @@ class PairedDifference:
     unit: the unit of `effect`, `low` and `high` ("share correct", "nats", "steps"; "" if the metric has none).
     low, high: the two-sided 95% t interval.
     p: two-sided, not corrected for other comparisons. If runs have failed, it is that of the test in which they count
-    against the difference, so it can be large although the interval excludes 0 (docs/comparing.md).
-    method: paired, welch, repeats, problems or numbers (docs/comparing.md). Only the first two are tests.
+    against the difference, so it can be large although the interval excludes 0 (docs/reference/comparing.md).
+    method: paired, welch, repeats, problems or numbers (docs/reference/comparing.md). Only the first two are tests.
     n: the number of pairs, or of units on the smaller side. counts: the units of `of`, and of `against`.
     units: a data frame with the columns base (text), seed (int) and difference, and a row for each unit of `of`.
     Without pairs, the difference is from the mean of `against`.
@@ -56,7 +56,7 @@ class PairedDifference:
     left_out: the runs that are not used or lack steps, with the reasons.
     budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
     notes: lines with everything that readers must know about the runs. Each also has `kind` and `variants`.
-    conditions: what must hold for a test, each with name, state and reason (docs/comparing.md). Empty without runs.
+    conditions: what must hold for a test, each with name, state and reason. Empty without runs.
     untested: why there is no test although there may be enough units, such as a condition that fails; otherwise None.
     doubt: what raises p, such as "failed runs" or "values between evaluations"; None if nothing does.
     sides: the variants of `of`, and those of `against`. A contrast has several on a side.

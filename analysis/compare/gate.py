@@ -49,7 +49,7 @@ class Gate:
 
     @cached_property
     def record(self) -> Record:
-        """What `minrl compare --require --json` prints. docs/gate.md describes its fields."""
+        """What `minrl compare --require --json` prints. docs/reference/gate.md describes its fields."""
         return of_requirements(self._comparisons, self._against, self._tested, self._warnings)
 
     def __bool__(self) -> bool:

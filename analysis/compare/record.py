@@ -1,4 +1,4 @@
-"""The result of `minrl compare --json`. docs/gate.md describes every field.
+"""The result of `minrl compare --json`. docs/reference/gate.md describes every field.
 
 Within one `VERSION`, fields and values may be added, but none is removed or changes its meaning.
 """

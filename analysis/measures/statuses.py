@@ -1,4 +1,4 @@
-"""Finds the status of each run: complete, or how it failed. docs/comparing.md has the definitions."""
+"""Finds the status of each run: complete, or how it failed. docs/reference/comparing.md has the definitions."""
 
 from __future__ import annotations
 

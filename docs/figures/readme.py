@@ -15,13 +15,13 @@ from plotly.subplots import make_subplots
 from benchmarks.all_wrong import ACCURACY, ARCHIVE, LENGTH, effect, late, points, read
 
 ROWS = {
-    "constant": "<b>constant</b><br>Dr. GRPO",
-    "token_mean": "<b>token mean</b><br>the paper's code",
-    "per_response": "<b>per response</b><br>the paper's formula",
+    "constant": "<b>constant</b><br>over a fixed length",
+    "token_mean": "<b>token mean</b><br>over all tokens",
+    "per_response": "<b>per response</b><br>over its own length",
 }
 GROUPS = {"keep": ("with all-wrong groups", "#D55E00", 0.17), "drop": ("without them", "#0072B2", -0.17)}
 TITLE = "<b>All-wrong groups cost Reinforce most when each response's loss is divided by its length</b>"
-NOTE = "Toy model, about 90% of groups all wrong, equal steps. Dots: 10 seeds. Bars: means. ±: 95% interval."
+NOTE = "Toy model, about 90% of groups all wrong, after 50 steps. Dots: 10 seeds. Bars: means. ±: 95% interval."
 
 
 def figure() -> go.Figure:

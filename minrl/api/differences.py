@@ -54,7 +54,7 @@ class DifferenceTable:
 
     @cached_property
     def record(self) -> Record:
-        """What `minrl compare --json` prints. docs/gate.md describes its fields."""
+        """What `minrl compare --json` prints. docs/reference/gate.md describes its fields."""
         return of_table(self.comparisons, self.columns, self.warnings)
 
     def publication(self) -> Publication:

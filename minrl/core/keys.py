@@ -1,4 +1,4 @@
-"""Every metric and tag of a trial. docs/metrics.md is generated from the texts here.
+"""Every metric and tag of a trial. docs/reference/metrics.md is generated from the texts here.
 
 A metric that could not be measured is missing in its step, never zero. Names have the form section/name[/stat]. None is
 a prefix of another, and none has a character that MLflow rejects.

@@ -1,4 +1,4 @@
-"""Limits on files from outside, well above what people bring. docs/import.md lists them."""
+"""Limits on files from outside, well above what people bring. docs/reference/import.md lists them."""
 
 from __future__ import annotations
 

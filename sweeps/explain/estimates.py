@@ -21,7 +21,7 @@ from minrl.analysis.statistics.means import Array
 from minrl.sweeps.explain.batches import Measured
 
 EPSILON = 1e-8  # Adam's
-ALIKE_COSINE, ALIKE_SIZE, ALIKE_PUSH = 0.98, 0.1, 0.25  # docs/explain.md has the rule
+ALIKE_COSINE, ALIKE_SIZE, ALIKE_PUSH = 0.98, 0.1, 0.25  # docs/reference/explain.md has the rule
 LEVEL, MOST_FLIPS = 0.05, 4096
 
 

@@ -1,4 +1,4 @@
-"""Starts the command of a custom trainer with what docs/custom_trainers.md promises it, and stops it."""
+"""Starts the command of a custom trainer with what docs/reference/custom_trainers.md promises it, and stops it."""
 
 from __future__ import annotations
 

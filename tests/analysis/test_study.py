@@ -200,7 +200,9 @@ def test_the_examples_of_the_page_give_what_it_shows(tmp_path: Path, monkeypatch
     for name in ("MINRL_RUNS_DIR", "MLFLOW_TRACKING_URI"):
         monkeypatch.delenv(name, raising=False)
     options = doctest.NORMALIZE_WHITESPACE | doctest.ELLIPSIS
-    result = doctest.testfile(str(ROOT / "docs" / "python.md"), module_relative=False, optionflags=options)
+    result = doctest.testfile(
+        str(ROOT / "docs" / "reference" / "python.md"), module_relative=False, optionflags=options
+    )
     assert result.attempted > 10
     assert result.failed == 0
 

@@ -3,14 +3,25 @@
 from __future__ import annotations
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
 from minrl.trainer.config import metrics
 from minrl.trainer.config.preset_files import GROUPS, presets
-from tools.documented import commands, settings
-from tools.documented.__main__ import DOCS, ROOT, reference_pages, result_pages, with_references, with_results
+from tools.documented import commands, sessions, settings
+from tools.documented.__main__ import (
+    DOCS,
+    ROOT,
+    reference_pages,
+    result_pages,
+    session_pages,
+    with_references,
+    with_results,
+)
+
+EXAMPLE_SWEEPS = [file for file in sorted(ROOT.glob("examples/*/*.yaml")) if "\nvariants:" in file.read_text()]
 
 
 def is_study(page: Path) -> bool:
@@ -23,7 +34,6 @@ def test_references_are_up_to_date(page: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.thorough
 @pytest.mark.parametrize("page", [*filter(is_study, reference_pages())], ids=lambda page: page.stem)
 def test_generated_tables_of_studies_are_up_to_date(page: Path) -> None:
     assert with_references(page.read_text()) == page.read_text(), "run `make docs`"
@@ -36,9 +46,31 @@ def test_tables_are_what_their_commands_print(page: Path, monkeypatch: pytest.Mo
     assert with_results(page.read_text()) == page.read_text(), "run `make docs`"
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("page", session_pages(), ids=lambda page: page.stem)
+def test_outputs_are_what_their_commands_print(page: Path) -> None:
+    assert sessions.with_outputs(page.read_text()) == page.read_text(), "run `make notebooks`"
+
+
+@pytest.mark.long
+@pytest.mark.thorough
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("page", session_pages(), ids=lambda page: page.stem)
+def test_the_commands_that_train_succeed(page: Path) -> None:
+    assert "Traceback" not in sessions.with_outputs(page.read_text(), everything=True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("file", EXAMPLE_SWEEPS, ids=lambda file: file.name)
+def test_the_sweeps_of_the_examples_pass_their_dry_run(file: Path, minrl, tmp_path: Path) -> None:
+    shutil.copytree(file.parent, tmp_path, dirs_exist_ok=True)
+    done = minrl("sweep", file.name, "--dry-run")
+    assert done.returncode == 0, done.stderr
+
+
 def entries(*names: str) -> set[str]:
     """What stands as code at the beginning of a table's row."""
-    text = "\n".join((DOCS / f"{name}.md").read_text() for name in names)
+    text = "\n".join((DOCS / "reference" / f"{name}.md").read_text() for name in names)
     return set(re.findall(r"^\| `([^`]+)`", text, re.MULTILINE))
 
 

@@ -43,9 +43,10 @@ def test_links_to_headings_lead_to_one(page: Path) -> None:
     assert missing == []
 
 
-def test_the_readme_links_to_every_page() -> None:
-    linked = set(re.findall(r"\]\((docs/[\w/]+\.md)\)", (ROOT / "README.md").read_text()))
-    assert {page.relative_to(ROOT).as_posix() for page in MANUAL} - linked == set()
+def test_the_index_links_to_every_page() -> None:
+    index = ROOT / "docs" / "README.md"
+    linked = {(index.parent / name).resolve() for name in re.findall(r"\]\(([\w./]+\.md)\)", index.read_text())}
+    assert {*MANUAL, *STUDIES} - linked == {index}
 
 
 @pytest.mark.parametrize("page", STUDIES, ids=lambda page: page.stem)

@@ -1,4 +1,4 @@
-"""The manifest of docs/cluster: its pods against Kubernetes' schema, the rest against KubeRay's."""
+"""The manifest of examples/cluster: its pods against Kubernetes' schema, the rest against KubeRay's."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import yaml
 
 from tests.sweeps.conftest import ROOT
 
-FOLDER = ROOT / "docs" / "cluster"
+FOLDER = ROOT / "examples" / "cluster"
 SCHEMA = jsonschema.Draft202012Validator(yaml.safe_load(Path(__file__).with_name("rayjob.schema.yaml").read_text()))
 
 

@@ -1,4 +1,4 @@
-"""The job script of docs/cluster, on real Ray clusters, with stand-ins for Slurm's own commands."""
+"""The job script of examples/cluster, on real Ray clusters, with stand-ins for Slurm's own commands."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger
 from tests.sweeps.conftest import ROOT
 from tests.sweeps.ray_nodes import AGENTS
 
-SCRIPT = ROOT / "docs" / "cluster" / "sweep.slurm"
+SCRIPT = ROOT / "examples" / "cluster" / "sweep.slurm"
 # srun runs the command behind its options on this host, where it is one more node, and as after `sbatch --export=NONE`
 # passes on variables only if asked; scontrol notes what it is told.
 SRUN = """#!/bin/bash

@@ -1,8 +1,9 @@
-"""The example of docs/custom_algorithms.md runs as it stands there."""
+"""The example of docs/reference/custom_algorithms.md runs as it stands there."""
 
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from minrl.trainer.record.directory import TrialIdentity, TrialRecord
 from minrl.trainer.run import run_trial
 from tests.conftest import Minrl
 
-PAGE = Path(__file__).parents[2] / "docs" / "custom_algorithms.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "custom_algorithms.md"
 
 
 @pytest.fixture
@@ -24,6 +25,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """With the files of the page, each of which begins with its name."""
     for name, text in re.findall(r"```\w+\n# ([\w.]+)\n(.*?)```", PAGE.read_text(), re.DOTALL):
         (tmp_path / name).write_text(text)
+    shutil.copy(PAGE.parents[2] / "examples" / "method" / "idea.py", tmp_path)
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
@@ -36,7 +38,7 @@ def test_every_variant_of_the_page_can_be_trained(folder: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["my_idea", "second_try"])
+@pytest.mark.parametrize("name", ["my_idea"])
 def test_the_sweeps_of_the_page_pass_all_checks(name: str, folder: Path, minrl: Minrl) -> None:
     done = minrl("sweep", str(folder / f"{name}.yaml"), "--dry-run")
     assert done.returncode == 0, done.stderr
@@ -48,7 +50,7 @@ def test_the_functions_of_the_page_train(
     folder: Path, tiny_config: Callable[..., TrialConfig], bases_dir: Path
 ) -> None:
     custom = ("algorithm.loss=my_idea:loss", "algorithm.advantage=my_idea:advantages")
-    custom += ("algorithm.step=second_try:second_try",)
+    custom += ("algorithm.step=idea:second_try",)
     config = tiny_config("algorithm=reinforce", *custom, "algorithm.advantage_params.penalty=0.01")
     identity = TrialIdentity("s", "mine", 0, "0" * 16)
     [*_, status] = run_trial(config, identity, folder / "trial", bases_dir, None)

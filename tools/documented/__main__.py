@@ -3,11 +3,14 @@
 `make docs` runs it. A test fails while a page differs from what this would write.
 
 - ``<!-- generated: NAME -->`` begins what `REFERENCES` writes under that name.
+- ``<!-- file: PATH -->`` precedes a code block with the content of that file.
 - A table stands under the `minrl compare` command that prints it.
+- A ``console`` block has commands with their output (`sessions`). `make guides` also runs those that train.
 """
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import io
 import re
@@ -24,7 +27,10 @@ from tools.documented import (
     endpoints,
     environments,
     metrics,
+    paper,
+    python_names,
     real_model,
+    sessions,
     settings,
     sweep_files,
 )
@@ -35,6 +41,10 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "algorithms": algorithms.reference,
     "averaged weights on SmolLM2": real_model.averaged,
     "commands": commands.reference,
+    "cost of all-wrong groups by their share": paper.cost_by_share,
+    "effect of the division by step": paper.division_by_step,
+    "the statements of the paper": paper.statements,
+    "Python names": python_names.reference,
     "endpoints": endpoints.reference,
     "data sets of reasoning-gym": environments.reference,
     "metrics": metrics.reference,
@@ -47,17 +57,19 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "sweep file": sweep_files.keys,
 }
 _REFERENCE = re.compile(r"(<!-- generated: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
+_FILE = re.compile(r"(<!-- file: (\S+) -->\n```\w*\n).*?(```)", re.DOTALL)
 _TABLE = re.compile(r"(```bash\n(minrl compare .* --markdown)\n```\n\n)(?:\|.*\n)*\n?")
 
 
 def pages(*kinds: re.Pattern[str]) -> list[Path]:
     """Those with anything of these kinds."""
-    found = sorted([*DOCS.rglob("*.md"), *(ROOT / "benchmarks" / "studies").glob("*.md")])
+    found = sorted([ROOT / "README.md", *DOCS.rglob("*.md"), *(ROOT / "benchmarks" / "studies").glob("*.md")])
     return [page for page in found if any(kind.search(page.read_text()) for kind in kinds)]
 
 
 def with_references(text: str) -> str:
-    """The text of a page with today's references."""
+    """The text of a page with today's references and files."""
+    text = _FILE.sub(lambda found: f"{found[1]}{(ROOT / found[2]).read_text()}{found[3]}", text)
     return _REFERENCE.sub(lambda found: f"{found[1]}\n{REFERENCES[found[2]]().strip()}\n\n{found[3]}", text)
 
 
@@ -67,7 +79,11 @@ def with_results(text: str) -> str:
 
 
 def reference_pages() -> list[Path]:
-    return pages(_REFERENCE)
+    return pages(_REFERENCE, _FILE)
+
+
+def session_pages() -> list[Path]:
+    return pages(sessions.BLOCK)
 
 
 def result_pages() -> list[Path]:
@@ -94,9 +110,23 @@ def _printed(command: str) -> str:
     return output.getvalue()
 
 
-if __name__ == "__main__":
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--references", action="store_true", help="leave out tables and outputs, which take a minute")
+    parser.add_argument("--guides", nargs="*", type=Path, metavar="PAGE", help="run all commands of these or all pages")
+    options = parser.parse_args()
+    if options.guides is not None:
+        for page in options.guides or session_pages():
+            page.write_text(sessions.with_outputs(page.read_text(), everything=True))
+        return
     for page in reference_pages():
         page.write_text(with_references(page.read_text()))
-    if "--references" not in sys.argv:  # results take a minute
+    if not options.references:
         for page in result_pages():
             page.write_text(with_results(page.read_text()))
+        for page in session_pages():
+            page.write_text(sessions.with_outputs(page.read_text()))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,6 +1,6 @@
 """Advantages, mini-batches and losses, as pure functions.
 
-Custom functions get the classes below (docs/custom_algorithms.md).
+Custom functions get the classes below (docs/reference/custom_algorithms.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Settings with a fixed list of values. docs/settings.md is generated from the text below each value.
+"""Settings with a fixed list of values. docs/reference/settings.md is generated from the text below each value.
 
 A member's name equals its value, because Hydra reads the name and files contain the value.
 """

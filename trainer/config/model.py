@@ -1,4 +1,4 @@
-"""Settings of the model that trials start from. docs/settings.md is generated from the text below each field."""
+"""Settings of the model that trials start from. The reference is generated from the text below each field."""
 
 from __future__ import annotations
 

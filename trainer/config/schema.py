@@ -1,4 +1,4 @@
-"""All settings of a trial. docs/settings.md is generated from the text below each field.
+"""All settings of a trial. docs/reference/settings.md is generated from the text below each field.
 
 A configuration is composed once (`trainer.config.compose`), turned into the dataclasses below, validated
 (`trainer.config.validate`), and never changed afterwards.
@@ -113,9 +113,9 @@ class AlgorithmConfig:
     ratio: Ratio = Ratio.token
     """The importance ratio between the current policy and the one that sampled."""
     clip_ratio_low: float | None = 0.2
-    """The ratio is clipped to at least 1 minus this; null for no clip."""
+    """The ratio is clipped to at least 1 minus this. For no clip, set both bounds to null."""
     clip_ratio_high: float | None = 0.2
-    """The ratio is clipped to at most 1 plus this; null for no clip."""
+    """The ratio is clipped to at most 1 plus this. Only a custom loss can have one bound without the other."""
     clip_ratio_c: float | None = None
     """Dual clip: limits the loss at negative advantages to this multiple of the advantage; null for off."""
     loss_agg_mode: LossAggMode = LossAggMode.seq_mean_token_mean

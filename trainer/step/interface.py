@@ -1,6 +1,6 @@
 """What a method can do in one training step. `algorithm.step` names a function of a `Step`.
 
-This interface is public (docs/custom_algorithms.md). minrl's own step in `trainer.loop` uses it, too.
+This interface is public (docs/reference/custom_algorithms.md). minrl's own step in `trainer.loop` uses it, too.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ OF_BATCH = tuple(f"{name}s" for name in OF_VERL)
 TURNS = 2  # verl's `num_turns` for one question and one response
 OPENRLHF = (
     "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
-    "`completions` and `labels` to the column of answers, and return a list of numbers (docs/rewards.md)"
+    "`completions` and `labels` to the column of answers, and return a list of numbers (docs/reference/rewards.md)"
 )
 NO_REWARD = "task data has no answer checker: add task.reward=FILE.py:FUNCTION, or use task=math"
 

@@ -1,6 +1,6 @@
 """The content of a study file: which files hold what. It is data only.
 
-The table of keys in docs/study_file.md and the JSON schema are generated from `KEYS`.
+The table of keys in docs/reference/study_file.md and the JSON schema are generated from `KEYS`.
 """
 
 from __future__ import annotations

@@ -154,7 +154,7 @@ def test_json_has_the_numbers_and_the_runs_and_every_field_is_documented(minrl, 
     assert (other["verdict"], [each["seeds"] for each in other["next_step"]["chances"]]) == ("undecided", [3, 5, 10])
     assert (new["of"], new["collapsed"], new["next_step"]["action"]) == ("a [b]", 1, "inspect")
     assert {(run["variant"], run["seed"]) for run in new["left_out"]} == {("a [b]", 5), ("main", 5)}
-    documented = set(re.findall(r"`(\w+)`", (Path(__file__).parents[3] / "docs" / "gate.md").read_text()))
+    documented = set(re.findall(r"`(\w+)`", (Path(__file__).parents[3] / "docs" / "reference" / "gate.md").read_text()))
     assert names_in([found, as_json(minrl, "other.csv", *ASKED)]) <= documented
 
 
@@ -165,7 +165,7 @@ def test_the_commands_of_the_page_work(minrl, tmp_path, level, code):
         lines = (json.dumps({"step": step, "accuracy": score + step / 1000}) + "\n" for step in range(1, 9))
         (tmp_path / folder / name / "metrics.jsonl").write_text("".join(lines))
 
-    page = (Path(__file__).parents[3] / "docs" / "gate.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "reference" / "gate.md").read_text()
     save, *tests = (shlex.split(each) for each in re.findall(r"(?m)^(?: +- run: )?minrl (compare [^|\n]+)", page))
     for seed in range(5):
         log("outputs", f"old-s{seed}", 0.48 + seed / 100)

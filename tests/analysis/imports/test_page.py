@@ -1,4 +1,4 @@
-"""The commands of docs/import.md work, in their order, in a folder with the files that the page names."""
+"""The commands of docs/reference/import.md work, in their order, in a folder with the files that the page names."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from tests.conftest import Minrl
 
 DATA = Path(__file__).parent / "data"
-PAGE = Path(__file__).parents[3] / "docs" / "import.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "import.md"
 
 
 @pytest.mark.long

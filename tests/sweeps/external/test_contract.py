@@ -1,4 +1,4 @@
-"""Each row of the contract in docs/custom_trainers.md, with real processes."""
+"""Each row of the contract in docs/reference/custom_trainers.md, with real processes."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The examples of docs/rewards.md, with a judge on loopback that fails now and then."""
+"""The examples of docs/reference/rewards.md, with a judge on loopback that fails now and then."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from minrl.trainer.rollout import Group, Rollout, Verdict
 from minrl.trainer.tasks import load_task, waiting
 from minrl.trainer.tasks.verify import verify
 
-PAGE = Path(__file__).parents[3] / "docs" / "rewards.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "rewards.md"
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 

@@ -13,7 +13,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Graded, Verdict
 from minrl.trainer.tasks import DemonstratedTask, GradingTask, load_task
 
-GUIDE = Path(__file__).parents[3] / "docs" / "rewards.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "reference" / "rewards.md"
 GRADED = ["task.name=graded:GradedParity", "algorithm=grpo", "algorithm.reward=score"]
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 

@@ -50,7 +50,8 @@ def check_name(name: object, key: str) -> str:
         raise ConfigError(f"{key}: {name} of reasoning-gym is not usable: {unusable[name]}")
     if name not in usable:
         near = nearest(str(name), usable)
-        raise ConfigError(f"{key}: reasoning-gym has no data set {name!r}{near}; docs/environments.md lists them")
+        page = "docs/reference/environments.md"
+        raise ConfigError(f"{key}: reasoning-gym has no data set {name!r}{near}; {page} lists them")
     return str(name)
 
 

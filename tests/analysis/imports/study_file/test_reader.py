@@ -16,7 +16,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps import spec_schema
 from minrl.sweeps.spec import find_spec, shipped_specs
 
-DOCS = Path(__file__).parents[4] / "docs"
+DOCS = Path(__file__).parents[4] / "docs" / "reference"
 
 
 def folder(root, description, files):

@@ -1,7 +1,7 @@
 # The rows of your file as they are, for a reward function. It is the default if `task.reward` comes with data.
 #
 #   task.reward=rewards.py:reward task.params.train=mine.jsonl
-# docs/rewards.md explains the parameters.
+# docs/reference/rewards.md explains the parameters.
 name: data
 params:
   train: null

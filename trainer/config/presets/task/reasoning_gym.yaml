@@ -2,7 +2,7 @@
 #
 #   task=reasoning_gym task.params.dataset=chain_sum task.params.config.max_terms=3
 #   task=reasoning_gym 'task.params.mix={chain_sum: {weight: 2, config: {max_terms: 3}}, leg_counting: {weight: 1}}'
-# docs/environments.md explains the parameters.
+# docs/reference/environments.md explains the parameters.
 name: reasoning_gym
 params:
   dataset: null

@@ -2,7 +2,7 @@
 #
 #   task=verifiers task.params.environment=reverse-text
 #   'task.params.arguments={split: train}' 'task.params.eval_arguments={split: test}' task.params.heldout_problems=null
-# docs/environments.md explains the parameters.
+# docs/reference/environments.md explains the parameters.
 name: verifiers
 params:
   environment: null

@@ -1,0 +1,6 @@
+files: scores.csv
+where: {language: en}
+variant: method
+metrics:
+  accuracy: {from: acc, unit: percent}
+baseline: grpo

@@ -1,0 +1,77 @@
+"""The tables of docs/studies/findings.md on the paper's statements, from the included runs."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from benchmarks import all_wrong
+from minrl import Study, open_study
+from tools.documented.texts import table
+
+STUDIES = {"Toy task": "recipe.zip", "SmolLM2, easy": "word_problems.zip", "SmolLM2, hard": "hard_word_problems.zip"}
+# The paper's statement, what is measured, the two variants, and the metric of a ratio (None for accuracy).
+ROWS = (
+    ("**1. Correct responses are nearly enough.**", "RAFT++ minus GRPO", "raftpp", "grpo", None),
+    (
+        "**2. Without wrong responses, entropy falls.**",
+        "entropy of RAFT++ over GRPO",
+        "raftpp",
+        "grpo",
+        all_wrong.ENTROPY,
+    ),
+    (
+        "**3. GRPO gains by dropping all-wrong groups,**",
+        "Reinforce without these groups minus Reinforce",
+        "reinforce_remove_all_wrong",
+        "reinforce",
+        None,
+    ),
+    ("**not by normalizing.**", "what the division adds to Reinforce-Rej", "reinforce_rej_std", "reinforce_rej", None),
+    ("**4. Reinforce-Rej matches GRPO,**", "Reinforce-Rej minus GRPO", "reinforce_rej", "grpo", None),
+    ("**and needs less KL.**", "KL of Reinforce-Rej over GRPO", "reinforce_rej", "grpo", "kl"),
+)
+OUT_OF_REACH = "task.params.out_of_reach"
+
+
+def statements() -> str:
+    studies = [open_study(archive) for archive in STUDIES.values()]
+    rows = [
+        (statement, measured, *(_cell(study, of, against, metric) for study in studies))
+        for statement, measured, of, against, metric in ROWS
+    ]
+    return table(("The paper", "Measured", *STUDIES), rows)
+
+
+def _cell(study: Study, of: str, against: str, metric: str | None) -> str:
+    if not {of, against} <= set(study.runs["variant"]):
+        return "not run"
+    if metric is None:
+        return _points(study, of, against)
+    if metric == "kl":
+        ratio = study.compare(of, against, "kl").ratio
+        return f"\N{MULTIPLICATION SIGN}{ratio.value:.2f} ({ratio.low:.2f} to {ratio.high:.2f})"
+    logs = all_wrong.late(study.metrics, metric).apply(np.log)
+    return all_wrong.factor(logs[of] - logs[against])
+
+
+def _points(study: Study, of: str, against: str, **options: object) -> str:
+    difference = study.compare(of, against, **options)
+    return f"{100 * difference.effect:+.1f} ± {100 * difference.half_width:.1f}".replace("-", "\N{MINUS SIGN}")
+
+
+def cost_by_share() -> str:
+    """What all-wrong groups cost Reinforce at each share of them."""
+    study = open_study(all_wrong.MEASURED / "out_of_reach.zip")
+    shares = study.metrics.query("key == 'group/all_wrong_frac' and variant == 'grpo'").groupby(OUT_OF_REACH)["value"]
+    means = shares.mean()
+    costs = [_points(study, "reinforce", "reinforce_remove_all_wrong", at={OUT_OF_REACH: at}) for at in means.index]
+    return table(("Groups all wrong", *(f"{share:.0%}" for share in means)), [("Their effect, points", *costs)])
+
+
+def division_by_step() -> str:
+    """What the division by length adds to the effect of all-wrong groups, at each evaluation."""
+    _, metrics = all_wrong.read(all_wrong.ARCHIVE)
+    scores = metrics[(metrics["key"] == all_wrong.HELD_OUT) & (metrics["step"] > 0)]
+    by_step = dict(iter(scores.pivot_table("value", ["step", "seed"], "variant").groupby("step")))
+    effects = [all_wrong.points(all_wrong.interaction(values)) for values in by_step.values()]
+    return table(("Step", *map(str, by_step)), [("Effect of the division, points", *effects)])
