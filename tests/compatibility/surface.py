@@ -1,9 +1,10 @@
 """Every name that users and their programs rely on: commands, settings, metrics, keys of files, columns, functions.
 
-    PYTHONPATH=CHECKOUT python tests/compatibility/surface.py RUNS.tar.xz [RECORD.json ...] > names_COMMIT.json
+    PYTHONPATH=CHECKOUT:CHECKOUT/minrl/former python tests/compatibility/surface.py NAME
 
-records the names of another checkout, as far back as 6d0a0c2, without those that other records have. RUNS.tar.xz
-are runs that the checkout wrote (`cut_runs.py`). Records never lose entries.
+adds the names of a checkout, as far back as 6d0a0c2, to names_NAME.json, unless another record has them. `make names`
+does so for this checkout and names_unreleased.json, which gets its commit as a name at a release. Records never lose
+entries.
 """
 
 from __future__ import annotations
@@ -13,10 +14,12 @@ import enum
 import importlib
 import inspect
 import json
+import re
 import subprocess
 import sys
 import tarfile
 import tempfile
+import zipfile
 from collections.abc import Callable, Iterator
 from dataclasses import fields, is_dataclass
 from pathlib import Path
@@ -27,11 +30,10 @@ import yaml
 
 Names = dict[str, list[str]]  # by kind
 
-DOCUMENTED = {  # module: what the documentation says to import from there
-    "minrl": (
-        *("open_study", "Study", "PairedDifference", "Problem", "Verdict", "Graded"),
-        *("AdvantageInputs", "LossInputs", "compares_responses"),
-    ),
+PACKAGES = ("minrl", "trainer", "sweeps", "analysis", "dashboards")
+HERE = Path(__file__).parent
+SAMPLE = HERE / "runs_1564c43.tar.xz"  # runs that every later release reads
+FORMERLY_DOCUMENTED = {  # module: what the documentation said to import from there
     "analysis": ("open_study", "Study", "PairedDifference"),
     "analysis.notebook": ("open_study",),
     "trainer.errors": ("ConfigError",),
@@ -59,6 +61,8 @@ def surface() -> Names:
         "endpoints of claims": [*endpoints, *pairs],
         "figures": [*figures.FIGURES, *figures.SUMMARIES],
         "functions": list(_functions()),
+        "keys of study files": _study_keys(),
+        "keys of a trial's files": _trial_keys(),
     }
     return {kind: sorted(set(names)) for kind, names in found.items()}
 
@@ -160,7 +164,7 @@ def _rejecting(load_claims: Callable[[Path], object], claims_file: Path) -> list
 
 def _functions() -> Iterator[str]:
     """``analysis.open_study``, ``analysis.open_study(runs_dir)``, ``analysis.Study.compare(of)``."""
-    for module, names in DOCUMENTED.items():
+    for module, names in {"minrl": _of("__all__", "minrl") or (), **FORMERLY_DOCUMENTED}.items():
         for name in names:
             found = _of(name, module)
             if found is not None:
@@ -170,40 +174,110 @@ def _functions() -> Iterator[str]:
 def _members(name: str, found: Any) -> Iterator[str]:
     yield name
     if not inspect.isclass(found):
-        yield from (f"{name}({parameter})" for parameter in inspect.signature(found).parameters)
+        yield from _arguments(name, list(inspect.signature(found).parameters.values()))
         return
     if issubclass(found, BaseException):
         return
     if is_dataclass(found):
-        yield from (f"{name}.{item.name}" for item in fields(found))
-    for member, value in vars(found).items():
+        yield from (f"{name}.{item.name}" for item in fields(found) if not item.name.startswith("_"))
+    own = [kind for kind in reversed(found.__mro__) if kind.__module__.partition(".")[0] in PACKAGES]
+    for member, value in {member: it for kind in own for member, it in vars(kind).items()}.items():
         if member.startswith("_"):
             continue
+        yield f"{name}.{member}"
         if inspect.isfunction(value):
-            parameters = [each for each in inspect.signature(value).parameters if each != "self"]
-            yield from (f"{name}.{member}", *(f"{name}.{member}({each})" for each in parameters))
-        else:
-            yield f"{name}.{member}"
+            yield from _arguments(f"{name}.{member}", list(inspect.signature(value).parameters.values())[1:])
 
 
-def _record(sample: Path, known: list[Names]) -> Names:
-    """With the columns that the checkout's own commands write; without what is `known`."""
-    with tempfile.TemporaryDirectory() as temporary:
-        folder = Path(temporary)
-        with tarfile.open(sample) as archive:
-            archive.extractall(folder, filter="data")
+def _arguments(function: str, parameters: list[inspect.Parameter]) -> Iterator[str]:
+    """``f(n)``, and ``f(n) at 2`` if callers may pass it by position."""
+    for place, parameter in enumerate(parameters, start=1):
+        yield f"{function}({parameter.name})"
+        if parameter.kind is parameter.POSITIONAL_OR_KEYWORD:
+            yield f"{function}({parameter.name}) at {place}"
 
-        def run(*arguments: str | Path) -> None:
-            command = [sys.executable, "-m", "minrl", *map(str, arguments)]
-            subprocess.run(command, cwd=folder, check=True, stdout=subprocess.DEVNULL)
 
-        found = {**surface(), "columns": columns(run, folder / "written")}
+def _study_keys() -> list[str]:
+    module = "minrl.analysis.imports.study_file.description"
+    return [*(_of("KEYS", module) or ()), *(f"metrics.{key}" for key in _of("_OF_METRIC", module) or ())]
+
+
+def _trial_keys() -> list[str]:
+    records = {"status.json": "Status", "trial.json": "TrialIdentity", "metrics.jsonl": "MetricLine"}
+    kinds = {file: _of(name, "minrl.trainer.record.directory") for file, name in records.items()}
+    return [f"{file}: {item.name}" for file, kind in kinds.items() if kind is not None for item in fields(kind)]
+
+
+def keys_of_outputs(minrl: Callable[..., str], folder: Path) -> list[str]:
+    """``OUTPUT: KEY`` for the JSON and CSV that commands write. `minrl` runs them in a folder with `SAMPLE`."""
+    study, baseline, table = "word_problems.zip", folder / "main.json", folder / "compare.csv"
+    minrl("compare", study, "--of", "grpo", "--save-baseline", baseline)
+    minrl("compare", study, "--against", "grpo", "--csv", table)
+    minrl("export", "fin", folder / "fin.zip")
+    first = json.loads(minrl("status", "fin", "--json"))[0]
+    trial = f"runs/fin/{first['variant']}-seed{first['seed']}-{first['trial_id'][:8]}"
+    printed = {
+        "compare --json": minrl("compare", study, "--against", "grpo", "--json"),
+        "gate": minrl("compare", study, "--of", "raftpp", "--against", "grpo", "--require", "accuracy >= 0", "--json"),
+        "claims --json": minrl("claims", study, "--json", "--out", folder / "claims"),
+        "status --json": minrl("status", "fin", "--json"),
+        "figures --json": minrl("figures", "fin", "--no-png", "--json", "--out", folder / "figures"),
+        "evaluate --json": minrl("evaluate", trial, "--problems", "2", "--k", "1", "--json"),
+        "baseline file": baseline.read_text(),
+        "manifest of an archive": zipfile.ZipFile(folder / "fin.zip").read("manifest.json"),
+    }
+    found = {f"{output}: {key}" for output, text in printed.items() for key in _key_paths(json.loads(text), "")}
+    with table.open(newline="") as lines:
+        return sorted(found | {f"compare --csv: {name}" for name in next(csv.reader(lines))})
+
+
+def _key_paths(value: Any, prefix: str) -> Iterator[str]:
+    """``comparisons.runs.seed``. Keys that are data, such as names of metrics and files, become ``*``."""
+    if isinstance(value, list):
+        for item in value:
+            yield from _key_paths(item, prefix)
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            name = key if re.fullmatch(r"[a-z_][a-z_0-9]*", key) else "*"
+            yield prefix + name
+            yield from _key_paths(item, f"{prefix}{name}.")
+
+
+def records() -> dict[str, Names]:
+    """By the name of the release."""
     return {
-        kind: [name for name in names if all(name not in each[kind] for each in known)] for kind, names in found.items()
+        file.stem.removeprefix("names_"): json.loads(file.read_text()) for file in sorted(HERE.glob("names_*.json"))
     }
 
 
+def unrecorded(names: Names) -> Names:
+    """Those of these names that no record has."""
+    known = records().values()
+    recorded = {kind: {name for record in known for name in record.get(kind, ())} for kind in names}
+    return {kind: new for kind, found in names.items() if (new := sorted(set(found) - recorded[kind]))}
+
+
+def _of_checkout() -> Names:
+    """With the columns and keys that the checkout's own commands write."""
+    with tempfile.TemporaryDirectory() as temporary:
+        folder = Path(temporary)
+        with tarfile.open(SAMPLE) as archive:
+            archive.extractall(folder, filter="data")
+
+        def run(*arguments: str | Path) -> str:
+            command = [sys.executable, "-m", "minrl", *map(str, arguments)]
+            return subprocess.run(command, cwd=folder, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+        return {
+            **surface(),
+            "columns": columns(run, folder / "written"),
+            "keys of outputs": keys_of_outputs(run, folder),
+        }
+
+
 if __name__ == "__main__":
-    sample, *records = map(Path, sys.argv[1:])
-    json.dump(_record(sample, [json.loads(each.read_text()) for each in records]), sys.stdout, indent=1)
-    print()
+    release = sys.argv[1]
+    record = records().get(release, {})
+    for kind, new in unrecorded(_of_checkout()).items():
+        record[kind] = sorted([*record.get(kind, ()), *new])
+    (HERE / f"names_{release}.json").write_text(json.dumps(record, indent=1) + "\n")

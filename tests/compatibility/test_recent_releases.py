@@ -1,0 +1,100 @@
+"""Runs of 0.3.0 and 0.4.0: averaged weights, reward functions, `step.state`, a fork, study files and baseline files.
+
+`expected/` in each sample has what its release printed. To keep the samples small, finished trials have no
+checkpoint, and only GRPO with seed 0 has its policy.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+from minrl.analysis.runs.explanation import FILE, FOLDER, read_explanation
+from minrl.sweeps.ledger import TrialState
+from minrl.sweeps.preparation import Submission
+from minrl.sweeps.spec import load_spec
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.run import run_trial
+from tests.compatibility.conftest import Stored
+from tests.in_process import own_modules, run_minrl
+
+THREE, FOUR = "d4e887a0", "a9e210c5"
+COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
+    THREE: {
+        **{
+            f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "cmd", "imp", "problems", "benchmarks")
+        },
+        "fin.zip.compare.json": "fin.zip --against grpo",
+        "rew.compare.json": "rew --against right_only",
+        "gate.json": "cmd --of better --against main.json --require 'accuracy >= -0.02'",
+    },
+    FOUR: {
+        **{f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "imp", "logs", "fin.zip")},
+        "fin.state.json": "fin --of fork --against remember --metric method/calls --metric method/mean",
+        "gate.json": "imp --of wide_clip --against main.json --require 'accuracy >= -0.02' --require 'loss <= 0.05'",
+        "fin.gate.json": "fin --of remember --against fin_grpo.json --require 'accuracy >= -0.5'",
+    },
+}
+
+
+def numbers(output: dict) -> dict:
+    keys = ("difference", "interval", "n_of", "n_against")
+    return {(each["of"], each["metric"]): [each[key] for key in keys] for each in output["comparisons"]}
+
+
+@pytest.mark.parametrize("stored", [THREE, FOUR], indirect=True)
+def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
+    for file, arguments in COMPARISONS[stored.release].items():
+        done = run_minrl(["compare", *shlex.split(arguments), "--json"], stored.folder, {"HOME": str(stored.folder)})
+        expected, found = json.loads((stored.folder / "expected" / file).read_text()), json.loads(done.stdout)
+        assert done.returncode == expected["exit_code"], file
+        for name, (difference, interval, *counts) in numbers(expected).items():
+            assert numbers(found)[name] == [pytest.approx(difference), pytest.approx(interval), *counts], (file, name)
+
+
+@pytest.mark.parametrize("stored", [THREE, FOUR], indirect=True)
+def test_states_and_notes(stored: Stored) -> None:
+    for file in (stored.folder / "expected").glob("*.status.json"):
+        found = json.loads(stored.minrl("status", file.name.removesuffix(".status.json"), "--json"))
+        for old, new in zip(json.loads(file.read_text()), found, strict=True):
+            assert {key: new[key] for key in old} == old, file.name
+    assert stored.minrl("note", "fin") == (stored.folder / "expected" / "fin.note.txt").read_text()
+
+
+@pytest.mark.parametrize("stored", [FOUR], indirect=True)
+def test_an_explanation_opens(stored: Stored) -> None:
+    assert "remember" in str(read_explanation(stored.folder / "runs" / "fin" / FOLDER / FILE))
+
+
+@pytest.fixture
+def submission(stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """Submits a sweep file in a copy of the stored folder."""
+    shutil.copytree(stored.folder, tmp_path, dirs_exist_ok=True)
+    monkeypatch.chdir(tmp_path)
+    with own_modules():
+        monkeypatch.syspath_prepend(tmp_path)
+        yield lambda name: Submission(load_spec(tmp_path / f"{name}.yaml"), tmp_path / "runs", None)
+
+
+@pytest.mark.parametrize(
+    ("stored", "sweep"), [(THREE, "fin"), (THREE, "rew"), (THREE, "cmd"), (FOUR, "fin")], indirect=["stored"]
+)
+def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
+    submitted = submission(sweep)
+    assert {row.standing for row in submitted.rows(submitted.trials())} == {TrialState.done}
+
+
+@pytest.mark.parametrize(("stored", "step"), [(THREE, 11), (FOUR, 10)], indirect=["stored"])
+def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored, step: int) -> None:
+    submitted = submission("intr")
+    [trial] = [each for each in submitted.trials() if (submitted.sweep_dir / each.directory / "checkpoints").is_dir()]
+    record = TrialRecord(submitted.sweep_dir / trial.directory)
+    steps = run_trial(trial.config, trial.identity, record.path, submitted.bases_dir, None, base=trial.base)
+    assert next(steps).step == step + 1
+    steps.close()
+    if stored.release == FOUR:
+        assert record.metric_lines()[-1].metrics["method/calls"] == step + 1
