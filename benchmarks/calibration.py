@@ -22,8 +22,8 @@ from rich.console import Console
 from scipy.special import betaincinv
 
 from minrl.analysis.claims.catalogue import Claim, Direction, Kind, Request
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import decide
-from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.measures.endpoints import Curves, late
 from minrl.analysis.statistics.estimators import bootstrap_band
 from minrl.analysis.statistics.looks import Looks

@@ -19,8 +19,8 @@ from typing import Any
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.files import write_sealed
-from minrl.sweeps.ledger import read_ledger
-from minrl.sweeps.plan import read_plan
+from minrl.sweeps.planning.ledger import read_ledger
+from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.record.directory import MIRROR, TrialRecord
 from minrl.trainer.record.reevaluation import all_lines
 from minrl.trainer.tracking.contents import end_of, end_tags, files_of, params_of, points_of, read_mark, tags_of

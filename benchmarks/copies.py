@@ -17,9 +17,9 @@ import yaml
 
 from minrl.analysis.runs.archive import BUILT_IN, read_archive
 from minrl.core import keys
-from minrl.sweeps.plan import Trial, describe, expand, of_what, write_plan
-from minrl.sweeps.reuse.recorded import settings_of
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.recorded import settings_of
+from minrl.sweeps.planning.trials import Trial, describe, expand, of_what, write_plan
 from minrl.trainer.record.directory import HELDOUT, MetricLine, State, Status, TrialRecord
 from minrl.trainer.record.reevaluation import write as write_final
 from minrl.trainer.record.results import code_hash

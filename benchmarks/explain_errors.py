@@ -13,9 +13,9 @@ from pathlib import Path
 import numpy as np
 
 from minrl.core.text_table import aligned
-from minrl.sweeps.explain import estimates
-from minrl.sweeps.explain.run import Laboratory, explanation_of
-from minrl.sweeps.explain.source import baseline_of, find_source, spec_of
+from minrl.sweeps.studies.explain import estimates
+from minrl.sweeps.studies.explain.run import Laboratory, explanation_of
+from minrl.sweeps.studies.explain.source import baseline_of, find_source, spec_of
 
 POOL, BATCHES, TRIES = 64, 8, 200
 EVERY_WEIGHT, FEW_WEIGHTS = 10**9, 2**14

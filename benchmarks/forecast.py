@@ -34,12 +34,12 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.explanation import ENTROPY, LENGTH
 from minrl.core.text_table import aligned
-from minrl.sweeps.explain import estimates
-from minrl.sweeps.explain.batches import Measured, score_function
-from minrl.sweeps.explain.run import Laboratory, batches_for, weights_for
-from minrl.sweeps.explain.source import Source
-from minrl.sweeps.explain.variants import Batch, unseen, why_not
-from minrl.sweeps.plan import as_override
+from minrl.sweeps.planning.trials import as_override
+from minrl.sweeps.studies.explain import estimates
+from minrl.sweeps.studies.explain.batches import BatchGradients, score_function
+from minrl.sweeps.studies.explain.run import Laboratory, batches_for, weights_for
+from minrl.sweeps.studies.explain.source import Source
+from minrl.sweeps.studies.explain.variants import Batch, unseen, why_not
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose, flatten
 from minrl.trainer.config.machine import multiplies_bfloat16
@@ -124,7 +124,7 @@ def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
     return is_shown and all(key.startswith("algorithm.") for key in differing)
 
 
-def with_accuracy(lab: Laboratory, batch: Batch) -> Measured:
+def with_accuracy(lab: Laboratory, batch: Batch) -> BatchGradients:
     """Adds the gradient of held-out accuracy to the probes."""
     config, heldout = batch.parts.config, [*batch.parts.task.heldout()]
     problems = random.Random(config.seed).sample(heldout, min(len(heldout), config.rollout.prompts_per_step))

@@ -30,7 +30,7 @@ from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
 
 from minrl.core import keys
 from minrl.core.text_table import Cell, TextTable
-from minrl.sweeps.spec import SPECS_DIR
+from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.trainer.record.directory import State, TrialRecord
 from minrl.trainer.record.reevaluation import final_metrics
 

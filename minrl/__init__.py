@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from minrl.api.study import Study
     from minrl.api.training import Evaluation, Trial, Tuning, evaluate, sweep, train, tune
     from minrl.core.errors import ConfigError, MachineError, TrialError
-    from minrl.sweeps.rehearsal.results import Rehearsal
+    from minrl.sweeps.studies.rehearsal.results import Rehearsal
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses, needs_greedy
     from minrl.trainer.rollout import Graded, Problem, Verdict
     from minrl.trainer.step.interface import Step

@@ -26,8 +26,8 @@ SERVER.set_forkserver_preload(
         "transformers.models.qwen2.modeling_qwen2",
         "minrl.cli.train",
         "minrl.trainer.run",
-        "minrl.sweeps.submission",
-        "minrl.sweeps.running.tuner",
+        "minrl.sweeps.ray_tune.submission",
+        "minrl.sweeps.ray_tune.tuner",
         __name__,
     ]
 )

@@ -77,7 +77,7 @@ def test_configuration_names_and_pure_parts_import_without_torch() -> None:
         "minrl.trainer.forecast.estimate",
         "minrl.trainer.tasks.arithmetic",
     )
-    others = ("minrl.trainer.algorithm.advantage", "minrl.sweeps.spec")  # a sweep's grid also needs no Ray
+    others = ("minrl.trainer.algorithm.advantage", "minrl.sweeps.file.spec")  # a sweep's grid also needs no Ray
     assert heavy_ones(*configuration, *records, *pure, *others, allowed={"hydra"}) == {}
 
 
@@ -85,9 +85,9 @@ def test_configuration_names_and_pure_parts_import_without_torch() -> None:
 LIGHT = {
     "analysis/measures": "x_axis",
     "minrl/cli": "data model",
-    "sweeps/estimate": "needs",
-    "sweeps": "plan spec",
-    "sweeps/program": "spec",
+    "sweeps/file": "command spec",
+    "sweeps/planning": "trials",
+    "sweeps/planning/estimate": "needs",
     "trainer/algorithm": "advantage batch custom preference",
     "trainer/config": (
         "accelerators compose effect machine preset_files pretrained program sampling schema shell shell_code validate"
@@ -134,7 +134,7 @@ def test_the_front_door_imports_no_package_before_a_command_is_chosen() -> None:
 
 @pytest.mark.long
 def test_the_driver_of_a_sweep_and_analysis_need_no_torch() -> None:
-    driver = "minrl.sweeps.submission minrl.sweeps.running.tuner minrl.sweeps.running.trial"
+    driver = "minrl.sweeps.ray_tune.submission minrl.sweeps.ray_tune.tuner minrl.sweeps.ray_tune.trial"
     assert heavy_ones(driver, allowed={"ray", "pandas", "numpy", "hydra"}) == {}
     study = "minrl.api.study minrl.cli.figures minrl.cli.claims minrl.analysis.publication.tables"
     assert heavy_ones(study, allowed={"pandas", "plotly", "numpy"}) == {}

@@ -55,7 +55,7 @@ SWEEP = {
 SCRIPT = """
 import trainer, minrl
 from sweeps.spec import load_spec
-from minrl.sweeps import spec
+from minrl.sweeps.file import spec
 assert trainer.MINE and load_spec is spec.load_spec and minrl.__version__[0].isdigit()
 print(ascii(str(minrl.open_study("shipped").compare("raftpp", "grpo"))))
 """

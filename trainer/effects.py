@@ -13,6 +13,7 @@ from os.path import basename
 from types import FrameType
 from typing import NamedTuple
 
+_OWN_PACKAGES = ("minrl.trainer.", "minrl.api.", "minrl.sweeps.studies.explain.")
 PATIENCE = 10  # steps after which an action is reported that might still have an effect with other samples
 
 
@@ -104,7 +105,7 @@ class Effects:
 
 def is_own(frame: FrameType) -> bool:
     """Whether the code is minrl's."""
-    return str(frame.f_globals.get("__name__")).startswith(("minrl.trainer.", "minrl.api.", "minrl.sweeps.explain."))
+    return str(frame.f_globals.get("__name__")).startswith(_OWN_PACKAGES)
 
 
 def is_copying(frame: FrameType) -> bool:

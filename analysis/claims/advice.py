@@ -11,9 +11,9 @@ from pathlib import Path
 from shlex import quote
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim
+from minrl.analysis.claims.claims_file import claims_option
 from minrl.analysis.claims.commands import Command, Commands
 from minrl.analysis.claims.declared import confirmation_name, declared_in
-from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
 from minrl.analysis.compare.values import Values

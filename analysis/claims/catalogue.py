@@ -1,4 +1,4 @@
-"""The content of a claims file as typed records, which `analysis.claims.reading` creates."""
+"""The content of a claims file as typed records, which `analysis.claims.claims_file` creates."""
 
 from __future__ import annotations
 

@@ -17,11 +17,11 @@ import numpy as np
 from minrl.analysis.claims.advice import Advice
 from minrl.analysis.claims.budgets import COMPARED, with_budget
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Request
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
 from minrl.analysis.claims.declared import confirmed
-from minrl.analysis.claims.measured import Measured, measure
+from minrl.analysis.claims.measured import EstimatedTest, measure
 from minrl.analysis.claims.outlook import with_outlooks
-from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.claims.sensitivity import at_value, with_values
 from minrl.analysis.claims.study_size import units_to_decide, with_needed, with_widths
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, estimates_of
@@ -43,7 +43,7 @@ from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
-Measuring = Callable[[Request, Values], Measured]
+Measuring = Callable[[Request, Values], EstimatedTest]
 
 
 def verdicts_on(

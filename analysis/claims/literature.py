@@ -9,10 +9,10 @@ from pathlib import Path
 from minrl.analysis.claims.advice import Advice
 from minrl.analysis.claims.budgets import COMPARED
 from minrl.analysis.claims.catalogue import Catalogue, Claim
+from minrl.analysis.claims.claims_file import CLAIMS_FILE, load_claims, of_other_papers
 from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.outlook import with_outlooks
-from minrl.analysis.claims.reading import CLAIMS_FILE, load_claims, of_other_papers
 from minrl.analysis.claims.sentences import explanation
 from minrl.analysis.claims.shown import progress
 from minrl.analysis.claims.verdicts import ClaimVerdict

@@ -12,7 +12,7 @@ from minrl.analysis.statistics.means import About, Estimate, Heterogeneity, hete
 
 
 @dataclass(frozen=True)
-class Measured:
+class EstimatedTest:
     """The result of one test: the estimate, what it applies to, and its uncorrected p-values.
 
     heterogeneity: how much the base models differ, if several of them have several seeds.
@@ -26,10 +26,10 @@ class Measured:
     without_collapsed: Estimate | None = None
 
 
-def measure(test: Request, pairs: Values, looks: Looks, about: About | None = None) -> Measured:
+def measure(test: Request, pairs: Values, looks: Looks, about: About | None = None) -> EstimatedTest:
     """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
     about = (about or subject(pairs.bases)) if pairs.samples is None else pairs.samples.about
     estimate = pairs.estimate(looks, about)
     spread = heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
     without = None if pairs.without is None else pairs.without.estimate(looks, about)
-    return Measured(estimate, about, evidence(test, estimate), spread, without)
+    return EstimatedTest(estimate, about, evidence(test, estimate), spread, without)

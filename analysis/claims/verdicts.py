@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from minrl.analysis.claims.catalogue import Claim, Kind, Request
 from minrl.analysis.claims.commands import Commands
 from minrl.analysis.claims.decision import ClaimStatus, PValues, decide, label
-from minrl.analysis.claims.measured import Measured
+from minrl.analysis.claims.measured import EstimatedTest
 from minrl.analysis.compare.accounts import marks
 from minrl.analysis.compare.estimator import Doubt, Method, is_interim
 from minrl.analysis.compare.more_seeds import NewSeeds
@@ -34,7 +34,7 @@ class Finding:
     request: Request
     pairs: Values
     status: ClaimStatus
-    measured: Measured | None = None
+    measured: EstimatedTest | None = None
     width: Width | None = None
 
     @property

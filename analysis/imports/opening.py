@@ -130,7 +130,7 @@ def read_files(
     sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: OnRead | None = None
 ) -> Reading:
     """Files, folders and servers of other tools as one study. Raises `ConfigError` if they form none."""
-    from minrl.analysis.imports.reading import read
+    from minrl.analysis.imports.read_files import read
 
     # Archives need not exist as files, because they may be built in.
     paths = [source for source in sources if not _is_address(source) and not source.endswith(ENDING)]

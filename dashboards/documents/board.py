@@ -17,8 +17,8 @@ from minrl.analysis.runs.completeness import completeness
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.dashboards.documents.session import Session
-from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger, sweep_names
-from minrl.sweeps.plan import read_plan
+from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger, sweep_names
+from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import dated
 from minrl.sweeps.progress.logged_warnings import logged_warnings
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.claims.reading import of_sweeps
+from minrl.analysis.claims.claims_file import of_sweeps
 from minrl.analysis.claims.verdicts import heading_for
 from minrl.analysis.runs.names import kinds
 from minrl.core.commands import with_commands

@@ -30,9 +30,9 @@ from minrl.core.commands import command
 from minrl.core.installation import program
 from minrl.dashboards.documents.points import Notation
 from minrl.dashboards.documents.session import Session, Snapshot
-from minrl.sweeps.ledger import TrialState
+from minrl.sweeps.file.spec import shipped_specs
+from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.progress.conclusion import more_seeds
-from minrl.sweeps.spec import shipped_specs
 
 NOTE = (
     "Means over finished runs. \N{PLUS-MINUS SIGN} half of the 95% interval of the difference. *: significant after "

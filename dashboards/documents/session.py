@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pandas as pd
 
+from minrl.analysis.claims.claims_file import find_claims, load_claims
 from minrl.analysis.claims.judge import verdicts_on
-from minrl.analysis.claims.reading import find_claims, load_claims
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import as_chosen
 from minrl.analysis.imports.opening import Sources
@@ -29,7 +29,7 @@ from minrl.analysis.runs.source import split_archive, sweep_name
 from minrl.analysis.runs.stores.cache import Memory
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
-from minrl.sweeps.ledger import named_sweep, sweep_names
+from minrl.sweeps.planning.ledger import named_sweep, sweep_names
 
 REST_S = 1.0  # seconds between two readings, which is the maximum delay of a new step
 OLD_S = 5.0  # seconds after that time; older data are not shown, because nobody has requested them for a while

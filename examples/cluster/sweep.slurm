@@ -40,7 +40,7 @@ wait_for() {
     done
 }
 
-shielded=(python3 -P -m minrl.sweeps.clusters.shielded)  # -P: not a module of this folder
+shielded=(python3 -P -m minrl.sweeps.ray_tune.clusters.shielded)  # -P: not a module of this folder
 "${shielded[@]}" ray start --head --port="${head#*:}" --include-dashboard=false --block > /dev/null &
 started=($!)
 wait_for 1

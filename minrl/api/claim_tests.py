@@ -136,8 +136,8 @@ def _test(
 ) -> ClaimResults:
     """Tests all claims, so that each is corrected for all of its question. The study keeps the last verdicts."""
     from minrl.analysis.claims.catalogue import Catalogue
+    from minrl.analysis.claims.claims_file import find_claims, load_claims
     from minrl.analysis.claims.judge import scope_named, verdicts_on
-    from minrl.analysis.claims.reading import find_claims, load_claims
 
     if not isinstance(claims, Catalogue):
         claims = load_claims(find_claims(claims, [source.sweep for source in study._sources]))

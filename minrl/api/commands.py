@@ -28,7 +28,7 @@ from minrl.api.claim_tests import ClaimResults
 from minrl.api.differences import DifferenceTable, check_no_contrast
 from minrl.api.notes import Notes
 from minrl.api.opening import read_study
-from minrl.api.reading import RunsRequest, incomplete_lines, note_caveats
+from minrl.api.runs_request import RunsRequest, incomplete_lines, note_caveats
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -233,16 +233,16 @@ def check_claims(file: str, request: ClaimsRequest) -> None:
         raise ConfigError("--json needs verdicts, and --check makes none: leave one of them out")
     if request.runs.reading != ReadOptions():
         raise ConfigError("--check reads no runs: leave out the options for reading runs")
-    from minrl.sweeps.claims.claimed import print_asked  # only here, because it takes a second
+    from minrl.sweeps.studies.claims.claimed import print_asked  # only here, because it takes a second
 
     print_asked(file, request.runs.names, request.runs.runs_dir, open_console())
 
 
 def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list[str]]:
     """Returns the verdicts, and a line for each incomplete sweep. Writes nothing."""
+    from minrl.analysis.claims.claims_file import find_claims, load_claims
     from minrl.analysis.claims.declared import claim_ids  # only here, so that the other commands start faster
     from minrl.analysis.claims.judge import scope_named
-    from minrl.analysis.claims.reading import find_claims, load_claims
 
     if not request.runs.names:
         raise ConfigError("name the sweeps to test, as in `minrl claims demo`")

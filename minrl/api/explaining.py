@@ -46,7 +46,7 @@ def explain(
 
 def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
     """`explain` in this process, with its progress. options: the other fields of `Request`."""
-    from minrl.sweeps.explain import run  # only here, because it brings PyTorch
+    from minrl.sweeps.studies.explain import run  # only here, because it brings PyTorch
 
     printed = time.monotonic()
     with progress_bar("comparing updates") as report:

@@ -28,7 +28,7 @@ from minrl.analysis.runs.archive import BUILT_IN
 from minrl.analysis.runs.manifest import is_folder_name
 from minrl.api.arguments import PathLike, runs_folder, several, tracking_address
 from minrl.api.notes import Notes
-from minrl.api.reading import RunsRequest, note_caveats, note_reading, read_runs
+from minrl.api.runs_request import RunsRequest, note_caveats, note_reading, read_runs
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 

@@ -13,7 +13,7 @@ from minrl.api.training import Numbers, Settings, as_file, as_overrides
 from minrl.core.errors import ConfigError
 from minrl.core.installation import require_full
 from minrl.core.terminal import open_console
-from minrl.sweeps.rehearsal.results import Rehearsal
+from minrl.sweeps.studies.rehearsal.results import Rehearsal
 
 
 def init(
@@ -29,8 +29,8 @@ def init(
     settings: for all trials, as in `train`. Raises `ConfigError` for a mistake, and if the file exists.
     """
     require_full("minrl.init")
-    from minrl.sweeps.templates.changes import Changes  # only here, because these take a second
-    from minrl.sweeps.templates.starting import start_sweep
+    from minrl.sweeps.file.changes import Changes  # only here, because these take a second
+    from minrl.sweeps.planning.starting import start_sweep
 
     chosen_seeds = None if seeds is None else as_text(seeds)
     changes = Changes(scale, chosen_seeds, tuple(several(variants)), tuple(as_overrides(settings)))
@@ -52,8 +52,8 @@ def prepare_data(
     Raises `ConfigError` for a source that cannot be read, and for a set that is there but does not fit the task.
     """
     require_full("minrl.prepare_data")
-    from minrl.sweeps.data import DataOptions, prepare_for  # as above
-    from minrl.sweeps.spec import find_spec, load_spec
+    from minrl.sweeps.file.spec import find_spec, load_spec
+    from minrl.sweeps.planning.data import DataOptions, prepare_for  # as above
 
     if processes < 1:
         raise ConfigError(f"processes={processes} must be at least 1")

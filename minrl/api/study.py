@@ -22,7 +22,7 @@ from minrl.analysis.runs.recorded import Step
 from minrl.analysis.runs.samples import read_samples
 from minrl.api import claim_tests, comparing, drawing
 from minrl.api.arguments import PathLike, as_text, optional_path, several
-from minrl.api.reading import with_seeds
+from minrl.api.runs_request import with_seeds
 from minrl.api.shown import Html
 from minrl.api.study_runs import StudyRuns
 from minrl.core import former

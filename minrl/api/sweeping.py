@@ -12,13 +12,13 @@ from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.core.seeds import parse_seeds
 from minrl.core.terminal import open_console
-from minrl.sweeps.external.consent import check_consent
-from minrl.sweeps.preparation import Submission, check_machine
-from minrl.sweeps.rehearsal.results import Rehearsal
-from minrl.sweeps.spec import Scalar, SweepSpec, built_in_modules, find_spec, load_spec
+from minrl.sweeps.file.changes import NO_CHANGES, Changes, changed
+from minrl.sweeps.file.spec import Scalar, SweepSpec, built_in_modules, find_spec, load_spec
+from minrl.sweeps.file.writing import write_from_command
+from minrl.sweeps.other_trainers.consent import check_consent
+from minrl.sweeps.running.preparation import Submission, check_machine
 from minrl.sweeps.storage.objects import Storage
-from minrl.sweeps.templates.changes import NO_CHANGES, Changes, changed
-from minrl.sweeps.templates.writing import write_from_command
+from minrl.sweeps.studies.rehearsal.results import Rehearsal
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -68,7 +68,7 @@ class SweepRequest:
         )
         if self.confirm is None:
             return submission
-        from minrl.sweeps.claims.confirming import confirmation  # only here, because it needs pandas
+        from minrl.sweeps.studies.claims.confirming import confirmation  # only here, because it needs pandas
 
         if self.until_decided is not None:
             raise ConfigError("--confirm tests new seeds once: leave out --until-decided")
@@ -81,7 +81,7 @@ class SweepRequest:
 
     def _spec(self, runs_dir: Path) -> SweepSpec:
         if self.confirm is not None and (self.file.endswith(".zip") or ".zip:" in self.file):
-            from minrl.sweeps.claims.confirming import spec_in_archive  # as above
+            from minrl.sweeps.studies.claims.confirming import spec_in_archive  # as above
 
             return spec_in_archive(self.file, runs_dir)
         spec = load_spec(find_spec(self.file))
@@ -92,7 +92,7 @@ class SweepRequest:
 
 def run_sweep(request: SweepRequest) -> tuple[str, int]:
     """Trains the unfinished trials. Returns the sweep's name and the exit code."""
-    from minrl.sweeps.submission import submit  # only here, because a dry run does not need it
+    from minrl.sweeps.ray_tune.submission import submit  # only here, because a dry run does not need it
 
     if request.machine is not None:
         raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
@@ -101,7 +101,7 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
         submission = _from_own_file(request, submission)
     request.check_consent(submission.spec)
     if request.until_decided is not None:
-        from minrl.sweeps.claims.deciding import submit_until_decided  # only here, because it needs pandas
+        from minrl.sweeps.studies.claims.deciding import submit_until_decided  # only here, because it needs pandas
 
         ids = parse_seeds(request.until_decided)
         code = submit_until_decided(submission, ids, request.max_seeds, request.claims, open_console())
@@ -127,7 +127,7 @@ def _own_code(spec: SweepSpec) -> tuple[str, ...]:
 
 def run_rehearsal(request: SweepRequest) -> Rehearsal:
     """Rehearses the sweep on this machine, and prints what it finds."""
-    from minrl.sweeps.rehearsal.run import rehearse  # only here, because other commands do not need it
+    from minrl.sweeps.studies.rehearsal.run import rehearse  # only here, because other commands do not need it
 
     for option in ("machine", "address"):
         if getattr(request, option) is not None:
@@ -137,7 +137,7 @@ def run_rehearsal(request: SweepRequest) -> Rehearsal:
 
 def first_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> Submission:
     """The sweep with which a tuning starts or resumes. over: by default three learning rates."""
-    from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tuning_sweep  # as above
+    from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tuning_sweep  # as above
 
     submission = request.submission()
     grid = first_grid(submission, over or LEARNING_RATE)
@@ -146,8 +146,8 @@ def first_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | N
 
 def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> tuple[str, Path, int]:
     """Searches the best settings. Returns the name of the search's sweep, the tuned sweep file, and the exit code."""
-    from minrl.sweeps.tuning.file import place  # as above
-    from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
+    from minrl.sweeps.studies.tuning.file import place  # as above
+    from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
 
     submission, chosen = request.submission(), parse_seeds(seeds)
     grid = first_grid(submission, over or LEARNING_RATE)

@@ -26,8 +26,8 @@ from minrl.core.files import is_module_name, local_path, output_path, write_atom
 from minrl.core.installation import require_full
 from minrl.core.moved import own_module
 from minrl.core.values import read_yaml, scalar
-from minrl.sweeps.plan import as_override
-from minrl.sweeps.spec import LABEL, NAME_CODE
+from minrl.sweeps.file.spec import LABEL, NAME_CODE
+from minrl.sweeps.planning.trials import as_override
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code import is_file_name, module_file, package_spec
 from minrl.trainer.evaluation.place import check_out
@@ -170,7 +170,7 @@ def tune(
     """
     require_full("minrl.tune")
     from minrl.api.sweeping import SweepRequest  # only here, because they take a second
-    from minrl.sweeps.tuning.grid import read_over
+    from minrl.sweeps.studies.tuning.grid import read_over
 
     folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
     listed = {key: each if isinstance(each, list) else [each] for key, each in _plain(over or {}, "over").items()}

@@ -54,9 +54,9 @@ def submit_command(
     """
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.clusters.jobs import connect, follow, submit_job
-    from minrl.sweeps.external.consent import ALLOW_COMMAND, ask
-    from minrl.sweeps.spec import SPECS_DIR, find_spec, load_spec
+    from minrl.sweeps.file.spec import SPECS_DIR, find_spec, load_spec
+    from minrl.sweeps.other_trainers.consent import ALLOW_COMMAND, ask
+    from minrl.sweeps.ray_tune.clusters.jobs import connect, follow, submit_job
 
     if not PurePosixPath(runs_dir).is_absolute():
         raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
@@ -83,7 +83,7 @@ def logs_command(sweep: Sweep, address: Address) -> None:
     [bold]minrl logs my_ablation --address http://head:8265[/]
     """
     from minrl.core.terminal import open_console
-    from minrl.sweeps.clusters.jobs import connect, follow, job_of
+    from minrl.sweeps.ray_tune.clusters.jobs import connect, follow, job_of
 
     client = connect(address)
     code = follow(client, job_of(client, sweep).submission_id, open_console())

@@ -43,7 +43,7 @@ def dashboard_command(
     """
     import uvicorn
 
-    from minrl.api.reading import warn_of_imports
+    from minrl.api.runs_request import warn_of_imports
     from minrl.core.terminal import open_console
     from minrl.dashboards.documents.session import Session
     from minrl.dashboards.ports import HOST, free_port
@@ -69,6 +69,6 @@ def dashboard_command(
 def _newest(runs_dir: Path) -> str:
     """The newest sweep, or the trials of `minrl train` if there is no sweep."""
     from minrl.core.keys import SINGLE
-    from minrl.sweeps.ledger import newest_sweep, sweep_names
+    from minrl.sweeps.planning.ledger import newest_sweep, sweep_names
 
     return SINGLE if not sweep_names(runs_dir) and (runs_dir / SINGLE).is_dir() else newest_sweep(runs_dir)

@@ -99,7 +99,7 @@ def prepare_command(
     """
     from minrl.core.files import local_path
     from minrl.core.terminal import open_console
-    from minrl.sweeps.spec import find_spec, load_spec, shipped_specs
+    from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
     from minrl.trainer.prepare.display import prepare_and_show
     from minrl.trainer.prepare.prepare import Request
     from minrl.trainer.prepare.sets import NOT_OWN, OwnColumns, data_set
@@ -107,7 +107,7 @@ def prepare_command(
 
     own = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects)
     if name.endswith((".yaml", ".yml")) or name in shipped_specs():
-        from minrl.sweeps.data import DataOptions, prepare_for
+        from minrl.sweeps.planning.data import DataOptions, prepare_for
 
         if out or split or exclude or own != NOT_OWN:
             raise ConfigError(

@@ -9,17 +9,17 @@ from rich.console import Console
 
 from minrl.core.terminal import escape_all
 from minrl.core.values import plural
-from minrl.sweeps.bases import describe_bases
-from minrl.sweeps.estimate.machine_plan import print_machine_plan
-from minrl.sweeps.estimate.needs import gpu_hours, no_gpus, print_disk, print_estimates, print_needs
-from minrl.sweeps.plan import Trial, bases_of, differences, of_what, read_plan
-from minrl.sweeps.preparation import Submission, check_all_data
-from minrl.sweeps.program.plan import command_of
+from minrl.sweeps.file.spec import SPECS_DIR
+from minrl.sweeps.planning.commands import command_of
+from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
+from minrl.sweeps.planning.estimate.needs import gpu_hours, no_gpus, print_disk, print_estimates, print_needs
+from minrl.sweeps.planning.estimate.pace import at_once
+from minrl.sweeps.planning.trials import Trial, bases_of, differences, of_what, read_plan
 from minrl.sweeps.progress.matrix import matrix
-from minrl.sweeps.progress.pace import at_once
 from minrl.sweeps.progress.table import count_states, print_differences
-from minrl.sweeps.reuse.sharing import finished
-from minrl.sweeps.spec import SPECS_DIR
+from minrl.sweeps.running.preparation import Submission, check_all_data
+from minrl.sweeps.storage.bases import describe_bases
+from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.config.accelerators import Machine, machine_of
 from minrl.trainer.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.preflight import first_prompt
@@ -119,7 +119,7 @@ def _print_power(trials: Sequence[Trial], submission: Submission, console: Conso
     """Prints how many seeds would decide the sweep's claims, if it ran before or is a built-in one."""
     if read_plan(submission.sweep_dir) is None and Path(submission.spec.source).parent != SPECS_DIR:
         return
-    from minrl.sweeps.claims.power import describe_power  # only here, because pandas takes a second to import
+    from minrl.sweeps.studies.claims.power import describe_power  # only here, because pandas takes a second to import
 
     if (text := describe_power(submission, trials)) is not None:
         console.print(text, soft_wrap=True)

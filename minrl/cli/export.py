@@ -50,7 +50,7 @@ def export_command(
     """
     from minrl.analysis.runs import ALL_KEYS
     from minrl.analysis.runs.archive import ENDING
-    from minrl.api.reading import incomplete_lines, read_runs
+    from minrl.api.runs_request import incomplete_lines, read_runs
     from minrl.api.study import Study, check_archive
 
     *sources, last = given

@@ -27,8 +27,8 @@ def init_command(sweep: Sweep = None, settings: SweepSettings = None, *, changin
 
     Scales with GPUs get three seeds by default. No file is overwritten.
     """
-    from minrl.sweeps.templates.changes import Changes
-    from minrl.sweeps.templates.starting import start_sweep
+    from minrl.sweeps.file.changes import Changes
+    from minrl.sweeps.planning.starting import start_sweep
 
     if sweep is None:
         _print_choices()
@@ -39,7 +39,7 @@ def init_command(sweep: Sweep = None, settings: SweepSettings = None, *, changin
 def _print_choices() -> None:
     from rich.text import Text
 
-    from minrl.sweeps.templates.starting import scales
+    from minrl.sweeps.planning.starting import scales
 
     console = open_console()
     console.print("Sweeps:")

@@ -37,7 +37,7 @@ def literature_command(
     from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
     from minrl.analysis.runs.drafts import settled
     from minrl.api.arguments import check_folder
-    from minrl.api.reading import read_runs
+    from minrl.api.runs_request import read_runs
     from minrl.core.files import write_atomically
 
     check_folder(out)

@@ -47,10 +47,10 @@ def reevaluate_command(
     from minrl.core.addresses import default_uri
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.ledger import named_sweep, read_ledger
-    from minrl.sweeps.reevaluation import reevaluate
-    from minrl.sweeps.repair.syncing import sync
+    from minrl.sweeps.planning.ledger import named_sweep, read_ledger
+    from minrl.sweeps.running.repair.syncing import sync
     from minrl.sweeps.storage.objects import Storage
+    from minrl.sweeps.studies.reevaluation import reevaluate
     from minrl.trainer.evaluation.size import Size
     from minrl.trainer.record.directory import TrialRecord
 

@@ -35,8 +35,8 @@ def doctor_command(
 
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.repair.doctor import examine, repair
-    from minrl.sweeps.repair.store_faults import examine_store
+    from minrl.sweeps.running.repair.doctor import examine, repair
+    from minrl.sweeps.running.repair.store_faults import examine_store
 
     folder = runs or runs_dir
     if not folder.is_dir():
@@ -78,7 +78,7 @@ def sync_command(
     """
     from minrl.core.addresses import default_uri
     from minrl.core.terminal import open_console
-    from minrl.sweeps.repair.syncing import sync
+    from minrl.sweeps.running.repair.syncing import sync
 
     code = sync(sweeps or (), runs_dir, tracking_uri or default_uri(runs_dir), open_console(), policy or ())
     if code:

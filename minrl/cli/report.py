@@ -35,7 +35,7 @@ def report_command(
 
     Several sources are pooled. The file opens without a network.
     """
-    from minrl.api.reading import warn_of_imports
+    from minrl.api.runs_request import warn_of_imports
     from minrl.core.errors import ConfigError
     from minrl.dashboards.documents.session import Session
     from minrl.dashboards.report import report_file, write_page

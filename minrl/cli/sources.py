@@ -15,7 +15,7 @@ from minrl.cli.options import Location
 
 if TYPE_CHECKING:
     from minrl.analysis.imports.opening import ReadOptions, Sources
-    from minrl.api.reading import RunsRequest
+    from minrl.api.runs_request import RunsRequest
 
 SOURCES = (
     "Files or folders of logged runs, study files, [bold]wandb:TEAM/PROJECT[/], an MLflow server, names of sweeps or "
@@ -68,7 +68,7 @@ class Reading:
 
 
 def runs_request(command: str, names: Sequence[str], location: Location, options: ReadOptions) -> RunsRequest:
-    from minrl.api.reading import RunsRequest
+    from minrl.api.runs_request import RunsRequest
 
     return RunsRequest(command, names, location.runs_dir, location.tracking_uri, options)
 
@@ -82,7 +82,7 @@ def found_sources(
     announces_draft: bool = True,
 ) -> Sources:
     """Finds the sources and prints how the files were read, for commands that read the runs themselves."""
-    from minrl.api.reading import RunsRequest, note_reading
+    from minrl.api.runs_request import RunsRequest, note_reading
 
     notes = PrintedNotes()
     sources = RunsRequest(command, names, runs_dir, tracking_uri, options).find(notes)

@@ -40,13 +40,13 @@ def status_command(
     from minrl.cli.status_tables import print_archive, print_sweep, print_sweeps, watch_sweep
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.ledger import no_sweep, read_ledger, sweep_names
+    from minrl.sweeps.planning.ledger import no_sweep, read_ledger, sweep_names
     from minrl.sweeps.storage.shared_folder import find_shared
 
     console = open_console()
     if address is not None:
         require_full("minrl status --address")
-        from minrl.sweeps.clusters.jobs import connect, status_there
+        from minrl.sweeps.ray_tune.clusters.jobs import connect, status_there
 
         if sweep is None or watch:
             raise ConfigError("--address needs a sweep's name" if sweep is None else "--watch: `minrl logs` follows it")
@@ -88,7 +88,7 @@ def note_command(
     `minrl status` and the dashboard show notes. They are in notes.md in the
     sweep's folder, which you can edit.
     """
-    from minrl.sweeps.ledger import named_sweep
+    from minrl.sweeps.planning.ledger import named_sweep
     from minrl.sweeps.progress.history import add_note, read_notes
 
     folder = runs_dir / named_sweep(sweep, runs_dir)

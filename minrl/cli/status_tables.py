@@ -10,13 +10,13 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core.text_table import Cell, Styled, TextTable
-from minrl.sweeps.ledger import CachedLedger, TrialRow, read_ledger
-from minrl.sweeps.plan import read_plan
+from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, read_ledger
+from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import history
 from minrl.sweeps.progress.matrix import matrix
 from minrl.sweeps.progress.table import count_states, print_details, trial_table
 from minrl.sweeps.progress.views import SweepProgress, noted, watch
-from minrl.sweeps.repair.leftovers import is_run
+from minrl.sweeps.running.repair.leftovers import is_run
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
 

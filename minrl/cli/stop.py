@@ -39,8 +39,8 @@ def stop_command(
     """
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.ledger import read_ledger, sweep_names
-    from minrl.sweeps.repair.stopping_trial import find_trial, resume_trial, stop_trial
+    from minrl.sweeps.planning.ledger import read_ledger, sweep_names
+    from minrl.sweeps.running.repair.stopping_trial import find_trial, resume_trial, stop_trial
     from minrl.sweeps.storage.presence import stop_workers
     from minrl.sweeps.storage.shared_folder import find_shared
 
@@ -60,7 +60,7 @@ def stop_command(
         console.print(f"{they} current step: run `minrl work` again to resume")
         return
     if address is not None and (trial is None or sweep not in sweep_names(runs_dir)):
-        from minrl.sweeps.clusters.jobs import connect, job_of, run_there, stop_job
+        from minrl.sweeps.ray_tune.clusters.jobs import connect, job_of, run_there, stop_job
 
         client = connect(address)
         if trial is not None:

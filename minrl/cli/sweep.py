@@ -112,7 +112,7 @@ def sweep_command(
     130 after Ctrl-C, 143 after SIGTERM.
     """
     from minrl.api.sweeping import SweepRequest, run_rehearsal, run_sweep
-    from minrl.sweeps.templates.changes import Changes
+    from minrl.sweeps.file.changes import Changes
 
     if file is None:
         print_built_in_sweeps()
@@ -137,7 +137,7 @@ def sweep_command(
 def print_built_in_sweeps() -> None:
     from rich.text import Text
 
-    from minrl.sweeps.spec import find_spec, shipped_specs, what_for
+    from minrl.sweeps.file.spec import find_spec, shipped_specs, what_for
 
     console = open_console()
     for name in shipped_specs():

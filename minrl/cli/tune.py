@@ -45,7 +45,7 @@ def tune_command(
     from minrl.api.sweeping import SweepRequest, first_tuning, run_tuning
     from minrl.cli.dry_run import print_plan
     from minrl.core.terminal import open_console
-    from minrl.sweeps.tuning.grid import read_over
+    from minrl.sweeps.studies.tuning.grid import read_over
 
     request = SweepRequest(file=file, **values_of(scheduling, location, consent))
     values = read_over(over) if over else None

@@ -23,7 +23,7 @@ from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.dashboards.ports import HOST, free_port
-from minrl.sweeps.ledger import newest_sweep, reject_archive, sweep_names
+from minrl.sweeps.planning.ledger import newest_sweep, reject_archive, sweep_names
 
 DEFAULT_PORT = 5000
 START_TIMEOUT_S = 120.0

@@ -42,7 +42,7 @@ def work_command(
     """
     from minrl.api.sweeping import SweepRequest
     from minrl.core.terminal import open_console
-    from minrl.sweeps.workers.worker import work
+    from minrl.sweeps.running.workers.worker import work
 
     request = SweepRequest(file=file, **values_of(location, reporting, consent))
     submission = request.submission()

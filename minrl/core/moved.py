@@ -7,14 +7,15 @@ the types and functions that were renamed. If a user has a module with one of th
 from __future__ import annotations
 
 import importlib
+import importlib.util
 import json
 import os
 import sys
 from collections.abc import Sequence
 from functools import cache, partial
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 
 PACKAGES = ("trainer", "sweeps", "analysis", "dashboards")
@@ -110,6 +111,15 @@ class _FormerNames:
         else:
             is_former = parent is not None and parent.__name__.startswith("minrl.")
         return ModuleSpec(name, cls) if is_former and _exists(current_name(former)) else None  # type: ignore[arg-type]
+
+    @staticmethod
+    def get_code(name: str) -> CodeType | None:
+        """For ``python -m``, as in job scripts that users have copied."""
+        current = current_name(name.removeprefix("minrl."))
+        spec = importlib.util.find_spec(current)
+        if spec is None or spec.origin is None:
+            return None
+        return SourceFileLoader(current, spec.origin).get_code(current)
 
     @staticmethod
     def create_module(spec: ModuleSpec) -> None:

@@ -16,11 +16,11 @@ from rich.text import Text
 from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.text_table import Cell, Styled, TextTable
-from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
-from minrl.sweeps.plan import Trial, differences
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.planning.trials import Trial, differences
 from minrl.sweeps.progress.late import HELD_OUT, Late, late_means
 from minrl.sweeps.progress.table import Outcome, common_and_own, count_states, not_done, print_details, summary_table
-from minrl.sweeps.stopping import StopRequest
+from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config.names import with_final
 from minrl.trainer.record.directory import State, TrialRecord
 from minrl.trainer.tracking.parent import Results, finish_parent, mirror_sweep
@@ -152,7 +152,7 @@ _MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
 def results(rows: Sequence[TrialRow], sweep: str, of: str, differing: Mapping[str, Mapping[str, str]]) -> Results:
     """The results of trials that have ended.
 
-    differing: from `sweeps.plan.differences`. of: a description of their models and tasks.
+    differing: from `sweeps.planning.trials.differences`. of: a description of their models and tasks.
     """
     late = late_means(rows)
     means = {

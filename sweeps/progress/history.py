@@ -9,8 +9,8 @@ from pathlib import Path
 
 from minrl.core.encodings import encodable
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.sweeps.ledger import TrialRow, read_rows, sweep_names
-from minrl.sweeps.plan import read_plan
+from minrl.sweeps.planning.ledger import TrialRow, read_rows, sweep_names
+from minrl.sweeps.planning.trials import read_plan
 
 NOTES = "notes.md"  # one line per note; users may edit this file
 
@@ -42,7 +42,7 @@ def dated(seconds: float) -> str:
 
 
 def history(runs_dir: Path, glance: bool = False) -> list[Past]:
-    """All sweeps that were submitted to the folder. `glance` is as in `sweeps.ledger.read_rows`."""
+    """All sweeps that were submitted to the folder. `glance` is as in `sweeps.planning.ledger.read_rows`."""
     found = (_past(runs_dir / name, glance) for name in sweep_names(runs_dir))
     return sorted(found, key=lambda past: -past.submitted_at)
 

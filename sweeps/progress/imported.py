@@ -8,7 +8,7 @@ from pathlib import Path
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.completeness import completeness
-from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.logged_warnings import logged_warnings
 
 

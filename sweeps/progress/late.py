@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from minrl.core import keys
-from minrl.sweeps.ledger import FINISHED, TrialRow
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -16,7 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from minrl.core import keys
-from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.trainer.display.progress import held_out_accuracy, number
 
 COLOURS = {

@@ -14,7 +14,7 @@ from http.client import HTTPException
 
 from minrl.core.addresses import public
 from minrl.core.escapes import for_chat
-from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import count_states
 
 PATIENCE_S = 10.0  # the sweep waits for this time at most

@@ -13,7 +13,7 @@ from rich.text import Text
 from minrl.core.durations import duration
 from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.core.values import few
-from minrl.sweeps.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.progress.late import SHOWN, levels
 from minrl.sweeps.progress.matrix import COLOURS, mean, metric, share_done
 from minrl.trainer.display.progress import held_out_accuracy

@@ -15,10 +15,10 @@ from rich.text import Text
 from minrl.core.durations import duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed, write_sealed
-from minrl.sweeps.ledger import ENDED, TrialRow, TrialState
+from minrl.sweeps.planning.estimate.pace import time_left
+from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState
 from minrl.sweeps.progress.late import SHOWN
 from minrl.sweeps.progress.matrix import matrix, metric, share_done
-from minrl.sweeps.progress.pace import time_left
 from minrl.sweeps.progress.table import details, headline, warning_lines
 from minrl.trainer.display.progress import held_out_accuracy
 

@@ -98,7 +98,7 @@ class Steps:
         log_to(path / LOG_FILE)
         self._run: Generator[Status, None, None]
         if job.config.program.command is not None:
-            from minrl.sweeps.external.run import run_external  # only here, because it needs pandas
+            from minrl.sweeps.other_trainers.run import run_external  # only here, because it needs pandas
 
             self._run = run_external(job.config, job.identity, path, path / LOG_FILE, job.tracking)
             return

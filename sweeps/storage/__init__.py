@@ -1,1 +1,1 @@
-"""What machines share of a sweep, in a folder or in object storage."""
+"""What trials and machines share: folders, object storage, base models, stop requests and finished trials."""

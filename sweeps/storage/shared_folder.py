@@ -20,10 +20,10 @@ from uuid import uuid4
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.files import read_json, write_json
 from minrl.core.repeater import Repeater
-from minrl.sweeps.ledger import named_sweep
-from minrl.sweeps.plan import PLAN_FILE
-from minrl.sweeps.stopping import STOP_FILE
+from minrl.sweeps.planning.ledger import named_sweep
+from minrl.sweeps.planning.trials import PLAN_FILE
 from minrl.sweeps.storage.objects import Copy, Storage, changed_at
+from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.sweeps.storage.sync import EVERY_S, OWN, is_light
 
 WORKERS = ".workers"  # has a folder for each worker

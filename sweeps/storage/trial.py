@@ -13,9 +13,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from minrl.core.files import atomic_folder
-from minrl.sweeps.bases import wait_for_base
-from minrl.sweeps.stopping import stop_requested
+from minrl.sweeps.storage.bases import wait_for_base
 from minrl.sweeps.storage.objects import Copy, Storage, Uploader
+from minrl.sweeps.storage.stopping import stop_requested
 from minrl.trainer.record.log import LOG_FILE
 from minrl.trainer.record.owner import HEARTBEAT_S, is_alive, wait_until_left
 from minrl.trainer.record.stop_request import STOP

@@ -11,7 +11,7 @@ import pytest
 from benchmarks import all_wrong
 from benchmarks.all_wrong import ACCURACY, ARCHIVE, KL, LENGTH, REMEDIES, ROOT, effect, interval, late, share
 from minrl import open_study
-from minrl.sweeps.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 
 Archive = tuple[pd.DataFrame, pd.DataFrame]
 PLAN = ROOT / "benchmarks" / "length_bias"

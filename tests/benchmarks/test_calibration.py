@@ -20,7 +20,7 @@ from benchmarks.calibration import (
     on_the_edge,
     power,
 )
-from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.statistics.power import power_t
 
 STUDIES = 2000

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from benchmarks.copies import write_sweep
 from benchmarks.many_runs import Cost, costs_table
-from minrl.sweeps.ledger import TrialState, read_ledger
-from minrl.sweeps.repair.doctor import examine
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
+from minrl.sweeps.running.repair.doctor import examine
 
 
 def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import benchmarks
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import find_spec, load_spec
+from minrl.sweeps.file.spec import find_spec, load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.record.continuing import changed
 
 

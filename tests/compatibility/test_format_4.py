@@ -11,9 +11,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl.sweeps.ledger import TrialState
-from minrl.sweeps.preparation import Submission
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.ledger import TrialState
+from minrl.sweeps.running.preparation import Submission
 from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.compatibility.conftest import Stored
 

@@ -94,3 +94,7 @@ def test_settings_name_built_in_code_by_either_name() -> None:
     assert stored_name("minrl.trainer.tasks.math:MathTask") == "trainer.tasks.math:MathTask"
     assert own_module("trainer.tasks.math") == "minrl.trainer.tasks.math"
     assert own_module("trainer.tasks.theirs") is None
+
+
+def test_a_copied_job_script_finds_its_module(tmp_path, environment) -> None:
+    assert python(tmp_path, environment, {}, "-P", "-m", "minrl.sweeps.clusters.shielded", "echo", "runs") == "runs"

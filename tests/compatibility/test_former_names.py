@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from minrl import open_study
-from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.publication.verdicts.files import write
 from minrl.analysis.runs.archive import read_archive
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.session import Session
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from tests.compatibility.conftest import Stored
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import find_spec, load_spec
+from minrl.sweeps.file.spec import find_spec, load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.record.identity import digest, ids_of
 from tests.in_process import own_modules

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.runs.explanation import FILE, FOLDER, read_explanation
-from minrl.sweeps.ledger import TrialState
-from minrl.sweeps.preparation import Submission
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.ledger import TrialState
+from minrl.sweeps.running.preparation import Submission
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.run import run_trial
 from tests.compatibility.conftest import Stored

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
-from minrl.sweeps.preparation import Submission, announce
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.running.preparation import Submission, announce
 from minrl.trainer.record.base import BASE_ID, describe_base, kept_base
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.results import code_hash

@@ -15,9 +15,9 @@ import pytest
 from minrl.core import locks
 from minrl.core.errors import ConfigError
 from minrl.core.locks import local_lock_option, lock, locked
-from minrl.sweeps.repair.leftovers import SweepRunningError, joined
-from minrl.sweeps.repair.leftovers import locked as sweep_locked
 from minrl.sweeps.running.central_mirror import turn
+from minrl.sweeps.running.repair.leftovers import SweepRunningError, joined
+from minrl.sweeps.running.repair.leftovers import locked as sweep_locked
 from minrl.trainer.bases.kept import made_once
 from minrl.trainer.record.owner import owned
 

@@ -20,9 +20,9 @@ from minrl.dashboards.documents import DOCUMENTS, answer
 from minrl.dashboards.documents.board import _from_runs, alarms
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.documents.settings import packages
-from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.imported import archived_rows
-from minrl.sweeps.spec import SweepSpec
 from minrl.trainer.display.no_signal import no_signal
 
 

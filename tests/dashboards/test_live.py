@@ -15,10 +15,10 @@ import pytest
 from minrl.core.addresses import default_uri
 from minrl.dashboards.documents import session
 from minrl.dashboards.documents.session import Session
-from minrl.sweeps.ledger import TrialState, read_ledger
-from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
+from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.history import add_note
-from minrl.sweeps.spec import SweepSpec
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.results import code_hash
 from minrl.trainer.run import run_trial

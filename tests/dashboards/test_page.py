@@ -13,9 +13,9 @@ from axe_playwright_python.sync_playwright import Axe
 
 from minrl.api.opening import SHIPPED
 from minrl.dashboards.documents.session import Session
-from minrl.sweeps.plan import describe, expand, write_plan
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.history import add_note
-from minrl.sweeps.spec import SweepSpec
 from tests.dashboards.browsing import follow, look_at, opened, until
 from tests.in_process import run_minrl
 

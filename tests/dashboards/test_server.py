@@ -14,8 +14,8 @@ from minrl.api.opening import SHIPPED
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.ports import HOST
 from minrl.dashboards.server import application
-from minrl.sweeps.plan import describe, expand, write_plan
-from minrl.sweeps.spec import SweepSpec
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import describe, expand, write_plan
 from tests.ports import free_port, wait_for_port
 from tests.sweeps.conftest import start_minrl
 

@@ -23,7 +23,7 @@ from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
 from minrl.dashboards.ports import free_port
-from minrl.sweeps.plan import write_plan
+from minrl.sweeps.planning.trials import write_plan
 from minrl.trainer.config.compose import compose
 from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
 from minrl.trainer.record.identity import trial_id

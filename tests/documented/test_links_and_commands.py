@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.core.errors import MissingError
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
 from minrl.trainer.config.compose import compose
 from tools.documented import commands
 from tools.documented.__main__ import ROOT

@@ -9,7 +9,7 @@ from mlflow import MlflowClient
 
 from minrl.core import keys
 from minrl.core.addresses import default_uri
-from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.record.directory import TrialRecord
 
 

@@ -25,8 +25,8 @@ from hypothesis import strategies as st
 
 import minrl
 from minrl.core.errors import ConfigError
-from minrl.sweeps.plan import Trial, entries, expand
-from minrl.sweeps.spec import OPTIONAL, REQUIRED, load_spec
+from minrl.sweeps.file.spec import OPTIONAL, REQUIRED, load_spec
+from minrl.sweeps.planning.trials import Trial, entries, expand
 from minrl.trainer.config import defaults
 from minrl.trainer.config.compose import from_dict, to_dict
 from minrl.trainer.config.preset_files import GROUPS, presets

@@ -9,8 +9,8 @@ import pytest
 
 import minrl
 from minrl.core.errors import ConfigError
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import load_spec, parse_seeds
+from minrl.sweeps.file.spec import load_spec, parse_seeds
+from minrl.sweeps.planning.trials import expand
 
 GOOD = "name: s\nvariants: {grpo: [algorithm=grpo]}\nseeds: [0, 1]\n"
 HUGE = "1" + "0" * 400  # more than a float holds

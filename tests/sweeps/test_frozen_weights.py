@@ -10,9 +10,9 @@ import yaml
 
 from minrl import ConfigError, open_study
 from minrl.analysis.compare.notes import NoteKind
-from minrl.sweeps.evaluated_alike import evaluation_warnings
-from minrl.sweeps.plan import describe, expand, write_plan
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
+from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.trainer.config.compose import compose, flatten
 from minrl.trainer.record.results import code_hash
 from minrl.trainer.run import run_trial

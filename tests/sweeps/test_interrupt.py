@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from minrl.sweeps.ledger import TrialState, read_ledger
-from minrl.sweeps.stopping import STOP_FILE
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
+from minrl.sweeps.storage.stopping import STOP_FILE
 from tests.command import Started
 from tests.sweeps.same_trials import assert_mirror_is_whole, assert_same_trials
 from tests.sweeps.slow_task import PAUSED, write_paused_task

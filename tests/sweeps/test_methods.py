@@ -7,8 +7,8 @@ import pytest
 from minrl import ConfigError, open_study
 from minrl.analysis.measures.spent import spending
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.shapes import shape_of

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
-from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger
+from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.storage.trial import ASKED_S, STOP_OBJECT
 from minrl.trainer.record.directory import TrialRecord
 from tests.sweeps.conftest import start_minrl

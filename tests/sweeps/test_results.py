@@ -13,12 +13,12 @@ from rich.console import Console
 
 from minrl import open_study
 from minrl.core import keys
-from minrl.sweeps.ledger import read_ledger
-from minrl.sweeps.preparation import Submission
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.late import late_means
 from minrl.sweeps.running.job import Job
-from minrl.sweeps.spec import load_spec
-from minrl.sweeps.tuning.search import LEARNING_RATE, first_grid, tune
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tune
 from minrl.trainer.record.directory import TrialRecord
 from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
@@ -40,7 +40,7 @@ def evaluated(job: Job) -> None:
 
 @pytest.fixture
 def runs_dir(recorded_here: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr("minrl.sweeps.running.tuner.run_jobs", partial(run_jobs, evaluated))
+    monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, evaluated))
     return recorded_here
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
-from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.record.directory import TrialRecord
 from tests.sweeps.conftest import ROOT, start_python
 from tests.sweeps.ray_nodes import SIGNED, head

@@ -15,7 +15,7 @@ import psutil
 import pytest
 import yaml
 
-from minrl.sweeps.ledger import TrialRow, TrialState, read_ledger
+from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from tests.sweeps.conftest import ROOT
 from tests.sweeps.ray_nodes import AGENTS
 

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from minrl.analysis.figures.paper import table_1
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.preset_files import presets
 
 TRIALS = {  # variants x axis values x seeds

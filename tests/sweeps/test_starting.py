@@ -13,7 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.config.compose import compose
 from minrl.trainer.record.directory import TrialIdentity
 from minrl.trainer.record.identity import trial_id

@@ -14,7 +14,7 @@ from mlflow import MlflowClient
 
 from minrl.core import keys
 from minrl.core.addresses import default_uri
-from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.record.directory import TrialRecord
 from tests.in_process import run_minrl
 from tests.sweeps.conftest import command_environment
@@ -149,7 +149,7 @@ def test_a_task_that_no_base_can_be_trained_on_is_refused_in_one_line(
     tmp_path: Path, write_spec: Callable[..., Path], minrl: Minrl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its process fails before any trial: Ray need not start."""
-    monkeypatch.setattr("minrl.sweeps.submission._ray_ahead", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.ray_tune.submission._ray_ahead", lambda *_: nullcontext())
     (tmp_path / "bare.py").write_text(BARE_TASK)
     spec = write_spec(variants={"grpo": ["algorithm=grpo", "task.name=bare:Bare"]})
     code, printed = minrl("sweep", str(spec), "--offline")

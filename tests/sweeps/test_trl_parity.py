@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import find_spec, load_spec
+from minrl.sweeps.file.spec import find_spec, load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.policy.model import build_model, character_tokenizer
 

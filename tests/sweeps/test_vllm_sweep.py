@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
-from minrl.sweeps.ledger import TrialState, read_ledger
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.record.directory import TrialRecord
 
 pytestmark = [

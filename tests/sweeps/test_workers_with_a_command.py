@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.sweeps.ledger import TrialState, read_ledger
-from minrl.sweeps.workers.leases import LEASES
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
+from minrl.sweeps.running.workers.leases import LEASES
 from minrl.trainer.record.directory import TrialRecord
 from tests.command import Started
 from tests.sweeps.conftest import ROOT

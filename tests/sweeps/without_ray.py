@@ -1,4 +1,4 @@
-"""`sweeps.running.tuner.run_jobs` without Ray: a sweep's trials one after another, in the process of the tests."""
+"""`sweeps.ray_tune.tuner.run_jobs` without Ray: a sweep's trials one after another, in the process of the tests."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from minrl.trainer.record.results import code_hash
 
 if TYPE_CHECKING:  # it brings Ray, which most tests need not import
     from minrl.sweeps.running.job import Job
-    from minrl.sweeps.stopping import StopRequest
+    from minrl.sweeps.storage.stopping import StopRequest
 
 
 def run_jobs(
@@ -49,8 +49,8 @@ def run_jobs(
 
 def trained(job: Job) -> str | None:
     """Steps the trial as Tune does in a worker."""
+    from minrl.sweeps.ray_tune.trial import SweepTrial  # here, for it brings Ray
     from minrl.sweeps.running.job import FAILED  # here, for it brings what a trial needs
-    from minrl.sweeps.running.trial import SweepTrial  # here, for it brings Ray
 
     trial = SweepTrial.__new__(SweepTrial)  # its constructor needs a cluster
     trial.setup({"index": 0}, jobs=[job])
@@ -62,11 +62,11 @@ def trained(job: Job) -> str | None:
 
 def train_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has `minrl` train a sweep's trials in this process."""
-    monkeypatch.setattr("minrl.sweeps.submission._ray_ahead", lambda *_: nullcontext())
-    monkeypatch.setattr("minrl.sweeps.running.tuner.run_jobs", partial(run_jobs, trained))
-    monkeypatch.setattr("minrl.sweeps.submission.BaseTraining", BasesHere)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.submission._ray_ahead", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, trained))
+    monkeypatch.setattr("minrl.sweeps.ray_tune.submission.BaseTraining", BasesHere)
     monkeypatch.setattr("minrl.sweeps.running.job.log_to", lambda path: None)  # it would take what pytest prints, too
-    monkeypatch.setattr("minrl.sweeps.running.trial.RayLauncher", lambda resources, log: None)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.trial.RayLauncher", lambda resources, log: None)
 
 
 def recorded(job: Job) -> None:
@@ -80,7 +80,7 @@ def recorded(job: Job) -> None:
 
 
 class NoBases:
-    """`sweeps.bases.BaseTraining` for trials that start from nothing."""
+    """`sweeps.storage.bases.BaseTraining` for trials that start from nothing."""
 
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None: ...
 

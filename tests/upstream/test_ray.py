@@ -48,7 +48,7 @@ def last_line(script: str, folder: Path, **environment: str) -> str:
 
 def test_path_of_workers(tmp_path: Path) -> None:
     """Ray puts the driver's current directory first on the path of its workers, where a user's `profile.py` hides
-    Python's own. Workarounds: trainer/custom_code.py and sweeps/running/connection.py.
+    Python's own. Workarounds: trainer/custom_code.py and sweeps/ray_tune/connection.py.
     """
     script = f"import sys\n{START}\nprint(ray.get(ray.remote(lambda: sys.path[0]).remote()))"
     assert last_line(script, tmp_path) == str(tmp_path)
@@ -56,7 +56,7 @@ def test_path_of_workers(tmp_path: Path) -> None:
 
 def test_local_token(tmp_path: Path) -> None:
     """`ray.init` writes a token into the user's home, unless RAY_AUTH_TOKEN is set. Workaround:
-    sweeps/running/connection.py.
+    sweeps/ray_tune/connection.py.
     """
     home = tmp_path / "home"
     home.touch()  # a file, because root can write to a read-only folder
@@ -67,7 +67,7 @@ def test_local_token(tmp_path: Path) -> None:
 
 def test_loopback(tmp_path: Path) -> None:
     """`ray.init` replaces a given address of 127.0.0.1 by the machine's, unless a constant is false, which Ray reads
-    from the environment when it is imported. Workaround: sweeps/running/connection.py.
+    from the environment when it is imported. Workaround: sweeps/ray_tune/connection.py.
     """
     script = """
 import os
@@ -113,14 +113,14 @@ print(received, results.num_errors, results[0].metrics["step"] < STEPS - 1)
 
 def test_sigusr1(tmp_path: Path) -> None:
     """`Tuner.fit` does not call the program's handler of SIGUSR1. It stops its trials and returns without an error.
-    Workaround: sweeps/running/tuner.py.
+    Workaround: sweeps/ray_tune/tuner.py.
     """
     assert last_line(STOPPED, tmp_path, TUNE_DISABLE_SIGINT_HANDLER="1") == "[] 0 True"
 
 
 def test_memory_kill() -> None:
     """Tune raises if Ray's memory monitor kills a trial's process, instead of retrying the trial.
-    Workaround: sweeps/running/tuner.py.
+    Workaround: sweeps/ray_tune/tuner.py.
     """
     from ray.air.execution import FixedResourceManager
     from ray.air.execution._internal.actor_manager import RayActorManager, TrackedActor, TrackedActorTask
@@ -147,7 +147,10 @@ class JobServer(BaseHTTPRequestHandler):
 
 
 def test_job_address(tmp_path: Path) -> None:
-    """`JobSubmissionClient(address)` ignores its address if RAY_ADDRESS is set. Workaround: sweeps/clusters/jobs.py."""
+    """`JobSubmissionClient(address)` ignores its address if RAY_ADDRESS is set.
+
+    Workaround: sweeps/ray_tune/clusters/jobs.py.
+    """
     given, other = servers = [HTTPServer(("127.0.0.1", 0), JobServer) for _ in range(2)]
     for server in servers:
         server.requests = 0
@@ -186,7 +189,7 @@ while True:
 
 def test_job_port(tmp_path: Path) -> None:
     """A local Ray keeps port 52365, through which nodes take jobs. A cluster that starts later on the machine rejects
-    each job. Workaround: sweeps/clusters/jobs.py recognises the message and names the option that helps.
+    each job. Workaround: sweeps/ray_tune/clusters/jobs.py recognises the message and names the option that helps.
     """
     port = free_port()
     local = start(f"{START}\nprint('started', flush=True)\ninput()", tmp_path)

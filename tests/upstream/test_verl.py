@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 from hydra import compose, initialize_config_dir
 
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import SPECS_DIR, load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.program import filled
 
 pytestmark = pytest.mark.upstream

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from minrl.analysis.imports.study_file import description
-from minrl.sweeps.spec import KEYS, REQUIRED
+from minrl.sweeps.file.spec import KEYS, REQUIRED
 from tools.documented.texts import table
 
 

@@ -18,6 +18,7 @@ from minrl.trainer.config.schema import TRUNKS, operational_settings
 from minrl.trainer.config.trunks import trunks_of
 from minrl.trainer.config.validate import validate
 from minrl.trainer.record.chats import once_dropped
+from minrl.trainer.record.code_analysis import settings_read
 from minrl.trainer.record.directory import (
     CODE_WARNINGS,
     MIRROR,
@@ -29,7 +30,6 @@ from minrl.trainer.record.directory import (
 )
 from minrl.trainer.record.identity import trial_id
 from minrl.trainer.record.inputs import changed_inputs
-from minrl.trainer.record.reading import settings_read
 from minrl.trainer.record.reevaluation import drop
 from minrl.trainer.record.results import VERSIONS, code_hash, computed_otherwise
 from minrl.trainer.record.sums import SUMS

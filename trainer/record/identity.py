@@ -22,9 +22,9 @@ from minrl.trainer.config.schema import REWARD_SETTINGS, START_FROM, defaults, o
 from minrl.trainer.config.trunks import trunks_of
 from minrl.trainer.custom_code import names_in
 from minrl.trainer.record.chats import once_dropped
+from minrl.trainer.record.code_analysis import import_hashes
 from minrl.trainer.record.contents import file_hash, files_in, hashes
 from minrl.trainer.record.named import helper_hashes, parameter_hashes
-from minrl.trainer.record.reading import import_hashes
 from minrl.trainer.record.results import sft_hash, toy_base_hash
 from minrl.trainer.record.task_sources import (
     algorithm_code,

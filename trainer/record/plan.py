@@ -1,4 +1,4 @@
-"""The plan of a sweep's newest submission, which lists its trials. `sweeps.plan` creates its content."""
+"""The plan of a sweep's newest submission, which lists its trials. `sweeps.planning.trials` creates its content."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ from minrl.trainer.tasks.verify import TrainerState, verify
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class MeasuredSamples:
     """The samples that a step's metrics cover: true verdicts, scores, and the rewards before any change."""
 
     groups: Sequence[Group]
@@ -51,11 +51,11 @@ class Collector:
         self._calls = 0
         self.tokens = self.responses = 0
         self.has_batch = self.is_stale = self.has_updated = False
-        self.measurable: list[Measured] = []
+        self.measurable: list[MeasuredSamples] = []
         self.metrics: dict[str, float] = {}
 
     @property
-    def measured(self) -> Measured | None:
+    def measured(self) -> MeasuredSamples | None:
         """The first group of each problem. If these include the whole batch, other problems are left out."""
         if not self.measurable:
             return None
@@ -164,7 +164,7 @@ class Collector:
             self.metrics |= check_sync(rollouts, scores, self._progress, self._parts.dtype)
         if sampling is None and measurable and not (self.measurable and self.has_updated):
             rewards = [tuple(each.reward for each in group) for group in responses]
-            self.measurable.append(_of_places(Measured(groups, scores, rewards), measurable))
+            self.measurable.append(_of_places(MeasuredSamples(groups, scores, rewards), measurable))
         return responses
 
     def score(self, groups: Sequence[Group]) -> tuple[list[list[Response]], Scores]:
@@ -177,14 +177,14 @@ class Collector:
             return responses_of([*map(self._rewarded, groups)], seen, self._config.algorithm), scores
 
 
-def _of_places(measured: Measured, places: Sequence[int]) -> Measured:
+def _of_places(measured: MeasuredSamples, places: Sequence[int]) -> MeasuredSamples:
     starts = [0, *accumulate(map(len, measured.rewards))]
     rows = [row for place in places for row in range(starts[place], starts[place + 1])]
     groups, rewards = [measured.groups[place] for place in places], [measured.rewards[place] for place in places]
-    return Measured(groups, measured.scores.of_rows(rows), rewards)
+    return MeasuredSamples(groups, measured.scores.of_rows(rows), rewards)
 
 
-def _first_groups(calls: Sequence[Measured], batch: Sequence[Problem]) -> Measured:
+def _first_groups(calls: Sequence[MeasuredSamples], batch: Sequence[Problem]) -> MeasuredSamples:
     groups = [group for call in calls for group in call.groups]
     wanted, seen, places = Counter(problem.id for problem in batch), Counter[str](), []
     has_batch = wanted.keys() <= {group.problem.id for group in groups}
@@ -198,7 +198,7 @@ def _first_groups(calls: Sequence[Measured], batch: Sequence[Problem]) -> Measur
         [row for call in calls for row in call.scores.entropies],
         [row for call in calls for row in call.scores.ref_logprobs],
     )
-    return _of_places(Measured(groups, scores, [rewards for call in calls for rewards in call.rewards]), places)
+    return _of_places(MeasuredSamples(groups, scores, [rewards for call in calls for rewards in call.rewards]), places)
 
 
 def _with_distinct_ids(problems: Sequence[Problem]) -> list[Problem]:

@@ -17,10 +17,10 @@ from minrl.trainer.algorithm.batch import MiniBatch, Sample
 from minrl.trainer.algorithm.kl_reward import kl_penalties
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.parts import Parts
-from minrl.trainer.step.audit import Audit
-from minrl.trainer.step.collect import Collector, Measured
+from minrl.trainer.step.collect import Collector, MeasuredSamples
 from minrl.trainer.step.measure import measure
 from minrl.trainer.step.response import Response
+from minrl.trainer.step.step_checks import Audit
 
 _EXTREMES: Mapping[str, Callable[[Sequence[float]], float]] = {keys.ACTOR_RATIO_MAX: max, keys.ACTOR_RATIO_MIN: min}
 
@@ -82,7 +82,7 @@ class Tally:
             **({} if self._config.algorithm.step is None else self._departures()),
         }
 
-    def _credits(self, measured: Measured) -> list[Credit]:
+    def _credits(self, measured: MeasuredSamples) -> list[Credit]:
         """The rewards of the measured samples as they were earned, with the advantages that they were trained with."""
         penalties = iter(kl_penalties(measured.scores, self.assigned_with) if self.assigned_with else ())
         credits = []

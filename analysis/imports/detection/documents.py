@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.imports.formats.reading import Row
+from minrl.analysis.imports.formats.json_rows import Row
 from minrl.analysis.imports.formats.sheet import Sheet
 from minrl.analysis.imports.formats.table_files import json_in
 from minrl.analysis.imports.words import (

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
+from minrl.analysis.imports.formats.json_rows import Unused, by_step, numbers
 from minrl.analysis.imports.formats.printed_dicts import PrintedDicts, pairs_in
-from minrl.analysis.imports.formats.reading import Unused, by_step, numbers
 from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
 from minrl.core.limits import lines_of
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import fmean
 
-from minrl.analysis.imports.formats.reading import Row, Unused
+from minrl.analysis.imports.formats.json_rows import Row, Unused
 from minrl.analysis.imports.formats.sheet import Sheet, Skip
 from minrl.analysis.imports.groups import lists_by_key, shared_length
 from minrl.core.values import few

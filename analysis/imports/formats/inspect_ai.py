@@ -17,7 +17,7 @@ from typing import Any
 import pyarrow as pa
 
 from minrl.analysis.imports.formats.evaluations import Evaluation, place_of, sheets_of, time_of
-from minrl.analysis.imports.formats.reading import Row, Unused, json_of, mapping, numbers, object_in
+from minrl.analysis.imports.formats.json_rows import Row, Unused, json_of, mapping, numbers, object_in
 from minrl.analysis.imports.formats.sheet import Format, Sheet
 from minrl.core import limits
 from minrl.core.errors import ConfigError

@@ -11,7 +11,7 @@ import pyarrow as pa
 from pyarrow import parquet
 
 from minrl.analysis.imports.formats.evaluations import TIME, Evaluation, accuracies_in, place_of, sheets_of, time_of
-from minrl.analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in
+from minrl.analysis.imports.formats.json_rows import Row, Unused, mapping, numbers, object_in
 from minrl.analysis.imports.formats.sheet import Format, Sheet
 from minrl.analysis.runs.problems import text_id
 from minrl.core import limits

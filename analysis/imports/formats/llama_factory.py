@@ -6,8 +6,8 @@ import re
 from functools import partial
 from pathlib import Path
 
+from minrl.analysis.imports.formats.json_rows import Row, logs_of, numbers
 from minrl.analysis.imports.formats.printed_dicts import BOOKKEEPING
-from minrl.analysis.imports.formats.reading import Row, logs_of, numbers
 from minrl.analysis.imports.formats.sheet import Format
 
 # The log shortens these names of the trainer. Its `accuracy` is the share of preference pairs in the right order.

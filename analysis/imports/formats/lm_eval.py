@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from minrl.analysis.imports.formats.evaluations import TIME, Evaluation, accuracies_in, place_of, sheets_of, time_of
-from minrl.analysis.imports.formats.reading import Row, Unused, mapping, numbers, object_in, objects_in
+from minrl.analysis.imports.formats.json_rows import Row, Unused, mapping, numbers, object_in, objects_in
 from minrl.analysis.imports.formats.sheet import Format, Sheet
 from minrl.core.errors import ConfigError
 

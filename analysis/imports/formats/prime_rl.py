@@ -9,7 +9,7 @@ import re
 from functools import partial
 from pathlib import Path
 
-from minrl.analysis.imports.formats.reading import Row, logs_of, numbers
+from minrl.analysis.imports.formats.json_rows import Row, logs_of, numbers
 from minrl.analysis.imports.formats.sheet import Format
 
 _START = re.compile(rb'\W*"step": ?[\d.]+, ?"time": ?[\d.]+, ')

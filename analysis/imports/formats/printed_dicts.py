@@ -11,7 +11,7 @@ from collections import Counter
 from dataclasses import dataclass
 from itertools import pairwise
 
-from minrl.analysis.imports.formats.reading import Row, numbers, whole
+from minrl.analysis.imports.formats.json_rows import Row, numbers, whole
 
 STEPS = ("global_step/max_steps", "global_step", "step")
 BOOKKEEPING = (  # of transformers, ms-swift and LLaMA-Factory

@@ -9,7 +9,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from minrl.analysis.imports.formats.reading import Unused
+from minrl.analysis.imports.formats.json_rows import Unused
 from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
 from minrl.analysis.imports.formats.trainer_state import run_folder
 

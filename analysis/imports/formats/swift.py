@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.analysis.imports.formats.json_rows import Row, Unused, by_step, numbers, object_in, objects_in, whole
 from minrl.analysis.imports.formats.printed_dicts import BOOKKEEPING
-from minrl.analysis.imports.formats.reading import Row, Unused, by_step, numbers, object_in, objects_in, whole
 from minrl.analysis.imports.formats.settings import flat
 from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
 

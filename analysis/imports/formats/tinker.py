@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from minrl.analysis.imports.formats.reading import Unused, logs_of, numbers, object_in
+from minrl.analysis.imports.formats.json_rows import Unused, logs_of, numbers, object_in
 from minrl.analysis.imports.formats.settings import flat
 from minrl.analysis.imports.formats.sheet import Format, Sheet
 

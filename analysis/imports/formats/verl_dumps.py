@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pandas as pd
 
-from minrl.analysis.imports.formats.reading import Row, Unused, numbers, objects_in, whole
+from minrl.analysis.imports.formats.json_rows import Row, Unused, numbers, objects_in, whole
 from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
 from minrl.analysis.runs.problems import text_id
 

@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.imports import Log, LoggedRun, Series, ordered
-from minrl.analysis.imports.formats.reading import Row
+from minrl.analysis.imports.formats.json_rows import Row
 from minrl.analysis.imports.formats.settings import flat
 from minrl.core.errors import ConfigError
 from minrl.core.limits import NESTING, parsed_json

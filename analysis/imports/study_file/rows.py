@@ -14,7 +14,7 @@ import pandas as pd
 
 from minrl.analysis.imports import LoggedRun, Progress
 from minrl.analysis.imports.formats import FORMATS, trackers
-from minrl.analysis.imports.formats.reading import Row
+from minrl.analysis.imports.formats.json_rows import Row
 from minrl.analysis.imports.formats.settings import flat_items
 from minrl.analysis.imports.formats.sheet import shown, start_of
 from minrl.analysis.imports.formats.table_files import JSON_ENDINGS, documents_in, tables_in

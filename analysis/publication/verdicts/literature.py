@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from html import escape
 
+from minrl.analysis.claims.claims_file import claims_option
 from minrl.analysis.claims.literature import PaperVerdicts, Statement, disagreements
-from minrl.analysis.claims.reading import claims_option
 from minrl.analysis.claims.verdicts import all_of, heading
 from minrl.analysis.publication.verdicts.files import with_commands
 from minrl.analysis.publication.verdicts.page import badge, count_verdicts, document, prose

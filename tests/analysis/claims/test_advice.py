@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Catalogue
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.claims.sentences import sentence
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.page import page

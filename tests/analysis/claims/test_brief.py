@@ -14,7 +14,7 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.claims import brief
-from minrl.analysis.claims.reading import load_claims
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.publication.verdicts.files import as_json, frame
 from minrl.core import keys
 from tests.analysis.claims.test_shown import BETTER, CLOSE, TRAINS, WIDE, judged, study

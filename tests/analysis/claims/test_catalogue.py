@@ -10,12 +10,12 @@ import pytest
 import yaml
 
 from minrl.analysis.claims.catalogue import Kind
-from minrl.analysis.claims.reading import CLAIMS_FILE, OTHERS, find_claims, load_claims, of_sweeps
+from minrl.analysis.claims.claims_file import CLAIMS_FILE, OTHERS, find_claims, load_claims, of_sweeps
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.runs.stores.points import matches
 from minrl.analysis.runs.untrained import UNTRAINED
 from minrl.core.errors import ConfigError
-from minrl.sweeps.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.trainer.config.preset_files import presets
 
 CONTENT = yaml.safe_load(CLAIMS_FILE.read_text())

@@ -14,9 +14,9 @@ import pytest
 import scipy.stats
 
 from minrl.analysis.claims.catalogue import Claim
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import ClaimStatus, decide
 from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.reading import load_claims
 from minrl.analysis.claims.sentences import interval, p_value, sentence
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
 from minrl.analysis.compare.estimator import Doubt
@@ -26,7 +26,7 @@ from minrl.analysis.statistics.means import About, estimate
 from minrl.analysis.statistics.power import power_t, power_tost
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from minrl.analysis.claims.claims_file import of_other_papers
 from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.judge import judge
 from minrl.analysis.claims.literature import PaperVerdicts, disagreements, judge_literature
-from minrl.analysis.claims.reading import of_other_papers
 from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
 from minrl.analysis.runs.source import open_sources
 from minrl.cli.claims import claims_command

@@ -14,7 +14,7 @@ from minrl.analysis.measures.cost import Cost
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.components import Components
 from minrl.analysis.statistics.power import units_expected
-from minrl.sweeps.claims.power import plans_for_new_study
+from minrl.sweeps.studies.claims.power import plans_for_new_study
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:
@@ -39,7 +39,9 @@ def runs(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> Runs:
         return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96) if endpoint == "score" else None
 
     monkeypatch.setattr(Widths, "of", of)
-    monkeypatch.setattr("minrl.sweeps.claims.power.cost_of", lambda _: Cost(training=100, response=1, problems=96))
+    monkeypatch.setattr(
+        "minrl.sweeps.studies.claims.power.cost_of", lambda _: Cost(training=100, response=1, problems=96)
+    )
     return planted({"grpo": {}, "mine": {SCORE: 0.005}}, range(6), noise=0.02)
 
 

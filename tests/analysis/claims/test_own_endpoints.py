@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.reading import load_claims
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 

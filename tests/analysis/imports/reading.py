@@ -6,9 +6,9 @@ from pathlib import Path
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.detection.assemble import assemble
+from minrl.analysis.imports.detection.detect import read_study
 from minrl.analysis.imports.detection.families import choose
 from minrl.analysis.imports.detection.joining import join
-from minrl.analysis.imports.detection.reading import read_study
 from minrl.analysis.imports.detection.sources import SourceContents, read_sources
 from minrl.analysis.imports.formats.trackers import part_of
 from minrl.analysis.imports.options import ReadOptions

@@ -10,7 +10,7 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.reading import describe
+from minrl.analysis.imports.read_files import describe
 
 # Accuracies on 20 problems. Curves rise to them at step 40, and stay there.
 RIGHT = {"grpo": (10, 11, 9), "dapo": (14, 12, 13)}

@@ -11,7 +11,7 @@ import pytest
 from minrl.analysis.compare import ranking
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.imports.detection import sources
-from minrl.analysis.imports.detection.reading import read_study
+from minrl.analysis.imports.detection.detect import read_study
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.measures.headlines import columns, headlines
 from minrl.core.errors import ConfigError

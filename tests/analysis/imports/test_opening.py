@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from minrl import open_study
-from minrl.analysis.imports.detection import reading
+from minrl.analysis.imports.detection import detect as reading
 from minrl.analysis.imports.opening import study_name
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.writing import check_name, write
@@ -69,7 +69,7 @@ def noted(monkeypatch: pytest.MonkeyPatch) -> None:
         plan = {"imported": {**study.plan["imported"], "warnings": ["LASTING"]}}
         return reading.Reading(replace(study, plan=plan), ["HOW"], ["PASSING"])
 
-    monkeypatch.setattr("minrl.analysis.imports.reading.read_study", with_notes)
+    monkeypatch.setattr("minrl.analysis.imports.read_files.read_study", with_notes)
 
 
 @pytest.mark.parametrize("command", COMMANDS)
@@ -82,7 +82,7 @@ def test_all_sources_and_options_reach_one_reading(
         calls.append((list(given), options, asking))
         raise ConfigError("recorded")
 
-    monkeypatch.setattr("minrl.analysis.imports.reading.read_study", record)
+    monkeypatch.setattr("minrl.analysis.imports.read_files.read_study", record)
     given = ["results", str(log(results.parent / "more.csv", {"a": 1})), "wandb:team/project"]
     assert minrl(command, *given, *COMMANDS[command], *OPTIONS.split()).returncode == 2
     options = ReadOptions("v", "s", "p", ("a", "b"), "t", 0, True, "e", "k")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.api.reading import with_seeds
+from minrl.api.runs_request import with_seeds
 from minrl.cli.notes import PrintedNotes
 from minrl.core.errors import ConfigError
 

@@ -10,10 +10,10 @@ import pytest
 import yaml
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.ledger import TrialState
-from minrl.sweeps.plan import PLAN_COPY, PLAN_FILE, describe, expand, write_plan
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.ledger import TrialState
+from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE, describe, expand, write_plan
 from minrl.sweeps.progress.history import NOTES, add_note, history, read_notes
-from minrl.sweeps.spec import load_spec
 from minrl.trainer.record.directory import State, Status, TrialRecord
 from minrl.trainer.record.results import code_hash
 

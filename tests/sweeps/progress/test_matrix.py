@@ -10,9 +10,9 @@ import pytest
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.matrix import matrix, told_apart
-from minrl.sweeps.spec import find_spec, load_spec, shipped_specs
 
 HELD_OUT = keys.val(keys.VAL_ALL, keys.average_at(4))
 

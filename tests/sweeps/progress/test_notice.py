@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress import notice
 from minrl.sweeps.progress.notice import news, tell
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.sweeps.ledger import TrialRow, TrialState
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
 from minrl.sweeps.progress.views import SweepProgress, noted, view
 from minrl.trainer.config.compose import compose

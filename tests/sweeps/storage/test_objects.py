@@ -13,10 +13,10 @@ import pytest
 from fsspec.implementations.local import LocalFileSystem
 
 from minrl.core.errors import ConfigError, MachineError
-from minrl.sweeps.stopping import STOP_FILE
 from minrl.sweeps.storage import objects as module
 from minrl.sweeps.storage import trial as trial_storage
 from minrl.sweeps.storage.objects import Copy, Storage, Uploader
+from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.sweeps.storage.sync import StorageSync
 from minrl.trainer.record.stop_request import request_stop, requested_stop
 from tests.sweeps.object_store import BUCKET, Store, object_store

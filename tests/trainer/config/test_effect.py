@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.effect import (

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.spec import find_spec
+from minrl.sweeps.file.spec import find_spec
 from minrl.trainer.config.compose import NAMES, compose
 from minrl.trainer.config.machine import model_folder
 from minrl.trainer.config.schema import defaults

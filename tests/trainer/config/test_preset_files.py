@@ -15,7 +15,7 @@ from hydra.core.config_store import ConfigStore
 from omegaconf import OmegaConf
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
 from minrl.trainer.config import TrialConfig, preset_files
 from minrl.trainer.config.compose import compose, is_free_form, key_of, to_dict
 from minrl.trainer.config.preset_files import PRESETS_DIR, _composed, precompose, presets

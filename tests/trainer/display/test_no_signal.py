@@ -12,7 +12,7 @@ import pytest
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.sweeps.ledger import read_rows
+from minrl.sweeps.planning.ledger import read_rows
 from minrl.sweeps.progress.table import print_details
 from minrl.sweeps.progress.views import SweepProgress, view
 from minrl.trainer.algorithm.advantage import assign

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minrl.sweeps.spec import SPECS_DIR
+from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.trunks import with_trunks
 from minrl.trainer.record.continuing import same_experiment

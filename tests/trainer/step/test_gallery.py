@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.sweeps.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.specs import ideas
 from minrl.trainer.config.trunks import with_trunks
 from minrl.trainer.tasks.arithmetic import response_of

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import SweepSpec
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code import BESIDE

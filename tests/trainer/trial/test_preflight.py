@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.plan import expand
-from minrl.sweeps.spec import load_spec
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.hub import cached_folder
 from minrl.trainer.parts.assemble import build_parts

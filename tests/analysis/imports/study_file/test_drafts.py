@@ -8,7 +8,7 @@ import yaml
 
 import minrl
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.reading import describe
+from minrl.analysis.imports.read_files import describe
 from minrl.core.errors import ConfigError
 
 

@@ -13,8 +13,8 @@ from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.study_file.description import KEYS, load_description, parse_description, schema
 from minrl.analysis.imports.study_file.reader import load
 from minrl.core.errors import ConfigError
-from minrl.sweeps import spec_schema
-from minrl.sweeps.spec import find_spec, shipped_specs
+from minrl.sweeps.file import schema as spec_schema
+from minrl.sweeps.file.spec import find_spec, shipped_specs
 
 DOCS = Path(__file__).parents[4] / "docs" / "reference"
 

@@ -1,0 +1,113 @@
+"""Reads files by their study file, or else by detection. A detected reading that is in doubt becomes a draft."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, replace
+from pathlib import Path
+
+import numpy as np
+
+from minrl.analysis.imports import Progress
+from minrl.analysis.imports.detection.account import headline_keys
+from minrl.analysis.imports.detection.detect import read_study
+from minrl.analysis.imports.detection.proposal import as_short_yaml, as_yaml, main_keys, propose
+from minrl.analysis.imports.formats.sheet import shown
+from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.imports.study import Imported, Reading
+from minrl.analysis.imports.study_file.description import NAME, load_description, study_file_of, study_files_below
+from minrl.analysis.imports.study_file.study import read_described
+from minrl.analysis.runs import IMPORTED
+from minrl.core.addresses import public
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path, write_atomically
+from minrl.core.terminal import escape_all
+
+
+def read(sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: Progress | None) -> Reading:
+    """These sources as one study. Advice names `command`. Raises `ConfigError` if they form none."""
+    files = {source: None if "://" in source else study_file_of(local_path(source, "SOURCE")) for source in sources}
+    if described := [file for file in files.values() if file is not None]:
+        if other := next((source for source, file in files.items() if file is None), None):
+            raise ConfigError(
+                f"{public(other)} is not part of {described[0]}: add it there under sources, or leave it out"
+            )
+        return read_described(load_description(described, options), name, progress)
+    unused = [*dict.fromkeys(filter(None, map(_unused_study_file, sources)))]
+    detected = read_study(sources, options, name, command, progress)
+    detected = replace(detected, warnings=[*unused, *detected.warnings])
+    if not detected.doubts or options.accept_draft:
+        return detected
+    content = propose(detected, detected.root)
+    arguments = shlex.join([*map(public, sources), *options.arguments()])
+    doubts = [asdict(doubt) | {"question": escape_all(doubt.question)} for doubt in detected.doubts]
+    draft = {
+        "doubts": doubts,
+        "description": as_short_yaml(content, detected),
+        "command": f"minrl describe {arguments}" * bool(content),
+    }
+    plan = {IMPORTED: {**detected.study.plan[IMPORTED], "draft": draft}}
+    return replace(detected, study=replace(detected.study, plan=plan))
+
+
+def _unused_study_file(source: str) -> str | None:
+    """A warning if the user has named a file next to a study file. Raises `ConfigError` for one in a subfolder."""
+    if "://" in source:
+        return None
+    path = local_path(source, "SOURCE")
+    if path.is_dir() and (below := study_files_below(path)):
+        raise ConfigError(f"{below[0]} describes a part of {source}: name that file, or write {path / NAME} for all")
+    if path.is_file() and (beside := study_file_of(path.parent)):
+        return f"{beside} is not applied, because you have named another file: name it or its folder instead"
+    return None
+
+
+def describe(
+    sources: Sequence[str], options: ReadOptions, out: Path | None = None, force: bool = False
+) -> tuple[Path, list[str]]:
+    """Saves how minrl reads these files as a study file, by default in their folder. Returns it, and lines to show.
+
+    Raises `ConfigError` if the files form no study, and if the study file exists and `force` is not set.
+    """
+    detected = read_study(sources, options, "study", "describe")
+    target = Path(shown(detected.root / NAME)) if out is None else out / NAME if out.is_dir() else out
+    if target.suffix not in (".yaml", ".yml") or (target.exists() and not force):
+        cause = "exists: edit it, or give --force to replace it" if target.exists() else "must end in .yaml"
+        raise ConfigError(f"{target} {cause}")
+    if not (content := propose(detected, Path(os.path.abspath(target.parent)))):
+        raise ConfigError("a study file names only files: use `minrl import` for a server")
+    text = "".join(f"# {escape_all(doubt.question)}\n" for doubt in detected.doubts) + as_yaml(content)
+    write_atomically(target, text)
+    return target, [*text.splitlines(), "", f"Saved as {target}. {_round_trip_message(target, detected)}"]
+
+
+def _round_trip_message(file: Path, detected: Reading) -> str:
+    """Reads the saved study file, and reports whether it gives the same results as detection."""
+    then = f"`minrl compare {shlex.quote(str(file))}`"
+    try:
+        described = read_described(load_description([file], ReadOptions()), "study")
+    except ConfigError as error:
+        return f"It needs an edit before {then}: {str(error).removeprefix(f'{file}: ')}."
+    expected = _main_curves(detected.study, main_keys(detected))
+    if _agree(expected, _main_curves(described.study, headline_keys(described.study))):
+        return f"It gives the same results as minrl's own reading. Check it, then run {then}."
+    return f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
+
+
+def _main_curves(study: Imported, main: Sequence[str]) -> dict[str, list[list[float]]]:
+    """For each variant, all values of the main metrics: a list for each run and metric, sorted."""
+    by_variant: dict[str, list[list[float]]] = defaultdict(list)
+    for cell in study.cells:
+        by_variant[cell.variant] += [cell.run.metrics[key][1].tolist() for key in main if key in cell.run.metrics]
+    return {variant: sorted(curves) for variant, curves in by_variant.items() if curves}
+
+
+def _agree(first: Mapping[str, list[list[float]]], second: Mapping[str, list[list[float]]]) -> bool:
+    return first.keys() == second.keys() and all(
+        [*map(len, first[name])] == [*map(len, second[name])]
+        and np.allclose(np.concatenate(first[name]), np.concatenate(second[name]))
+        for name in first
+    )

@@ -1,0 +1,134 @@
+"""Applies the scale, seeds, variants and settings of a command line to a sweep. Writes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.seeds import parse_seeds
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.trainer.config.compose import compose, key_of
+
+GPU_SEEDS = 3
+MEAN_OF_SETS = "evaluation.mean_of_sets=true"
+OWN_BASES = "model.base_seed=null"
+# A built-in sweep has chosen these settings for its own model and task. At another scale, that scale's values apply.
+OF_THE_SCALE = ("task", "model", "engine", "optim", "rollout", "trainer", "evaluation")
+AT_ANY_SCALE = ("model.base_seed", "evaluation.mean_of_sets", "evaluation.k", "rollout.n")
+
+
+@dataclass(frozen=True)
+class Changes:
+    """seeds: as in ``0-2``. variants: the labels to keep. settings: for all trials; they may include ``scale=NAME``."""
+
+    scale: str | None = None
+    seeds: str | None = None
+    variants: tuple[str, ...] = ()
+    settings: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, settings: Sequence[str] | None, scale: str | None, seeds: str | None, variants: str | None) -> Changes:
+        """From the values of a command line, where commas separate the variants."""
+        labels = () if variants is None else tuple(label.strip() for label in variants.split(","))
+        return cls(scale, seeds, labels, tuple(settings or ()))
+
+
+NO_CHANGES = Changes()
+
+
+def changed(spec: SweepSpec, changes: Changes) -> tuple[SweepSpec, list[str]]:
+    """The changed sweep, and a note for everything else that had to change. Raises `ConfigError` for a mistake."""
+    if spec.program is not None and replace(changes, seeds=None) != NO_CHANGES:
+        raise ConfigError(f"{spec.name} runs a custom trainer, so only --seeds applies: edit its file for the rest")
+    scale, settings = _scale_and_settings(changes)
+    notes: list[str] = []
+    if changes.variants:
+        spec = _with_variants(spec, changes.variants)
+    is_rescaled = scale not in (None, spec.scale) and spec.is_built_in
+    spec = replace(spec, scale=scale or spec.scale)
+    if is_rescaled:
+        spec = _fitted_to_scale(spec, settings, notes)
+    replaced = {key_of(setting) for setting in settings if not setting.endswith("}")}  # dictionaries are merged
+    kept = [override for override in spec.overrides if key_of(override) not in replaced]
+    typed = replace(spec, overrides=tuple(settings), variants={}, axes={}).code_names  # so the user trusts it
+    spec = replace(spec, overrides=(*kept, *settings), allowed_code=tuple(name.partition(":")[0] for name in typed))
+    notes += _shadowed(spec, settings)
+    if is_rescaled:
+        spec = _without_impossible_variants(spec, notes)
+    if changes.seeds is not None:
+        spec = replace(spec, seeds=parse_seeds(changes.seeds))
+    return spec, notes
+
+
+def _scale_and_settings(changes: Changes) -> tuple[str | None, list[str]]:
+    scale, settings = changes.scale, []
+    for setting in changes.settings:
+        key, value = key_of(setting), setting.partition("=")[2]
+        if key in ("seed", "seeds", "variants"):
+            option = "--variants" if key == "variants" else "--seeds"
+            raise ConfigError(f"{setting!r} is no setting of a sweep: write {option} {value.strip('[]')}")
+        if key != "scale":
+            settings.append(setting)
+        elif scale in (None, value):
+            scale = value
+        else:
+            raise ConfigError(f"both {scale} and {value} are given as the scale: name one")
+    return scale, settings
+
+
+def _with_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
+    """Keeps these variants, and those that they continue or use."""
+    for label in labels:
+        if label not in spec.variants:
+            known = list(spec.variants)
+            raise ConfigError(f"{spec.name} has no variant {label!r}{nearest(label, known)}; it has {', '.join(known)}")
+    wanted = spec.with_named(labels)
+    variants = {label: own for label, own in spec.variants.items() if label in wanted}
+    return replace(spec, variants=variants, priority=tuple(label for label in spec.priority if label in wanted))
+
+
+def _fitted_to_scale(spec: SweepSpec, settings: Sequence[str], notes: list[str]) -> SweepSpec:
+    """A built-in sweep without the settings of its own scale, and with data and seeds for the new one."""
+    config = compose([f"scale={spec.scale}"])
+    bound = [each for each in spec.overrides if each.lstrip("+~").startswith(OF_THE_SCALE)]
+    bound = [each for each in bound if key_of(each) not in AT_ANY_SCALE]
+    if bound:
+        notes.append(f"left out settings that were chosen for another scale: {', '.join(map(key_of, bound))}")
+    overrides = [each for each in spec.overrides if each not in bound]
+    if config.model.path is not None and OWN_BASES in overrides:
+        overrides.remove(OWN_BASES)
+    names_data = any(key_of(each) in ("task", "task.name", "task.params.train") for each in settings)
+    if config.task.name == "math" and config.task.params["train"] is None and not names_data:
+        overrides.append("task=paper_math")
+        notes.append(f"scale {spec.scale} has no data, so this uses the paper's. For yours, add task.params.train=FILE")
+    if spec.scale.startswith("paper_") and MEAN_OF_SETS not in overrides:
+        overrides.append(MEAN_OF_SETS)
+    seeds = spec.seeds[:GPU_SEEDS] if config.resources.gpus else spec.seeds
+    for label, own in spec.variants.items():
+        if any(key_of(each) == "optim.lr" for each in own):
+            notes.append(f"variant {label} sets optim.lr, which was chosen for another scale: check it")
+    return replace(spec, overrides=tuple(overrides), seeds=seeds, resources={}, concurrency=None, tuned=None)
+
+
+def _shadowed(spec: SweepSpec, settings: Sequence[str]) -> list[str]:
+    """Notes on settings of the command line that variants or axes replace."""
+    own = {key_of(each) for overrides in spec.variants.values() for each in overrides} | set(spec.axes)
+    return [
+        f"{each} applies only where no variant or axis sets {key_of(each)}" for each in settings if key_of(each) in own
+    ]
+
+
+def _without_impossible_variants(spec: SweepSpec, notes: list[str]) -> SweepSpec:
+    """Leaves out variants that the scale cannot train, such as PPO with DeepSpeed. Raises the error if that is all."""
+    errors = {}
+    for label, own in spec.variants.items():
+        try:
+            compose([f"scale={spec.scale}", *spec.overrides, *own])
+        except ConfigError as error:
+            errors[label] = error
+    possible = [label for label in spec.variants if label not in errors]
+    if not possible:
+        raise next(iter(errors.values()))
+    notes += [f"left out the variant {label}: {error}" for label, error in errors.items()]
+    return _with_variants(spec, possible)

@@ -1,0 +1,139 @@
+"""Checks a sweep file's keys for custom trainers: `command` and those that need it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import Unquoted, only_spelling, scalar, written
+from minrl.sweeps.file.values import duration
+from minrl.trainer.config.program import OWN_FIELDS, RESULTS, ProgramConfig, as_list, check_fields, fields_of
+
+LOGS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
+OF_A_COMMAND = ("resume", "evaluate", "metrics", "time_limit", "silence")
+OF_MINRL = ("scale",)  # keys that only apply to minrl's trainer
+EXAMPLE = "e.g. variants: {grpo: {loss_type: grpo}}"
+
+
+def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None:
+    """The command in a sweep file in `folder`; None if minrl trains."""
+    if "command" not in content:
+        for key in OF_A_COMMAND:
+            if key in content:
+                raise ConfigError(f"{key} needs the key command, which names your trainer")
+        return None
+    for key in OF_MINRL:
+        if key in content:
+            raise ConfigError(f"{key} is for minrl's trainer: leave it out, as command names another")
+    for key in ("command", "resume", "evaluate"):
+        if not isinstance(content.get(key, ""), str):
+            raise ConfigError(f"{key} must be a text, e.g. {key}: python train.py --seed {{seed}}")
+        if "${" in content.get(key, ""):
+            raise ConfigError(f"{key}: write $NAME instead of ${{NAME}}, as braces hold settings")
+        fields_of(content.get(key, ""))
+    if "seed" not in fields_of(content["command"]):
+        raise ConfigError("command must use {seed}, e.g. --seed {seed}: otherwise all trials of a variant are the same")
+    if "evaluate" in content and RESULTS not in fields_of(content["evaluate"]):
+        raise ConfigError("evaluate must use {results}, the folder for its results, e.g. --output_path {results}")
+    return ProgramConfig(
+        command=content["command"].strip(),
+        resume=content.get("resume"),
+        metrics=_logs(content.get("metrics")),
+        folder=str(folder.resolve()),
+        evaluate=content.get("evaluate"),
+        grace=duration(content.get("grace"), "grace"),
+        time_limit=duration(content.get("time_limit"), "time_limit"),
+        silence=duration(content.get("silence"), "silence"),
+        hides_gpus=isinstance(content.get("resources"), dict) and content["resources"].get("gpus") == 0,
+    )
+
+
+def with_settings(content: Mapping[str, Any]) -> dict[str, Any]:
+    """The keys with the command's settings, from a sweep file that was read as text (`read_yaml`).
+
+    Those of variants become overrides: ``[loss_type=grpo]``. All values stay as they are written.
+    """
+    variants, axes = content["variants"], _or_none(content.get("axes"))
+    if isinstance(variants, dict):
+        variants = {label: _settings(given, f"variants.{label}") for label, given in variants.items()}
+    if isinstance(axes, dict):
+        axes = {
+            key: [_value(it, f"axes.{key}") for it in of] if isinstance(of, list) else of for key, of in axes.items()
+        }
+    return {"variants": variants, "overrides": _settings(content.get("overrides"), "overrides"), "axes": axes}
+
+
+class NumberSetting(str):
+    """A setting such as ``lr=1e-6`` whose value is a number, a boolean or null. Its spelling is not part of an id."""
+
+
+def setting(name: str, value: object) -> str:
+    """``name=value``, with the value as it is written."""
+    is_number = isinstance(value, Unquoted) and written(value) != value and only_spelling(value)
+    return (NumberSetting if is_number else str)(f"{name}={value if isinstance(value, str) else written(value)}")
+
+
+def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramConfig:
+    """The command of one variant. Raises `ConfigError` for settings that it does not use, or that have no value."""
+    used = {
+        name
+        for command in (program.command, program.resume, program.evaluate)
+        if command
+        for name in fields_of(command)
+    }
+    for name in settings:
+        if name in OWN_FIELDS or (name == RESULTS and program.evaluate):
+            raise ConfigError(f"{name} is set by minrl: choose another name")
+        if name not in used:
+            raise ConfigError(f"the command does not use {name}{nearest(name, sorted(used))}: add {{{name}}} to it")
+    for command in (program.command, program.resume):
+        check_fields(command or "", settings)
+    check_fields(program.evaluate or "", [*settings, RESULTS])
+    return replace(program, values=dict(settings))
+
+
+def _or_none(given: Any) -> Any:
+    return None if isinstance(given, Unquoted) and scalar(given) is None else given
+
+
+def _settings(given: Any, where: str) -> list[Any]:
+    if _or_none(given) is None:
+        return []
+    if isinstance(given, list):  # a number in it is no setting
+        return [scalar(each) if isinstance(each, Unquoted) else each for each in given]
+    if not isinstance(given, dict):
+        raise ConfigError(f"{where} must map the command's settings to values, {EXAMPLE}, not {given!r}")
+    return [setting(name, _value(value, f"{where}.{name}")) for name, value in given.items()]
+
+
+def _value(given: Any, where: str) -> Any:
+    """A list becomes several arguments, and a mapping one argument in JSON."""
+    if isinstance(given, dict):
+        return json.dumps(_typed(given), ensure_ascii=False, default=str)
+    if not isinstance(given, list):
+        return given
+    if any(isinstance(each, list) for each in given):
+        raise ConfigError(f"{where} has a list inside a list: write the inner one in quotes")
+    return as_list(str(_value(each, where)) for each in given)
+
+
+def _typed(given: Any) -> Any:
+    if isinstance(given, dict):
+        return {str(key): _typed(value) for key, value in given.items()}
+    if isinstance(given, list):
+        return [*map(_typed, given)]
+    return scalar(given) if isinstance(given, Unquoted) else given
+
+
+def _logs(given: Any) -> str | None:
+    """Converts ``jsonl: PATH`` to one text; None if minrl should search for logs of any kind."""
+    if given is None:
+        return None
+    kind, path = next(iter(given.items())) if isinstance(given, dict) and len(given) == 1 else (given, "")
+    if kind not in LOGS or not isinstance(path, str):
+        raise ConfigError(f"metrics must be one of {', '.join(LOGS)}, or {{jsonl: PATH}}, not {given!r}")
+    return f"{kind}:{path}"

@@ -1,0 +1,327 @@
+"""Reads and checks sweep files. Writes nothing.
+
+The table of keys in docs/reference/sweeps.md is generated from `KEYS`.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from minrl.core.encodings import decoded
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import local_path
+from minrl.core.seeds import LARGEST_SEED
+from minrl.core.seeds import parse_seeds as parse_seeds  # scripts import it from here
+from minrl.core.values import read_yaml
+from minrl.sweeps.file.command import program_of, with_settings
+from minrl.sweeps.file.values import (
+    MOST_RETRIES,
+    MOST_TRIALS,
+    RETRIES,
+    Price,
+    StopRules,
+    Tuned,
+    duration,
+    expect,
+    notify,
+    numbers,
+    price,
+    stop,
+    tuned,
+    whole,
+)
+from minrl.trainer.config.model import at_step
+from minrl.trainer.config.program import ProgramConfig
+from minrl.trainer.custom_code import module_file, names_in
+
+SPECS_DIR = Path(__file__).parents[1] / "specs"
+LABEL = re.compile(r"[A-Za-z0-9_.+-]+")
+LONGEST_LABEL = 80  # labels are part of folder names, which can have 255 characters
+KEYS = {  # key: example and description
+    "name": ("my_ablation", "Name of the sweep and of its folder."),
+    "variants": ("{grpo: [algorithm=grpo]}", "Label and settings of each variant."),
+    "seeds": ("[0, 1, 2]", "Each variant runs once with each seed."),
+    "scale": ("tiny", "Preset of model, task and machine; default: `tiny`."),
+    "overrides": ("[trainer.steps=60]", "Settings for all trials."),
+    "axes": ("{rollout.n: [4, 8]}", "Runs each variant with each value."),
+    "resources": ("{cpus: 1, gpus: 0}", "For each process of a trial; default: those of the scale."),
+    "concurrency": ("2", "Most trials at a time; default: as many as the resources allow."),
+    "stop": (
+        "{reward/accuracy: 0.95, rollout/entropy: < 0.01}",
+        "Finishes a trial when a metric reaches a value, and stops it when one falls below (`<`): "
+        "[stop rules](sweeps.md#stop-trials-early).",
+    ),
+    "budget": ("2 h", "Stops the sweep after this time. Run it again to resume."),
+    "grace": ("90 s", "Time to finish the current steps after an interrupt; default: no limit."),
+    "retries": ("3", "Restarts of a trial whose process, machine or reward service failed; default: 3."),
+    "priority": ("[grpo]", "Runs these variants first, with all seeds."),
+    "price": ("2.50 EUR", "Price of a GPU hour, for the cost estimate of `--dry-run`."),
+    "notify": ("https://chat.example/x", "Webhook (Slack format) for the first failure and the end."),
+    "command": (
+        "python train.py --seed {seed}",
+        "Runs your trainer: [custom trainers](custom_trainers.md).",
+    ),
+    "resume": ("python train.py --resume {dir}", "Command that continues an interrupted trial of your trainer."),
+    "metrics": (
+        "trl",
+        "Logs of your trainer: `trl`, `verl`, `mlflow`, `tensorboard`, `wandb`, `jsonl` or `{jsonl: PATH}`.",
+    ),
+    "evaluate": (
+        "lm_eval --output_path {results}",
+        "Command that [evaluates the model](custom_trainers.md#evaluate-the-model) after your trainer.",
+    ),
+    "time_limit": ("12 h", "Stops your trainer after this time, and fails its trial."),
+    "silence": ("30 min", "Restarts your trainer if it prints and logs nothing for this time."),
+    "tuned": (
+        "{over: {optim.lr_scale: [0.333, 1, 3]}, seeds: [1000, 1001]}",
+        "Written by `minrl tune`: the values and seeds that it tried, and their cost.",
+    ),
+}
+REQUIRED = ("name", "variants", "seeds")
+OPTIONAL = tuple(key for key in KEYS if key not in REQUIRED)
+# Other names in a runs folder: runs of `minrl train`, downloaded models, MLflow's store, and results of the analysis.
+RESERVED = ("single", "models", "mlflow.db", "mlartifacts", "claims", "compare", "reports")
+ENDINGS = (".zip", ".yaml", ".yml")  # commands recognise archives and sweep files by these endings
+# Settings that may name custom code.
+NAME_CODE = (
+    *("task.name", "task.reward", "task.correct_by"),
+    *("algorithm.step", "algorithm.advantage", "algorithm.loss", "optim.optimizer"),
+)
+
+Scalar = str | int | float | bool | None
+
+
+@dataclass(frozen=True)
+class SweepSpec:
+    """The content of a sweep file.
+
+    variants: the overrides of each label.
+    axes: the values of each dotted key.
+    resources: the cpus and gpus that the file sets.
+    budget_s, grace_s: in seconds, None for no limit.
+    allowed_code: modules that the command line allows the file to use, wherever they are. Not part of the file.
+    about: the first sentence of the comment at the beginning of the file, which describes the sweep.
+    program: set for a custom trainer. variants, overrides and axes then contain its settings, such as ``lr=1e-5``,
+        with all values as text.
+    """
+
+    source: str
+    name: str
+    variants: Mapping[str, tuple[str, ...]]
+    seeds: tuple[int, ...]
+    scale: str = "tiny"
+    overrides: tuple[str, ...] = ()
+    axes: Mapping[str, tuple[Scalar, ...]] = field(default_factory=dict)
+    resources: Mapping[str, float] = field(default_factory=dict)
+    concurrency: int | None = None
+    stop: StopRules = field(default_factory=StopRules)
+    budget_s: float | None = None
+    grace_s: float | None = None
+    retries: int = RETRIES
+    priority: tuple[str, ...] = ()
+    price: Price | None = None
+    notify: str | None = None
+    allowed_code: tuple[str, ...] = ()
+    about: str = ""
+    program: ProgramConfig | None = None
+    is_tuning: bool = field(default=False, kw_only=True)  # `minrl tune` runs a custom trainer
+    tuned: Tuned | None = None
+    # Set by `minrl tune`: the values of the axes at which a variant is the trunk or teacher of others.
+    held: Mapping[str, Mapping[str, Scalar]] = field(default_factory=dict, kw_only=True)
+
+    @property
+    def folder(self) -> Path:
+        """The folder of the file, which may also contain modules that it uses."""
+        return Path(self.source).parent
+
+    @property
+    def is_built_in(self) -> bool:
+        return self.folder == SPECS_DIR
+
+    def with_named(self, labels: Iterable[str]) -> set[str]:
+        """These variants, and those that their settings name, as in ``trainer.start_from=grpo@20``."""
+        found = {*labels}
+        own = (each for label in found for each in self.variants.get(label, ()))
+        values = [*(each.partition("=")[2] for each in own), *itertools.chain.from_iterable(self.axes.values())]
+        named = {at[0] for value in values if (at := at_step(value)) and at[0] in self.variants}
+        return found if named <= found else self.with_named(found | named)
+
+    @property
+    def code_names(self) -> list[str]:
+        """All values in the file of settings that may name custom code."""
+        overrides = [*self.overrides, *itertools.chain.from_iterable(self.variants.values())]
+        given = [value for key, _, value in (each.partition("=") for each in overrides) if key in NAME_CODE]
+        on_axes = [value for key in NAME_CODE for value in self.axes.get(key, ())]
+        return [name for value in (*given, *on_axes) for name in names_in(str(value))]
+
+
+def shipped_specs() -> list[str]:
+    """The names of the built-in sweeps."""
+    return sorted(path.stem for path in SPECS_DIR.glob("*.yaml"))
+
+
+def built_in_modules(spec: SweepSpec) -> list[Path]:
+    """The code next to a built-in sweep that it names. A copy of the sweep in another folder needs copies of it."""
+    if not spec.is_built_in:
+        return []
+    modules = {module_file(name.partition(":")[0], SPECS_DIR) for name in spec.code_names}
+    if spec.program is not None:
+        words = str(spec.program.command).split()
+        modules.update(file for file in SPECS_DIR.glob("*.py") if file.name in words)
+    return sorted(file for file in modules if file is not None)
+
+
+def what_for(file: Path) -> str:
+    """The first sentence of the comment at the beginning of a sweep file; "" without a comment."""
+    lines = itertools.takewhile(lambda line: line.startswith("#"), decoded(file.read_bytes()).splitlines())
+    words = " ".join(line.removeprefix("#").strip() for line in lines)
+    # The sentence does not end after "Dr." in "Dr. GRPO".
+    return re.split(r"(?<=[A-Za-z@1)]{3}\.|.{3}\?) (?=[A-Z\"])", words)[0]
+
+
+def find_spec(name: str) -> Path:
+    """The file for `name`: a path, or the name of a built-in sweep. Raises `ConfigError` if there is none."""
+    path = local_path(name, "FILE")
+    if path.is_file():
+        return path
+    if name in shipped_specs():
+        return SPECS_DIR / f"{name}.yaml"
+    beside = [str(file) for file in path.parent.glob("*.y*ml")] if path.parent.is_dir() else []
+    hint = nearest(str(path), beside) or nearest(name, shipped_specs())
+    raise ConfigError(f"no sweep file {name!r}{hint}: give a path, or one of {', '.join(shipped_specs())}")
+
+
+def load_spec(path: Path) -> SweepSpec:
+    """The checked content of a sweep file. Raises `ConfigError` with one line that names the file and the key."""
+    return replace(parse_spec(read_yaml(path), str(path)), about=what_for(path))
+
+
+def parse_spec(content: Any, source: str) -> SweepSpec:
+    """The same for content from `source`, which need not be a sweep file."""
+    try:
+        return _parse(content, source)
+    except ConfigError as error:
+        raise ConfigError(f"{source}: {error}") from error
+
+
+def _parse(content: Any, source: str) -> SweepSpec:
+    known = (*REQUIRED, *OPTIONAL)
+    if not isinstance(content, dict):
+        raise ConfigError(f"a sweep file is a mapping with the keys {', '.join(known)}")
+    for key in content:
+        if key not in known:
+            raise ConfigError(f"unknown key {key!r}{nearest(key, known)}; known: {', '.join(known)}")
+    for key in REQUIRED:
+        if key not in content:
+            raise ConfigError(f"{key} is missing: a sweep needs {', '.join(REQUIRED)}")
+    program = program_of(content, Path(source).parent)
+    if program is not None:
+        content = {**content, **with_settings(read_yaml(Path(source), as_text=True))}
+    return SweepSpec(
+        source=source,
+        name=sweep_name(content["name"]),
+        variants=_variants(content["variants"]),
+        seeds=_seeds(content["seeds"]),
+        scale=_scale(content.get("scale", "tiny")),
+        overrides=_overrides(content.get("overrides"), "overrides"),
+        axes=_axes(content.get("axes")),
+        resources=numbers(content.get("resources"), "resources", ("cpus", "gpus")),
+        concurrency=_concurrency(content.get("concurrency")),
+        stop=stop(content.get("stop")),
+        budget_s=duration(content.get("budget"), "budget"),
+        grace_s=duration(content.get("grace"), "grace"),
+        retries=whole(content.get("retries", RETRIES), "retries", 0, MOST_RETRIES),
+        priority=_priority(content.get("priority"), content["variants"]),
+        price=price(content.get("price")),
+        notify=notify(content.get("notify")),
+        program=program,
+        tuned=tuned(content.get("tuned")),
+    )
+
+
+def _label(given: Any, where: str) -> str:
+    text = str(given) if isinstance(given, int | float) and not isinstance(given, bool) else given  # name: 2024
+    if not isinstance(text, str) or not LABEL.fullmatch(text) or text.startswith("."):
+        raise ConfigError(
+            f"{where} {text!r} is not a valid label: use ASCII letters, digits and _ . + -, e.g. raftpp_clip-0.1"
+        )
+    if len(text) > LONGEST_LABEL:
+        raise ConfigError(f"{where} {text[:20]}... has {len(text)} characters: use at most {LONGEST_LABEL}")
+    return text
+
+
+def sweep_name(value: Any) -> str:
+    """Raises `ConfigError` unless the value can name a sweep and its folder."""
+    name = _label(value, "name")
+    if name.startswith("-"):
+        raise ConfigError(f"name {name!r} reads like an option of a command: begin with a letter or a digit")
+    if name in RESERVED:
+        raise ConfigError(f"name {name!r} is reserved for a folder of minrl: choose another")
+    if name.endswith(ENDINGS):
+        raise ConfigError(f"name {name!r} looks like a file name: leave out the extension")
+    return name
+
+
+def _concurrency(value: Any) -> int | None:
+    return None if value is None else whole(value, "concurrency", 1, MOST_TRIALS)
+
+
+def _scale(value: Any) -> str:
+    expect(isinstance(value, str), "scale", value)
+    return str(value)
+
+
+def _variants(value: Any) -> dict[str, tuple[str, ...]]:
+    expect(isinstance(value, dict) and bool(value), "variants", value)
+    return {_label(label, "variant"): _overrides(given, f"variants.{label}") for label, given in value.items()}
+
+
+def _overrides(value: Any, where: str) -> tuple[str, ...]:
+    if value is None:
+        return ()
+    expect(isinstance(value, list) and all(isinstance(item, str) for item in value), "overrides", value, where)
+    for item in value:
+        key = item.split("=", 1)[0].lstrip("+~")
+        if key in ("seed", "scale"):
+            raise ConfigError(f"{where}: {item!r} does not belong here: use the sweep's own key {_own_key(key)}")
+    return tuple(value)
+
+
+def _own_key(key: str) -> str:
+    return "seeds, e.g. seeds: [0, 1]" if key == "seed" else "scale, e.g. scale: tiny"
+
+
+def _seeds(value: Any) -> tuple[int, ...]:
+    valid = isinstance(value, list) and all(type(item) is int and 0 <= item <= LARGEST_SEED for item in value)
+    expect(valid, "seeds", value)
+    if not value:
+        raise ConfigError("seeds is empty: write at least one, e.g. seeds: [0, 1, 2]")
+    if len(value) > MOST_TRIALS:
+        raise ConfigError(f"seeds has {len(value):,}: a sweep has {MOST_TRIALS:,} trials at most")
+    repeated = sorted({item for item in value if value.count(item) > 1})
+    if repeated:
+        raise ConfigError(f"seeds has {repeated[0]} more than once: write each seed once")
+    return tuple(value)
+
+
+def _axes(value: Any) -> dict[str, tuple[Scalar, ...]]:
+    expect(value is None or isinstance(value, dict), "axes", value)
+    for key, values in (value or {}).items():
+        if key in ("seed", "scale"):
+            raise ConfigError(f"axes.{key}: use the sweep's own key {_own_key(key)}")
+        if not isinstance(values, list) or not values or not all(isinstance(v, Scalar) for v in values):
+            raise ConfigError(f"axes.{key} must be a list of values, e.g. axes: {{{key}: [4, 8]}}, not {values!r}")
+    return {key: tuple(values) for key, values in (value or {}).items()}
+
+
+def _priority(value: Any, variants: Mapping[str, Any]) -> tuple[str, ...]:
+    expect(value is None or isinstance(value, list), "priority", value)
+    for label in value or ():
+        if str(label) not in variants:
+            raise ConfigError(f"priority: there is no variant {label!r}{nearest(str(label), list(variants))}")
+    return tuple(map(str, value or ()))

@@ -1,0 +1,64 @@
+"""Asks before running the command of a sweep file, because the file may come from someone else."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+
+import typer
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import write_atomically
+from minrl.core.terminal import escape_all
+from minrl.sweeps.file.command import setting
+from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec
+from minrl.trainer.config.program import placeholders
+from minrl.trainer.record.identity import digest, program_code
+from minrl.trainer.record.own_code import ALLOWED, entries
+
+ALLOW_COMMAND = "--allow-command"
+
+
+def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
+    """Shows the command and asks the user, if there is a terminal. Raises `ConfigError` without consent.
+
+    The runs folder stores the answer for this command with the same files, and the same values where they choose code.
+    """
+    program = spec.program
+    assert program is not None
+    code = _values_that_run(spec)
+    mark = f"command {digest([program_code(program), program.resume, *code, *filter(None, [program.evaluate])])}"
+    if Path(spec.source).parent == SPECS_DIR or mark in entries(runs_dir / ALLOWED):
+        return
+    if not allowed:
+        ask(spec)
+    runs_dir.mkdir(parents=True, exist_ok=True)
+    write_atomically(runs_dir / ALLOWED, json.dumps({**entries(runs_dir / ALLOWED), mark: True}, indent=1))
+
+
+def ask(spec: SweepSpec) -> None:
+    """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
+    source, program = spec.source, spec.program
+    assert program is not None
+    commands = [escape_all(each) for each in (program.command, program.resume, program.evaluate) if each]
+    code = [escape_all(each) for each in _values_that_run(spec)]
+    if not (sys.stdin.isatty() and sys.stderr.isatty()):
+        values = f" with {', '.join(code)}" if code else ""
+        raise ConfigError(f"{source} runs the command `{commands[0]}`{values}: add {ALLOW_COMMAND} if you trust it")
+    typer.echo(
+        "\n  ".join([f"{source} runs in {program.folder}:", *commands, *(f"with {each}" for each in code)]), err=True
+    )
+    if not typer.confirm("Run it?", err=True):
+        raise ConfigError("the command was not run")
+
+
+def _values_that_run(spec: SweepSpec) -> list[str]:
+    """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
+    assert spec.program is not None
+    commands = spec.program.command or "", spec.program.resume or "", spec.program.evaluate or ""
+    names = {each.name for command in commands for each in placeholders(command) if each.place.runs}
+    settings = [*spec.overrides, *(each for own in spec.variants.values() for each in own)]
+    settings += [setting(name, value) for name, values in spec.axes.items() for value in values]
+    settings += [setting("variant", label) for label in spec.variants]
+    return sorted({str(each) for each in settings if each.partition("=")[0] in names})

@@ -1,0 +1,113 @@
+"""Reads the metrics that a custom trainer has logged so far, by step and with minrl's names."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from functools import reduce
+from pathlib import Path
+
+from minrl.analysis.imports import VITAL, LoggedRun
+from minrl.analysis.imports.detection.detect import read_logs
+from minrl.analysis.imports.detection.tables import part_of
+from minrl.analysis.imports.formats import console
+from minrl.analysis.imports.metric_names import our_names, with_token_entropy
+from minrl.analysis.imports.options import ReadOptions
+from minrl.core.errors import ConfigError
+
+KINDS = {"trl": "trainer_state", "verl": "jsonl"}  # other kinds have the same names in `minrl import`
+
+Steps = dict[int, dict[str, float]]
+
+
+class Logs:
+    """Reads the logs of a command, which are in `folder` or in its output `printed`. where: `ProgramConfig.metrics`.
+
+    resumes: each attempt may have logs of its own. arguments: the words of the command.
+    """
+
+    def __init__(
+        self, where: str | None, folder: Path, printed: Path, resumes: bool = False, arguments: Sequence[str] = ()
+    ) -> None:
+        kind, _, path = (where or "").partition(":")
+        self._kind = KINDS.get(kind, kind) or None
+        self._source = folder / path.removeprefix("{dir}/")
+        self._printed = printed if kind in ("verl", "") else None
+        self._names: dict[str, str] = {}
+        self._resumes, self._arguments = resumes, arguments
+        self.not_finite: str | None = None  # which metric has turned NaN for good, and when
+        self.steps = 0  # planned steps, if the logs contain them
+
+    def read(self) -> Steps:
+        """Returns all metrics logged so far. Raises `ConfigError` if there are no readable logs."""
+        runs = [with_token_entropy(run, self._arguments) for run in self._runs()]
+        self.steps = int(runs[-1].settings.get("max_steps", 0))
+        self._names = {**our_names(runs), **self._names}  # a metric keeps its first name
+        self.not_finite = _not_finite(runs[-1])
+        return reduce(continued, map(self._by_step, runs))
+
+    def with_own_names(self, metrics: Mapping[str, float]) -> dict[str, float]:
+        """The metrics under minrl's names, and also under those of the trainer."""
+        return {**{theirs: metrics[ours] for theirs, ours in self._names.items() if ours in metrics}, **metrics}
+
+    def _by_step(self, run: LoggedRun) -> Steps:
+        found: Steps = defaultdict(dict)
+        for key, (steps, values) in run.metrics.items():
+            for step, value in zip(steps.tolist(), values.tolist(), strict=True):
+                if math.isfinite(value):
+                    found[step][self._names.get(key, key)] = value
+        return dict(found)
+
+    def _runs(self) -> list[LoggedRun]:
+        """The logs of each attempt, oldest first."""
+        try:
+            runs = read_logs(self._source, self._kind)
+        except ConfigError:
+            if self._printed is None:
+                raise
+            return [_printed(self._printed)]
+        if len(runs) > 1 and not self._resumes:
+            names = ", ".join(run.name for run in runs[:5])
+            raise ConfigError(
+                f"{self._source} has the logs of {len(runs)} runs ({names}): name one, as in metrics: {{jsonl: PATH}}"
+            )
+        return sorted(runs, key=_changed_at)
+
+
+def continued(earlier: Steps, later: Steps) -> Steps:
+    """The steps of an attempt, followed by those of the next one, which replace all that it has trained again.
+
+    Step 0 does not show where an attempt began, because trainers log settings and first evaluations there.
+    """
+    first = min((step for step in later if step), default=math.inf)
+    again = {key for metrics in later.values() for key in metrics}
+    kept = {
+        step: metrics if step <= first else {key: value for key, value in metrics.items() if key not in again}
+        for step, metrics in earlier.items()
+    }
+    kept = {step: metrics for step, metrics in kept.items() if metrics}
+    return kept | {step: kept.get(step, {}) | metrics for step, metrics in later.items()}
+
+
+def _changed_at(run: LoggedRun) -> tuple[float, int]:
+    source = Path(run.source)
+    return source.stat().st_mtime if source.exists() else 0.0, run.first_step
+
+
+def _not_finite(run: LoggedRun) -> str | None:
+    """With mixed precision, the gradient of a single step can overflow without any harm."""
+    ends = {key: int(steps[-1]) for key, (steps, values) in run.metrics.items() if not math.isfinite(values[-1])}
+    ends = {
+        key: step for key, step in ends.items() if VITAL.fullmatch(key) and ("grad" not in key or step < run.last_step)
+    }
+    key = min(ends, key=ends.__getitem__, default=None)
+    return None if key is None else f"{key} is not finite from step {ends[key]} on"
+
+
+def _printed(file: Path) -> LoggedRun:
+    """The steps that a trainer has printed. Raises `ConfigError` if there are none."""
+    sheets, _ = console.FORMAT.read([file])
+    if not sheets or sheets[0].is_counted:
+        raise ConfigError(f"{file} has no line of verl's console logger, such as `step:1 - critic/rewards/mean:0.5`")
+    return part_of(sheets[0], "console", ReadOptions()).pieces[0].run

@@ -1,0 +1,104 @@
+"""Starts the command of a custom trainer with what docs/reference/custom_trainers.md promises it, and stops it."""
+
+from __future__ import annotations
+
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from minrl.core.errors import MachineError
+from minrl.sweeps.planning.commands import OUTPUT, text_of
+from minrl.trainer.config import TrialConfig
+
+GUARD = Path(__file__).with_name("guard.py")
+LOCK = ".command.lock"  # in the trial's folder
+PORTS = range(20_000, 29_400)  # below those that Linux hands out, and below the usual ports of launchers
+
+
+class Command:
+    """A running command. text: what the shell runs."""
+
+    def __init__(self, process: subprocess.Popen[bytes], text: str) -> None:
+        self._process, self.text = process, text
+
+    def wait(self, seconds: float | None) -> int | None:
+        """The exit code, once all of its processes have ended; None if they have not after so many seconds."""
+        with suppress(subprocess.TimeoutExpired):
+            return self._process.wait(seconds)
+        return None
+
+    def stop(self, patience: float | None) -> None:
+        """Sends SIGTERM, and returns when all processes have ended. They are killed after `patience` seconds."""
+        assert self._process.stdin is not None
+        if self._process.poll() is None:
+            with suppress(BrokenPipeError):
+                self._process.stdin.write(b"stop\n")
+            self.wait(patience)
+        self._process.stdin.close()
+        self._process.wait()
+
+
+@contextmanager
+def started(config: TrialConfig, variant: str, path: Path, command: str | None) -> Iterator[Command]:
+    """Runs a command of the trial in the folder `path`. After the block, none of its processes is left."""
+    with _own_port() as port:
+        text, temporary = text_of(command, config, variant, path, port), tempfile.mkdtemp(prefix="t")
+        arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(path.absolute() / LOCK), temporary]
+        variables = _variables(config, path / OUTPUT, port) | {"TMPDIR": temporary}
+        process = subprocess.Popen(
+            arguments, bufsize=0, cwd=config.program.folder, env=variables, stdin=subprocess.PIPE
+        )
+        try:
+            yield Command(process, text)
+        finally:
+            assert process.stdin is not None
+            process.stdin.close()
+            process.wait()
+
+
+def wait_for_earlier(path: Path) -> None:
+    """Returns when no process of an earlier attempt is left, as after minrl was killed."""
+    if (path / LOCK).exists():
+        with subprocess.Popen(
+            [sys.executable, "-I", "-S", str(GUARD), ":", str(path / LOCK)], stdin=subprocess.PIPE
+        ) as it:
+            it.wait()
+
+
+def _variables(config: TrialConfig, output: Path, port: int) -> dict[str, str]:
+    """If no other environment is active, `python` is that of minrl's environment.
+
+    A trainer that uses Ray starts its own: on the sweep's Ray it would wait for the GPUs that its trial has reserved.
+    """
+    logs = {"VERL_FILE_LOGGER_ROOT": str(output), "TENSORBOARD_DIR": str(output / "tensorboard")}
+    variables = {"WANDB_DIR": str(output), **os.environ, **logs, "RAY_ADDRESS": "local"}
+    variables |= dict.fromkeys(("MASTER_PORT", "PET_MASTER_PORT"), str(port))  # torchrun reads the second
+    if (config.program.metrics or "").startswith("wandb"):
+        variables["WANDB_DIR"] = str(output)
+    if config.program.hides_gpus:
+        variables["CUDA_VISIBLE_DEVICES"] = ""
+    if not variables.keys() & {"VIRTUAL_ENV", "CONDA_PREFIX"}:
+        variables["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), variables.get("PATH", "")])
+    return variables
+
+
+@contextmanager
+def _own_port() -> Iterator[int]:
+    """A free port. No other trial on this machine gets it during the block, even before the command opens it."""
+    for port in random.SystemRandom().sample(PORTS, 200):
+        with socket.socket(socket.AF_UNIX) as claim:
+            try:
+                claim.bind(f"\0minrl-port-{port}")  # a name without a file, which ends with this process
+                with socket.socket() as tried:
+                    tried.bind(("127.0.0.1", port))
+            except OSError:
+                continue
+            yield port
+            return
+    raise MachineError(f"no port from {PORTS[0]} to {PORTS[-1]} is free: end the programs that use them")

@@ -1,0 +1,84 @@
+"""Reads what the command `evaluate` has written, and records it as the trial's final evaluation."""
+
+from __future__ import annotations
+
+import logging
+import math
+import re
+import time
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+
+from minrl.analysis.imports.detection.detect import read_study
+from minrl.analysis.imports.options import ReadOptions
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.values import few
+from minrl.trainer.record.directory import FINAL, MetricLine, TrialRecord
+from minrl.trainer.record.reevaluation import write_metrics
+from minrl.trainer.record.solved import SCHEMA, write_table
+
+_ACCURACY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
+_MOST_RESPONSES = 256
+
+log = logging.getLogger(__name__)
+
+
+def record_results(record: TrialRecord, folder: Path, step: int, asked: Mapping[str, str]) -> None:
+    """Each metric gets the prefix final/. Raises `ConfigError` unless the folder has the results of one model.
+
+    If the results have no overall accuracy, it is the mean over all problems, or without these over the benchmarks.
+    """
+    try:
+        study = read_study([str(folder)], ReadOptions(), "evaluation").study
+    except ConfigError as error:
+        raise ConfigError(f"evaluate has ended, and minrl found no results in {{results}}: {error}") from error
+    if len(study.cells) > 1:
+        names = few([cell.variant for cell in study.cells], 4)
+        raise ConfigError(f"{folder} has the results of {len(study.cells)} models ({names}): evaluate only one")
+    logged = study.runs().metrics.drop_duplicates("key", keep="last")
+    values = {str(key): float(value) for key, value in zip(logged["key"], logged["value"], strict=True)}
+    if broken := [key for key, value in values.items() if not math.isfinite(value)]:
+        log.warning("left out of the final evaluation, because they are not finite: %s", ", ".join(broken))
+    values = {key: value for key, value in values.items() if key not in broken}
+    metrics = {f"final/{key.removeprefix('val/')}": value for key, value in values.items()}
+    sets = {found["set"]: found for key in values if (found := _ACCURACY.fullmatch(key))}
+    parts = {name: found for name, found in sets.items() if name != keys.VAL_ALL} or sets
+    problems = study.problems()
+    solved = _solved(problems, {name: found[0] for name, found in parts.items()})
+    if solved is None and problems is not None:
+        log.warning("the results for each problem are not kept: each benchmark needs an accuracy for every problem")
+    if sets and keys.VAL_ALL not in sets:
+        sizes = None if solved is None else [(solved["split_set"] == name).sum() for name in sets]
+        overall = keys.final(keys.VAL_ALL, keys.average_at(min(int(found["k"]) for found in sets.values())))
+        metrics[overall] = float(np.average([values[found[0]] for found in sets.values()], weights=sizes))
+    if solved is not None:
+        metrics[keys.final(keys.VAL_ALL, keys.PROBLEMS)] = float(len(solved))
+        (record.path / FINAL).mkdir(exist_ok=True)
+        write_table(
+            record.path / FINAL / f"step_{step}.parquet", pa.Table.from_pandas(solved, SCHEMA, preserve_index=False)
+        )
+    write_metrics(record, MetricLine(step, time.time_ns() // 1_000_000, metrics), asked)
+
+
+def _solved(problems: pa.Table | None, key_of: Mapping[str, str]) -> pd.DataFrame | None:
+    """The rows of `trainer.record.solved`. None unless each set has results, and these are shares of few responses."""
+    if problems is None or not key_of:
+        return None
+    table = problems.to_pandas()
+    parts = [table[table["key"] == key].assign(split_set=name) for name, key in key_of.items()]
+    if any(part.empty for part in parts):
+        return None
+    rows = pd.concat(part[part["step"] == part["step"].max()] for part in parts)
+    shares = rows["value"].to_numpy()
+    responses = next((k for k in range(1, _MOST_RESPONSES + 1) if np.allclose(shares * k, np.round(shares * k))), None)
+    if responses is None:
+        return None
+    ids = rows["problem_id"] if len(parts) == 1 else rows["split_set"] + "/" + rows["problem_id"]
+    correct = np.round(shares * responses).astype("int32")
+    rows = rows.assign(problem_id=ids, difficulty=None, correct=correct, responses=responses, outcomes=None)
+    return pd.DataFrame(rows[SCHEMA.names])

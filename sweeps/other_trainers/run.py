@@ -1,0 +1,372 @@
+"""Runs a trial that a custom command trains: starts the command, records its metrics, and stops it on request."""
+
+from __future__ import annotations
+
+import logging
+import os
+import shutil
+import signal
+import socket
+import time
+from collections.abc import Callable, Generator
+from contextlib import suppress
+from pathlib import Path
+
+from minrl.core.errors import ConfigError, RankDiedError
+from minrl.core.signals import REQUESTS
+from minrl.sweeps.other_trainers.logs import Logs, Steps, continued
+from minrl.sweeps.other_trainers.process import Command, started, wait_for_earlier
+from minrl.sweeps.other_trainers.results import record_results
+from minrl.sweeps.planning.commands import OUTPUT, command_of, evaluation_id
+from minrl.sweeps.planning.named_files import NAMED, named_files, note_read, note_written
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.program import RESULTS, read_words
+from minrl.trainer.record.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.environment import environment
+from minrl.trainer.record.identity import program_code
+from minrl.trainer.record.owner import heartbeat, owned
+from minrl.trainer.record.reevaluation import all_lines, asked, drop
+from minrl.trainer.record.sums import SUMS, write_sums
+from minrl.trainer.tracking.background import BackgroundMirror
+from minrl.trainer.tracking.mirror import Mirror
+from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.trial.ending import End, end_of
+
+POLL_S = 0.5
+READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
+PATIENCE_S = 30.0  # for a command that must end for good, if the sweep has no `grace`
+# The exit codes of a command that a signal from outside has ended, or of its guard.
+SIGNALLED = {code for number in (signal.SIGKILL, *REQUESTS) for code in (128 + number, -number)}
+RESUMES = 2  # tries, because the first may fail for a passing reason, such as a GPU that is not free yet
+ABANDONED = "abandoned"  # keeps the files of an attempt that could not be resumed
+TRAINED = "trained"  # in environment.json
+_OF_AN_ATTEMPT = (OUTPUT, "metrics.jsonl")
+
+log = logging.getLogger(__name__)
+
+
+class CommandError(RuntimeError):
+    """The command has failed. has_trained: whether it has logged anything new before."""
+
+    def __init__(self, text: str, has_trained: bool) -> None:
+        super().__init__(text)
+        self.has_trained = has_trained
+
+
+def run_external(
+    config: TrialConfig, identity: TrialIdentity, path: Path, printed: Path, tracking: Tracking | None
+) -> Generator[Status, None, None]:
+    """Runs a trial's command until it ends, and yields the trial's status repeatedly.
+
+    All output goes to `printed`. An interrupted trial continues with the command `resume`. It starts again if there is
+    none, or if that fails before it has logged anything. Closing the generator sends SIGTERM, and waits until the
+    command has ended.
+    """
+    with owned(path):
+        record = TrialRecord(path)
+        status = record.status()
+        if status is not None and status.state.final and not (status.state is State.done and _is_due(config, record)):
+            yield status
+            return
+        if not record.exists:
+            program = {**program_code(config.program), NAMED: named_files(config, identity.variant)}
+            record.create(config, identity, {**environment(), PROGRAM: program})
+        with heartbeat(path) as note:
+            wait_for_earlier(path)
+            if status is not None and (status.state is State.done or record.environment().get(TRAINED)):
+                reason = status.reason if status.state is State.done else record.environment()[TRAINED]["reason"]
+                attempt = _Attempt(config, record, printed, tracking, resumes=True, reads=False)
+                yield from attempt.steps(note, End(State.done, reason or ""))
+                return
+            _note_trained(record, None)
+            if config.program.resume is None or status is None or not any((path / OUTPUT).glob("*")):
+                for name in (*_OF_AN_ATTEMPT, MIRROR, "status.json"):
+                    _remove(path / name)
+                yield from _Attempt(config, record, printed, tracking, resumes=False).steps(note)
+                return
+            for _ in range(RESUMES):
+                try:
+                    yield from _Attempt(config, record, printed, tracking, resumes=True).steps(note)
+                    return
+                except CommandError as error:
+                    if error.has_trained:
+                        raise
+                    log.warning("could not resume: %s", error)
+            log.warning("starts again, and keeps the earlier files in %s", ABANDONED)
+            yield from _again(config, record, printed, tracking, note)
+
+
+def _is_due(config: TrialConfig, record: TrialRecord) -> bool:
+    """Whether the trial lacks the results of its command `evaluate`."""
+    wanted = evaluation_id(config, record.identity().variant)
+    return wanted is not None and wanted != (asked(record) or {}).get("evaluate")
+
+
+def _note_trained(record: TrialRecord, end: End | None) -> None:
+    """Records how training has ended, for attempts that only evaluate."""
+    others = {key: value for key, value in record.environment().items() if key != TRAINED}
+    record.write_environment(others | ({} if end is None else {TRAINED: {"reason": end.reason}}))
+
+
+def _again(
+    config: TrialConfig, record: TrialRecord, printed: Path, tracking: Tracking | None, note: Callable[[str], None]
+) -> Generator[Status, None, None]:
+    """Starts from the beginning. If this fails at once too, the checkpoints were not the cause, and are put back."""
+    path, kept = record.path, record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
+    kept.mkdir(parents=True, exist_ok=True)
+    _move(path, kept)
+    _remove(path / MIRROR)
+    try:
+        yield from _Attempt(config, record, printed, tracking, resumes=False).steps(note)
+    except CommandError as error:
+        if not error.has_trained:
+            _move(kept, path)
+            kept.rmdir()
+        raise
+
+
+class _Attempt:
+    """One start of the trainer, and of the command `evaluate` after it."""
+
+    def __init__(
+        self,
+        config: TrialConfig,
+        record: TrialRecord,
+        printed: Path,
+        tracking: Tracking | None,
+        resumes: bool,
+        reads: bool = True,
+    ) -> None:
+        """reads: whether the trainer's logs may have anything new."""
+        self._reads = reads
+        self._config, self._program, self._record, self._printed = config, config.program, record, printed
+        self._tracking, self._resumes, self._variant = tracking, resumes, record.identity().variant
+        (record.path / OUTPUT).mkdir(exist_ok=True)
+        arguments = read_words(command_of(config, self._variant, record.path))
+        self._logs = Logs(config.program.metrics, record.path / OUTPUT, printed, resumes, arguments)
+        self._recording = Recording(record)
+        self._mirror = BackgroundMirror(tracking, record) if tracking else None
+        self._started_at, self._has_trained = time.time(), False
+        self._ending: End | None = None  # what a rule of `stop` asks for
+        if resumes:
+            self._take(whole=True)  # what an attempt has logged after minrl was killed
+            self._has_trained = False
+        self._heard = 0, time.monotonic()  # the size of the output, and when it last grew
+
+    def steps(self, note: Callable[[str], None], end: End | None = None) -> Generator[Status, None, None]:
+        """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
+        if end is not None:
+            _note_trained(self._record, end)
+        yield self._status(State.running)
+        try:
+            if end is None:
+                note("running its command")
+                end = yield from self._train()
+            if end.state is State.done and _is_due(self._config, self._record):
+                note("evaluating")
+                end = yield from self._evaluate(end)
+        except GeneratorExit:
+            self._take(whole=True)
+            self._end(End(State.interrupted, ""))
+            raise
+        except Exception as error:
+            self._end(End(State.failed, str(error).splitlines()[0]))
+            raise
+        yield self._end(end)
+
+    def _train(self) -> Generator[Status, None, End]:
+        files = named_files(self._config, self._variant)
+        if not self._resumes:
+            note_read(self._record, files)
+        try:
+            ended = yield from self._run(self._program.resume if self._resumes else self._program.command)
+        finally:
+            note_written(self._record, files, named_files(self._config, self._variant))
+        if isinstance(ended, End):
+            return ended
+        self._take(whole=True, required=not ended)
+        if self._logs.not_finite is not None:
+            return End(State.diverged, self._logs.not_finite)
+        self._check("the command", ended)
+        rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
+        if unknown := rules - {*self._logs.with_own_names(self._recording.newest)}:
+            log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
+        return End(State.done, "")
+
+    def _evaluate(self, end: End) -> Generator[Status, None, End]:
+        """Replaces an earlier evaluation. A failure does not lose the training."""
+        record, folder = self._record, self._record.path / RESULTS
+        wanted = evaluation_id(self._config, self._variant)
+        _note_trained(record, end)
+        self._reads, self._ending, self._has_trained = False, None, True
+        if record.config().program != self._program:
+            record.write_config(self._config)
+        _remove(record.path / SUMS)
+        drop(record)
+        _remove(folder)
+        folder.mkdir()
+        ended = yield from self._run(self._program.evaluate)
+        if isinstance(ended, End):
+            return ended
+        self._check("evaluate", ended)
+        record_results(record, folder, self._recording.step, {"evaluate": str(wanted)})
+        if self._mirror is not None:
+            self._mirror.log(all_lines(record)[-1])
+            self._mirror.log_artifacts(record.artifacts())
+        return end
+
+    def _run(self, text: str | None) -> Generator[Status, None, End | int]:
+        """The command's exit code, or the end that a rule or the user has asked for."""
+        with started(self._config, self._variant, self._record.path, text) as command:
+            log.info("runs in %s: %s", self._program.folder, command.text)
+            try:
+                return (yield from self._follow(command))
+            except GeneratorExit:
+                command.stop(self._program.grace)
+                raise
+
+    def _follow(self, command: Command) -> Generator[Status, None, End | int]:
+        read_at, begun = 0.0, time.monotonic()
+        self._heard = 0, begun
+        while (code := command.wait(POLL_S)) is None:
+            is_new = False
+            if (reading := time.monotonic()) >= read_at:
+                is_new = self._take(whole=False)
+                read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - reading))
+            end = self._ending or end_of({}, self._config.trainer, self._record.path)
+            if (error := self._overdue(begun, is_new)) or end:
+                command.stop(self._program.grace or PATIENCE_S)
+                self._take(whole=True)
+                if end is not None:
+                    return end
+                assert error is not None
+                raise error
+            yield self._status(State.running, kept=is_new)
+        if code in SIGNALLED:  # if minrl has got the signal too, the trial is interrupted here
+            time.sleep(POLL_S)
+            yield self._status(State.running, kept=False)
+        return code
+
+    def _overdue(self, begun: float, has_logged: bool) -> Exception | None:
+        """The error of a command that takes too long. One that hangs may succeed in another attempt."""
+        limit, silence, now = self._program.time_limit, self._program.silence, time.monotonic()
+        size = self._heard[0]
+        with suppress(FileNotFoundError):  # a log that was removed is no reason to fail
+            size = self._printed.stat().st_size
+        if size != self._heard[0] or has_logged:
+            self._heard = size, now
+        if limit is not None and now - begun > limit:
+            return TimeoutError(f"the command was stopped after its time_limit of {limit:g} s")
+        if silence is not None and now - self._heard[1] > silence:
+            return RankDiedError(f"the command was stopped, because it printed and logged nothing for {silence:g} s")
+        return None
+
+    def _check(self, what: str, code: int) -> None:
+        if code in SIGNALLED:  # for example because of too little memory; another attempt may have more
+            raise RankDiedError(f"{what} was killed")
+        if code:
+            raise CommandError(f"{what} ended with exit code {code}: {self._last_line()}", self._has_trained)
+
+    def _last_line(self) -> str:
+        with open(self._printed, "rb") as file:
+            file.seek(max(0, self._printed.stat().st_size - 4096))
+            lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
+        return lines[-1].strip() if lines and f" {log.name}: " not in lines[-1] else "it printed nothing"
+
+    def _take(self, whole: bool, required: bool = False) -> bool:
+        """Records the logs, and returns whether anything has changed. required: it is an error if there are none.
+
+        whole: also the last step. While the command runs, more of its metrics may follow.
+        """
+        if not self._reads:
+            return False
+        try:
+            logged = self._logs.read()
+        except ConfigError as error:
+            if required:
+                raise ConfigError(f"the command ended, and minrl found no metrics of it: {error}") from error
+            return False
+        if not whole and (last := max(logged, default=0)) > self._recording.step:
+            del logged[last]
+        new = self._recording.take(logged)
+        for line in new:
+            metrics = self._logs.with_own_names(line.metrics)
+            self._ending = self._ending or end_of(metrics, self._config.trainer, self._record.path)
+            if self._mirror is not None:
+                self._mirror.log(line)
+        self._has_trained = self._has_trained or bool(new)
+        return bool(new)
+
+    def _end(self, end: End) -> Status:
+        state, reason = end.state, end.reason or None
+        if state is State.done:
+            write_sums(self._record.path, self._record.kept_files())
+        if self._mirror is not None:
+            self._mirror.finish(state, reason)
+        if self._resumes and state.final:  # MLflow cannot remove the points of abandoned steps: a new run has none
+            _remove(self._record.path / MIRROR)
+            if self._tracking is not None:
+                Mirror(self._tracking, self._record).finish(state, reason)
+        return self._status(state, reason)
+
+    def _status(self, state: State, reason: str | None = None, kept: bool = True) -> Status:
+        step, now, host = self._recording.step, time.time(), socket.gethostname()
+        steps = step if state is State.done and reason is None else self._logs.steps
+        status = Status(state, step, steps, self._started_at, now, os.getpid(), host, reason, self._recording.newest)
+        if kept:
+            self._record.write_status(status)
+        return status
+
+
+def _move(source: Path, target: Path) -> None:
+    for name in _OF_AN_ATTEMPT:
+        _remove(target / name)
+        if (source / name).exists():
+            (source / name).rename(target / name)
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+# --- recording --------------------------------------------------------------------------------------------------------
+# Keeps the metrics of a trial equal to those in its trainer's logs, over all attempts.
+
+
+_APPENDED = 20  # more new lines are written at once, because each append waits for the disk
+
+
+class Recording:
+    """The trial's metrics.jsonl, with a line for each logged step. step, newest: its last step, and the last values."""
+
+    def __init__(self, record: TrialRecord) -> None:
+        self._record = record
+        self._lines = {line.step: line for line in record.repair_metrics()}
+        self._earlier: Steps = {step: dict(line.metrics) for step, line in self._lines.items() if line.metrics}
+        self._sum_up()
+
+    def _sum_up(self) -> None:
+        self.step = max(self._lines, default=0)
+        self.newest = {key: value for step in sorted(self._lines) for key, value in self._lines[step].metrics.items()}
+
+    def take(self, logged: Steps) -> list[MetricLine]:
+        """Records what the logs have now, after the earlier steps that they no longer have. Returns changed lines."""
+        wanted, now = continued(self._earlier, logged), time.time_ns() // 1_000_000
+        new = [
+            MetricLine(step, now, metrics)
+            for step, metrics in sorted(wanted.items())
+            if step not in self._lines or self._lines[step].metrics != metrics
+        ]
+        is_added = self._lines.keys() <= wanted.keys() and all(
+            line.step > max(self._lines, default=-1) for line in new[:1]
+        )
+        if is_added and len(new) <= _APPENDED:
+            new = [self._record.append_metrics(line.step, line.metrics) for line in new]
+        self._lines = {step: line for step, line in self._lines.items() if step in wanted} | {it.step: it for it in new}
+        if not is_added or len(new) > _APPENDED:
+            self._record.replace_metrics(self._lines[step] for step in sorted(self._lines))
+        self._sum_up()
+        return new

@@ -1,0 +1,175 @@
+"""Prepares all data sets that a sweep needs, from the Hub or from local copies."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import local_path
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import tasks_of
+from minrl.trainer.prepare.display import describe_split, prepare_and_show
+from minrl.trainer.prepare.needed import NeededSet, needed_sets, split_of
+from minrl.trainer.prepare.prepare import Request
+from minrl.trainer.prepare.sets import NOT_OWN, data_set
+from minrl.trainer.prepare.sources import open_source
+from minrl.trainer.tasks import data_parameters, data_paths
+from minrl.trainer.tasks.prepared import read_manifest, was_excluded
+
+
+@dataclass(frozen=True)
+class DataOptions:
+    """The options of `minrl data prepare`. sources: folders with local copies, and texts of the form SET=PATH.
+
+    The limit on tokens applies only to training sets, because a benchmark stays complete.
+    """
+
+    sources: Sequence[str] = ()
+    replace: bool = False
+    processes: int = 2
+    test_all: bool = False
+    allow_loss: float | None = None
+    tokenizer: str | None = None
+    max_prompt_tokens: int | None = None
+
+
+def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list[Path]:
+    """Prepares the sets that are not there yet, held-out ones first. Returns the folders of all sets.
+
+    Raises `ConfigError` before anything is written for a source that cannot be opened, and for a set that is there but
+    does not fit the task. Replacing it would give other ids to the trials that have used it.
+    """
+    needed = _with_copies(_sets_of(spec), options.sources)
+    if not needed:
+        console.print(f"{spec.name} has no data set to prepare")
+        return []
+    to_prepare: list[NeededSet] = []
+    for each in needed:
+        is_there = read_manifest(each.folder) is not None
+        fault = _fault(each, [other.folder for other in to_prepare]) if is_there else None
+        if fault is not None and not options.replace:
+            raise ConfigError(
+                f"{each.folder} {fault}: add --replace to prepare it again. Sweeps that have used it would then train "
+                "anew; to avoid that, work in another folder"
+            )
+        if fault is not None or not is_there:
+            _check_source(each)
+            to_prepare.append(each)
+    for each in to_prepare:
+        console.print(f"preparing {each.folder}", style="bold", soft_wrap=True)
+        prepare_and_show(_request(each, options), console)
+        console.print()
+    for each in needed:
+        console.print(_summary(each, is_new=each in to_prepare), soft_wrap=True)
+    return [each.folder for each in needed]
+
+
+def _sets_of(spec: SweepSpec) -> list[NeededSet]:
+    """The sets of all tasks. A training set that several share excludes the held-out sets of all."""
+    sets: dict[Path, NeededSet] = {}
+    for task in tasks_of(spec) if spec.program is None else ():
+        for each in needed_sets(task):
+            first = sets.setdefault(each.folder, each)
+            if (first.source, first.split) != (each.source, each.split):
+                raise ConfigError(
+                    f"{spec.source} needs two sources or splits in {each.folder}: give each its own folder"
+                )
+            sets[each.folder] = replace(first, exclude=tuple(dict.fromkeys(first.exclude + each.exclude)))
+        for parameter in data_parameters(task.name):
+            for path in data_paths(task, parameter).values():
+                if path not in sets and not path.exists():
+                    raise ConfigError(
+                        f"there is no {path}, and its source is unknown: correct task.params.{parameter} in "
+                        f"{spec.source}, or add task.data.{path.name}.source=PATH"
+                    )
+    return sorted(sets.values(), key=lambda each: each.is_training)
+
+
+def _with_copies(needed: Sequence[NeededSet], sources: Sequence[str]) -> list[NeededSet]:
+    """The sets, with local copies as their sources where there are any."""
+    names = [each.folder.name for each in needed]
+    named, folders = {}, []
+    for source in sources:
+        name, is_pair, path = source.partition("=")
+        if local_path(source, "--source").is_dir():
+            folders.append(local_path(source, "--source"))
+        elif not is_pair:
+            raise ConfigError(f"--source {source} is no folder: for one set, write --source SET=PATH")
+        elif name not in names:
+            raise ConfigError(
+                f"--source {source}: no set {name!r}{nearest(name, names)}; the sweep has {', '.join(names)}"
+            )
+        else:
+            named[name] = path
+    return [
+        replace(each, source=named.get(each.folder.name) or _copy_in(folders, each) or each.source) for each in needed
+    ]
+
+
+def _copy_in(folders: Sequence[Path], needed: NeededSet) -> str | None:
+    """The file or folder that is named like the set or its repository, perhaps with the split: gsm8k_test.jsonl."""
+    names = {_letters(name) for name in (needed.folder.name, needed.kind, Path(needed.source).name, needed.source)}
+    names |= {name + _letters(needed.split) for name in names}
+    entries = [entry for folder in folders for entry in sorted(folder.iterdir()) if read_manifest(entry) is None]
+    found = [entry for entry in entries if _letters(entry.name.partition(".")[0]) in names]
+    if len(found) > 1:
+        name = needed.folder.name
+        raise ConfigError(f"both {found[0]} and {found[1]} may be {name}: choose with --source {name}=PATH")
+    return str(found[0]) if found else None
+
+
+def _letters(name: str) -> str:
+    return re.sub(r"[\W_]", "", name).casefold()
+
+
+def _fault(needed: NeededSet, changing: Sequence[Path]) -> str | None:
+    """Why a set that is already prepared does not fit the task. `changing` are the folders that will be written."""
+    split = split_of(needed.folder)
+    if split not in (None, needed.split):
+        return f"has the {split} split, but the task needs the {needed.split} split"
+    for folder in needed.exclude:
+        if folder in changing or not was_excluded(folder, needed.folder):
+            return f"was prepared without excluding {folder}"
+    return None
+
+
+def _check_source(needed: NeededSet) -> None:
+    try:
+        open_source(needed.source, data_set(needed.kind, NOT_OWN), needed.split, if_any=True)
+    except ConfigError as error:
+        name = needed.folder.name
+        cause = str(error).removeprefix("--source ").replace("--split", f"task.data.{name}.split")
+        raise ConfigError(f"{name}: {cause}. For a local copy, add --source {name}=PATH") from error
+
+
+def _request(needed: NeededSet, options: DataOptions) -> Request:
+    request = Request(
+        name=needed.kind,
+        source=needed.source,
+        out=needed.folder,
+        split=needed.split,
+        split_if_any=True,
+        exclude=needed.exclude,
+        processes=options.processes,
+        allow_loss=needed.allow_loss if options.allow_loss is None else options.allow_loss,
+        test_all=options.test_all,
+    )
+    if needed.is_training:
+        return replace(request, tokenizer=options.tokenizer, max_prompt_tokens=options.max_prompt_tokens)
+    return replace(request, keep_all=True)
+
+
+def _summary(needed: NeededSet, is_new: bool) -> str:
+    manifest = read_manifest(needed.folder) or {}
+    use = "training" if needed.is_training else "held-out"
+    parts = [f"{manifest.get('problems', 0):,} {use} problems", describe_split(manifest)]
+    if needed.exclude:
+        parts.append(f"without the questions of {', '.join(folder.name for folder in needed.exclude)}")
+    if not is_new:
+        parts.append(f"prepared before, from {manifest.get('source')}")
+    return f"{needed.folder}: {'; '.join(parts)}"

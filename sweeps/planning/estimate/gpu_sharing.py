@@ -1,0 +1,59 @@
+"""Chooses how much of a GPU each trial reserves, so that trials on the same GPU fit in its memory."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from minrl.sweeps.planning.estimate.needs import gpu_shares
+from minrl.sweeps.planning.trials import Trial
+from minrl.trainer.config.accelerators import ACCELERATORS
+from minrl.trainer.forecast.placement import to_reserve, trials_on_one_gpu
+
+if TYPE_CHECKING:
+    from rich.console import Console
+
+ASKED = ("nvidia-smi", "--query-gpu=memory.total", "--format=csv,noheader,nounits")
+PATIENCE_S = 30.0  # the driver may have to start first
+
+
+def gpus_to_reserve(trials: Sequence[Trial], on_cluster: bool, console: Console) -> dict[str, float]:
+    """The number of GPUs that each rank reserves, by trial id. Prints a line if fewer trials than planned fit on a GPU.
+
+    If the GPUs' memory is unknown, this is `resources.gpus`.
+    """
+    reserved = {trial.identity.trial_id: trial.config.resources.gpus for trial in trials}
+    sharing = [trial for trial in trials if 0 < trial.config.resources.gpus < 1 and not trial.config.program.command]
+    memory = _memory(sharing[0], on_cluster) if sharing else None
+    if memory is None:
+        return reserved
+    shares = gpu_shares(sharing, memory)
+    reserved |= {
+        trial.identity.trial_id: to_reserve(trial.config, shares[trial.identity.trial_id]) for trial in sharing
+    }
+    most = max(sharing, key=lambda trial: reserved[trial.identity.trial_id])
+    asked, fitting = most.config.resources.gpus, reserved[most.identity.trial_id]
+    if trials_on_one_gpu(fitting) < trials_on_one_gpu(asked):
+        console.print(
+            f"{trials_on_one_gpu(asked)} trials do not fit on one GPU of {memory:.0f} GiB: "
+            f"{trials_on_one_gpu(fitting)} at a time run there. `--dry-run` shows settings that help",
+            soft_wrap=True,
+        )
+    return reserved
+
+
+def _memory(trial: Trial, on_cluster: bool) -> float | None:
+    """GiB of the smallest GPU of this machine, or of the GPU type in the configuration. None if unknown."""
+    found = None if on_cluster else memory_here()
+    name = trial.config.resources.accelerator
+    return found or (ACCELERATORS[name].memory_gib if name is not None else None)
+
+
+def memory_here() -> float | None:
+    """GiB of this machine's smallest GPU. Asks the driver, because PyTorch would use GPU memory to find out."""
+    try:
+        told = subprocess.run(ASKED, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
+        return min(float(line) for line in told.splitlines()) / 1024
+    except (OSError, subprocess.SubprocessError, ValueError):
+        return None

@@ -1,0 +1,135 @@
+"""Estimates how a sweep would run on another machine, for `minrl sweep --dry-run --machine`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from minrl.core.durations import duration
+from minrl.core.values import plural
+from minrl.sweeps.file.values import Price
+from minrl.sweeps.planning.estimate.needs import print_disk, print_needs, variant_of, warn
+from minrl.sweeps.planning.estimate.pace import in_turn
+from minrl.sweeps.planning.estimate.totals import gpus_of
+from minrl.sweeps.planning.trials import Trial
+from minrl.trainer.config import MissingError, is_given
+from minrl.trainer.config.accelerators import Machine
+from minrl.trainer.config.machine import check_model
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.forecast.estimate import TrialEstimate
+from minrl.trainer.forecast.placement import at_a_time, to_reserve, trials_on_one_gpu
+from minrl.trainer.trial.preflight import check_task
+
+if TYPE_CHECKING:
+    from rich.console import Console
+
+ASSUMED = (
+    "These are estimates from published figures of the GPU. minrl has not been tested on a GPU. Responses of another "
+    "length than assumed change the time most."
+)
+
+
+def paper_scales() -> list[str]:
+    """The scales with the paper's data."""
+    return [name for name in presets("scale") if name.startswith("paper_")]
+
+
+def print_machine_plan(
+    trials: Sequence[Trial],
+    left: Sequence[Trial],
+    machine: Machine,
+    concurrency: int | None,
+    price: Price | None,
+    console: Console,
+) -> dict[TrialEstimate, list[str]]:
+    """Prints what the trials need there, how many run at the same time, and how long the trials in `left` take.
+
+    Returns the estimates (`group_by_need`).
+    """
+    there = [_on(machine, trial) for trial in trials]
+    if any(gpus_of(trial.config) > machine.gpus * machine.nodes for trial in there):
+        warn(f"{_too_few(there, machine)}. The memory below is for that many", console)
+        return print_needs([_with_ranks_of(machine, trial) for trial in there], _not_checked(trials), console, machine)
+    grouped = print_needs(there, _not_checked(trials), console, machine)
+    needs = {name: found for found, names in grouped.items() for name in names}
+    if not any(trial.config.resources.gpus for trial in there):
+        advice = "set resources: {gpus: 1} in the sweep file"
+        if not any(is_given(trial.config.model) for trial in there):
+            advice = f"they train toy models. For a real model, add --scale with one of {', '.join(paper_scales())}"
+        warn(f"the trials do not use the GPUs of {machine}: {advice}", console)
+        return grouped
+    if not needs:
+        return grouped
+    numbers = {name: at_a_time(trial.config, machine, needs[name].gpu_share) for name, trial in _kinds(there).items()}
+    if not min(numbers.values()):
+        warn(_too_few(there, machine), console)
+        return grouped
+    together = min(*numbers.values(), concurrency or len(trials), len(trials))
+    shares = [to_reserve(trial.config, needs[name].gpu_share) for name, trial in _kinds(there).items()]
+    sharing = max(map(trials_on_one_gpu, filter(None, shares)))
+    where = f", up to {min(sharing, together)} on each GPU" if min(sharing, together) > 1 else ""
+    console.print(f"{machine}: {together} of {len(trials)} trials run at a time{where}")
+    if left:
+        print_disk(left, grouped, min(together, len(left)), None, console)
+        _print_time([_on(machine, trial) for trial in left], needs, together, price, console)
+    return grouped
+
+
+def _print_time(
+    left: Sequence[Trial], needs: dict[str, TrialEstimate], together: int, price: Price | None, console: Console
+) -> None:
+    """Prints the time, GPU-hours and price. The time is a range if trials share GPUs, because they slow each other."""
+    seconds, hours, most = [], 0.0, 1
+    for trial in left:
+        found = needs[variant_of(trial)]
+        assert found.seconds is not None  # `_on` has set the accelerator
+        reserved = to_reserve(trial.config, found.gpu_share)
+        seconds.append(found.seconds.trial)
+        hours += found.seconds.trial * max(1.0, reserved) * found.ranks / 3600
+        most = max(most, trials_on_one_gpu(reserved))
+    takes, used = duration(in_turn(seconds, together)), f"{hours:,.{0 if hours >= 10 else 1}f} GPU-hours"
+    if min(most, together) > 1:
+        alone = duration(in_turn(seconds, max(1, together // most)))
+        takes, used = f"{takes} to {alone}, because trials that share a GPU slow each other", f"at most {used}"
+    cost = f", {price.of(hours)}" if price else ""
+    to_run = f"{plural(len(left), 'trial')} to run {'takes' if len(left) == 1 else 'take'}"
+    console.print(f"{to_run} about {takes}; {used}{cost}", soft_wrap=True)
+    console.print(ASSUMED, soft_wrap=True)
+
+
+def _on(machine: Machine, trial: Trial) -> Trial:
+    if not trial.config.resources.gpus:
+        return trial
+    resources = replace(trial.config.resources, accelerator=machine.accelerator)
+    return replace(trial, config=replace(trial.config, resources=resources))
+
+
+def _with_ranks_of(machine: Machine, trial: Trial) -> Trial:
+    engine = replace(trial.config.engine, ranks=min(trial.config.engine.ranks, machine.gpus * machine.nodes))
+    return replace(trial, config=replace(trial.config, engine=engine))
+
+
+def _kinds(trials: Sequence[Trial]) -> dict[str, Trial]:
+    """One trial for each variant and value of the axes."""
+    return {variant_of(trial): trial for trial in trials}
+
+
+def _too_few(trials: Sequence[Trial], machine: Machine) -> str:
+    config = max((trial.config for trial in trials), key=gpus_of)
+    there = machine.gpus * machine.nodes
+    return f"a trial needs {gpus_of(config):g} GPUs, and {machine} has {there}: set engine.ranks={there}"
+
+
+def _not_checked(trials: Sequence[Trial]) -> list[str]:
+    """Error messages for models and data that are not here. Without them, the plan rests on assumptions."""
+    found: dict[str, None] = {}
+    passed: set[str] = set()
+    for trial in _kinds(trials).values():
+        for check in (check_model, partial(check_task, passed=passed)):
+            try:
+                check(trial.config)
+            except MissingError as error:
+                found[str(error)] = None
+    return list(found)

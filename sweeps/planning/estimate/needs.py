@@ -1,0 +1,239 @@
+"""Estimates what a sweep's trials need, for `minrl sweep --dry-run`."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rich.text import Text
+
+from minrl.core.durations import duration
+from minrl.core.errors import ConfigError, MissingError
+from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured
+from minrl.sweeps.planning.trials import Trial
+from minrl.trainer.config import ModelConfig, TrialConfig
+from minrl.trainer.config.accelerators import Machine
+from minrl.trainer.config.cautions import cautions
+from minrl.trainer.config.machine import check_gpus
+from minrl.trainer.config.model import at_step
+from minrl.trainer.display.tables import count, estimate_table, size
+from minrl.trainer.forecast.estimate import Disk, TrialEstimate, estimate, share_of_gpu
+from minrl.trainer.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
+from minrl.trainer.trial.preflight import heldout_problems, longest_prompt
+
+if TYPE_CHECKING:
+    from rich.console import Console
+
+
+def print_needs(
+    trials: Sequence[Trial], missing: Sequence[str], console: Console, machine: Machine | None = None
+) -> dict[TrialEstimate, list[str]]:
+    """Prints warnings about what does not fit and what is `missing` here, and the memory of a trial.
+
+    Returns the estimates (`group_by_need`).
+    """
+    try:
+        needs = group_by_need(trials, machine)
+    except ConfigError as error:
+        warn(f"no estimate: {error}", console)
+        needs = {}
+    for path in dict.fromkeys(it for trial in trials for it in (trial.config.model.path, *_others(trial.config.model))):
+        if path is not None and not has_known_shape(path):
+            warn(
+                f"the size of {path} is unknown, because its config.json cannot be read here. The estimates are for "
+                "the size in model.hidden_size, model.num_layers and so on",
+                console,
+            )
+    for warning in dict.fromkeys(warning for found in needs for warning in found.warnings):
+        warn(warning, console)
+    for text in missing:
+        warn(f"not on this machine: {text}", console)
+    print_cautions(trials, console)
+    if needs:
+        most = max(needs, key=lambda found: found.memory.peak)
+        where = f"on each {most.accelerator}" if most.accelerator else "of memory"
+        console.print(f"a trial needs {'up to ' * (len(needs) > 1)}{size(most.memory.peak)} {where}")
+    return needs
+
+
+def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Console) -> None:
+    """Prints a table for each distinct estimate."""
+    for found, labels in needs.items():
+        of = "every trial" if len(needs) == 1 else ", ".join(labels)
+        console.print(estimate_table(found, f"estimate of {of}"))
+        if found.seconds is not None:
+            console.print(f"a trial takes about {duration(found.seconds.trial)}, with its evaluations")
+
+
+def print_disk(
+    trials: Sequence[Trial],
+    needs: dict[TrialEstimate, list[str]],
+    together: int,
+    runs_dir: Path | None,
+    console: Console,
+) -> None:
+    """Prints what these trials write if so many run `together`, and warns if the disk of `runs_dir` has less room.
+
+    runs_dir: None if the trials run elsewhere.
+    """
+    by_variant = {name: found.disk for found, names in needs.items() for name in names}
+    disks = [by_variant[variant_of(trial)] for trial in trials if variant_of(trial) in by_variant]
+    if not disks:
+        return
+    after = sum(disk.after for disk in disks)
+    most = peak_disk(disks, together)
+    console.print(f"they write {size(after)} in all, and up to {size(most)} while they run")
+    if runs_dir is None:
+        return
+    there = next(folder for folder in (runs_dir.absolute(), *runs_dir.absolute().parents) if folder.is_dir())
+    free = shutil.disk_usage(there).free
+    if free < most:
+        without = after - sum(disk.state for disk in disks) + together * max(disk.checkpoints for disk in disks)
+        other = f", or set trainer.keep_state=false ({size(without)})" if without < most else ""
+        warn(f"the disk of {runs_dir} has {size(free)} left: choose another with --runs-dir{other}", console)
+
+
+def peak_disk(disks: Sequence[Disk], together: int) -> float:
+    """The most bytes that these trials take if so many run `together`."""
+    return sum(disk.after for disk in disks) + together * max(disk.peak - disk.after for disk in disks)
+
+
+def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | None = None) -> float | None:
+    """How long these trials take on this machine in seconds, estimated from earlier trials of their scale.
+
+    None if none has finished yet, and for custom trainers.
+    """
+    known = trials and trials[0].config.program.command is None
+    found = measured(trials[0].config.scale, runs_dir) if known else None
+    if found is None:
+        return None
+    return in_turn((found.seconds(trial.config) for trial in trials), at_once(trials[0].config, concurrency))
+
+
+def describe_cost(trials: Sequence[Trial], runs_dir: Path) -> str:
+    """A short description of the cost. It is ``5 min here`` if trials of the same scale have finished on this machine.
+
+    Otherwise it is ``52 hours of h100-80gb`` if the trials name an accelerator, and ``3.2 PFLOP`` if not.
+    """
+    seconds = duration_here(trials, runs_dir)
+    if seconds is not None:
+        return f"{duration(seconds)} here"
+    needs = {label: found for found, labels in group_by_need(trials).items() for label in labels}
+    operations, hours, devices = 0.0, 0.0, set[str]()
+    for trial in trials:
+        found = needs[variant_of(trial)]
+        operations += found.flops
+        if found.seconds is not None and found.accelerator is not None:
+            hours += found.seconds.trial * found.ranks / 3600
+            devices.add(found.accelerator)
+    return f"{hours:,.0f} hours of {' and '.join(sorted(devices))}" if devices else f"{count(operations)}FLOP"
+
+
+def gpu_hours(trials: Sequence[Trial], runs_dir: Path) -> float | None:
+    """The GPU-hours that the trials reserve. None if they reserve no GPUs, or if the time is unknown.
+
+    The time comes from earlier trials on this machine. Without any, it is estimated.
+    """
+    reserved = [trial.config.resources.gpus * trial.config.engine.ranks for trial in trials]
+    if not any(reserved):
+        return None
+    found = measured(trials[0].config.scale, runs_dir)
+    if found is not None:
+        seconds = [found.seconds(trial.config) for trial in trials]
+    else:
+        needs = {label: need.seconds for need, labels in group_by_need(trials).items() for label in labels}
+        seconds = [each.trial for trial in trials if (each := needs[variant_of(trial)]) is not None]
+    if len(seconds) < len(trials):
+        return None
+    return sum(each * number for each, number in zip(seconds, reserved, strict=True)) / 3600
+
+
+def print_cautions(trials: Sequence[Trial], console: Console) -> None:
+    """Prints warnings about the trials' settings, each once."""
+    for line in dict.fromkeys(line for trial in trials for line in cautions(trial.config)):
+        warn(line, console)
+    inherited = {trial.config.rollout.temperature for trial in trials if trial.config.evaluation.temperature is None}
+    if len(inherited) > 1:
+        warn(
+            "variants are evaluated at their own rollout.temperature, which changes accuracy even without training: "
+            "set evaluation.temperature to compare what they have learned",
+            console,
+        )
+
+
+def group_by_need(trials: Sequence[Trial], machine: Machine | None = None) -> dict[TrialEstimate, list[str]]:
+    """Groups the variants (with their axes) by their estimate, which is the same for all seeds.
+
+    machine: where they will run; default: the accelerator in their configuration. Raises `ConfigError` like `estimate`.
+    """
+    gpus = machine.gpus * machine.nodes if machine else None
+    first_seed = trials[0].identity.seed
+    counted: dict[str, int] = {}
+    longest: dict[str, tuple[int | None, int | None]] = {}
+    needs: dict[TrialEstimate, list[str]] = {}
+    for trial in trials:
+        if trial.identity.seed == first_seed:
+            prompt, heldout = _problems(trial.config, longest)
+            parameters = _parameters(trial.config.model, counted)
+            found = estimate(trial.config, parameters, prompt, heldout=heldout, gpus=gpus)
+            needs.setdefault(found, []).append(variant_of(trial))
+    return needs
+
+
+def gpu_shares(trials: Sequence[Trial], memory_gib: float) -> dict[str, float]:
+    """The share of a GPU with this much memory that each rank needs, by trial id."""
+    counted: dict[str, int] = {}
+    problems: dict[str, tuple[int | None, int | None]] = {}
+    shares: dict[str, float] = {}
+    for trial in trials:
+        if (name := variant_of(trial)) not in shares:
+            prompt, _ = _problems(trial.config, problems)
+            shares[name] = share_of_gpu(trial.config, memory_gib, _parameters(trial.config.model, counted), prompt)
+    return {trial.identity.trial_id: shares[variant_of(trial)] for trial in trials}
+
+
+def variant_of(trial: Trial) -> str:
+    """The name of the trial's variant, with the values of its axes."""
+    return trial.identity.run_name.removesuffix(f"-seed{trial.identity.seed}")
+
+
+def _parameters(model: ModelConfig, counted: dict[str, int]) -> int | None:
+    """The number of parameters of a given model, which is built without weights. None for a toy base model."""
+    for other in _others(model):
+        fetch_config(other)
+    if model.path is None:
+        return None
+    if model.path not in counted:
+        fetch_config(model.path)
+        counted[model.path] = parameters_on_meta(model)
+    return counted[model.path]
+
+
+def _others(model: ModelConfig) -> list[str]:
+    return [path for path in model.others.values() if at_step(path) is None]
+
+
+def _problems(config: TrialConfig, known: dict[str, tuple[int | None, int | None]]) -> tuple[int | None, int | None]:
+    """The tokens of the longest prompt, and the number of held-out problems.
+
+    Cached for each task and model, because reading the problems is the slowest part of the estimate.
+    """
+    asked = repr((config.task, config.model.path, config.model.fetched, config.evaluation.problems))
+    if asked not in known:
+        known[asked] = longest_prompt(config), heldout_problems(config)
+    return known[asked]
+
+
+def no_gpus(trials: Sequence[Trial]) -> list[str]:
+    """A message if this machine lacks GPUs that the trials need, otherwise an empty list."""
+    try:
+        check_gpus(trials[0].config)
+    except MissingError as error:
+        return [str(error)]
+    return []
+
+
+def warn(text: str, console: Console) -> None:
+    console.print(Text.assemble(("warning:", "yellow"), " ", text), soft_wrap=True)

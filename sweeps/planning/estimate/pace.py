@@ -1,0 +1,157 @@
+"""Estimates how long a sweep takes, from finished trials on this machine and the number that run at the same time.
+
+Without a finished trial of the same scale, there is no estimate.
+"""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from minrl.core import keys
+from minrl.core.errors import DamagedError
+from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState, read_rows, sweep_names
+from minrl.sweeps.planning.trials import read_plan
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.machine import available_cores
+from minrl.trainer.forecast.placement import places
+from minrl.trainer.forecast.shapes import shape_of
+from minrl.trainer.forecast.work import trial_flops
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.trial.preflight import heldout_problems
+
+# Read at most this many trials of an earlier sweep, because reading configurations takes time; the first ones are one
+# of each variant.
+ASKED = 12
+PHASES = (("step",), ("evaluate", "final"))  # the measured times of training, and of evaluations
+_heldout: dict[str, int | None] = {}  # by task, because reading problems takes time
+
+
+def at_once(config: TrialConfig, concurrency: int | None, gpus: float | None = None) -> int:
+    """How many trials like this one run at the same time on this machine.
+
+    gpus: what each rank reserves; default: `resources.gpus`.
+    """
+    ranks, resources = config.engine.ranks, config.resources
+    room = available_cores() / max(resources.cpus * ranks, 1e-9)
+    if resources.gpus:
+        import torch  # only here, because importing it takes seconds that sweeps without a GPU need not wait
+
+        room = min(room, places(torch.cuda.device_count(), gpus or resources.gpus) / ranks)
+    return max(1, min(int(room), concurrency or int(room)))
+
+
+def time_left(rows: Sequence[TrialRow], at_a_time: int, since: float = 0.0) -> float | None:
+    """Seconds until the sweep ends, at the speed of its trials so far; None before the first step.
+
+    since: when this submission started. Resumed trials were interrupted before for an unknown time.
+    """
+    pace = _pace(rows, since)
+    left = sorted((row for row in rows if row.standing not in ENDED), key=lambda row: -row.step)
+    # A custom trainer may not tell its number of steps in advance.
+    usual = max((row.step for row in rows if row.standing is TrialState.done), default=0)
+    if pace is None or not all(row.steps or usual for row in left):
+        return None
+    return in_turn((pace * max(0, (row.steps or usual) - row.step) for row in left), at_a_time)
+
+
+def in_turn(seconds: Iterable[float], at_a_time: int) -> float:
+    """Seconds until all of these trials have ended, if `at_a_time` run together and each is followed by the next."""
+    busy = [0.0] * max(1, at_a_time)
+    for each in seconds:
+        busy[busy.index(min(busy))] += each
+    return max(busy)
+
+
+def _pace(rows: Iterable[TrialRow], since: float) -> float | None:
+    """Seconds per step, including evaluations, of trials that have ended. Before that, of training steps only."""
+    begun = [row for row in rows if row.step]
+    ended = [seconds / row.step for row in begun if (seconds := _spent(row, since)) is not None]
+    steps = [row.metrics[keys.PERF_WALL_TIME] / row.step for row in begun if keys.PERF_WALL_TIME in row.metrics]
+    return statistics.median(ended or steps) if ended or steps else None
+
+
+def _spent(row: TrialRow, since: float = 0.0) -> float | None:
+    """Seconds from start to end of a trial that ended without an interruption; otherwise None."""
+    if row.standing not in ENDED or row.started_at is None or row.updated_at is None:
+        return None
+    return None if row.started_at < since < row.updated_at else row.updated_at - row.started_at
+
+
+# --- before a sweep runs ----------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True)
+class MeasuredPace:
+    """How long trials of a scale took on this machine.
+
+    - training, evaluating: seconds per floating-point operation (`trial_flops`)
+    - rest: seconds of everything else: loading the model, waiting for checkpoints, saving the policy
+    """
+
+    training: float
+    evaluating: float
+    rest: float
+    sweep: str
+
+    def seconds(self, config: TrialConfig) -> float:
+        """The time of a complete trial."""
+        training, evaluating = _flops(config)
+        return self.training * training + self.evaluating * evaluating + self.rest
+
+
+def measured(scale: str, runs_dir: Path) -> MeasuredPace | None:
+    """The speed of finished trials from the newest sweep of this scale that ran on equally many cores."""
+    plans = {name: _plan_of(runs_dir / name) for name in sweep_names(runs_dir)}
+    for name, plan in sorted(plans.items(), key=lambda each: -each[1].get("submitted_at", 0.0)):
+        if plan.get("scale") != scale:
+            continue
+        rows = read_rows(runs_dir / name, plan["trials"], glance=True)
+        done = [row for row in rows if row.standing is TrialState.done]
+        paces = [pace for row in done[:ASKED] if (pace := _parts(row)) is not None]
+        if paces:
+            training, evaluating, rest = map(statistics.median, zip(*paces, strict=True))
+            return MeasuredPace(training, evaluating, rest, name)
+    return None
+
+
+def _plan_of(sweep_dir: Path) -> dict[str, Any]:
+    try:
+        return read_plan(sweep_dir) or {}
+    except DamagedError:  # `minrl doctor` reports this
+        return {}
+
+
+def _parts(row: TrialRow) -> tuple[float, float, float] | None:
+    """The first three fields of `MeasuredPace` for one trial; None if it does not tell them."""
+    record, seconds = TrialRecord(row.path), _spent(row)
+    try:
+        if seconds is None or record.environment().get("cores") != available_cores():
+            return None
+        training, evaluating = _flops(record.config())  # 0 for a custom trainer, whose work is unknown
+        if not training:
+            return None
+        training *= max(row.step, 1) / row.steps  # it may have ended early
+        timed = [_sum(record, name) for name in PHASES]
+    except (DamagedError, FileNotFoundError):
+        return None
+    if not all(timed):  # from before there were these metrics
+        return (seconds / (training + evaluating),) * 2 + (0.0,)
+    return timed[0] / training, timed[1] / evaluating, max(0.0, seconds - sum(timed))
+
+
+def _sum(record: TrialRecord, names: Sequence[str]) -> float:
+    return math.fsum(line.metrics.get(keys.timing(name), 0.0) for line in all_lines(record) for name in names)
+
+
+def _flops(config: TrialConfig) -> tuple[float, float]:
+    """`trial_flops`, with the number of held-out problems, because a final evaluation may use all of them."""
+    task = repr(config.task)
+    if task not in _heldout:
+        _heldout[task] = heldout_problems(config)
+    return trial_flops(config, shape_of(config.model), heldout=_heldout[task])

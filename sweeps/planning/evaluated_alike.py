@@ -1,0 +1,54 @@
+"""Finds out before training whether a sweep's trials would be evaluated differently."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from minrl.core.values import few, written
+from minrl.sweeps.planning.trials import Trial
+from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.measurement import NOT_SET, QUANTITIES, Role, role_of, sampling_of
+
+_OF_SCORE = ("evaluation.mean_of_sets", "task.correct_by", "task.correct_from")
+
+
+def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
+    """A line for each difference, with the setting that removes it. A custom trainer has its own settings."""
+    of_one_seed = [trial for trial in trials if trial.config.seed == trials[0].config.seed]
+    own = [trial for trial in of_one_seed if trial.config.program.command is None]
+    variants = [trial.identity.variant for trial in own]
+    settings = [{name: written(value) for name, value in flatten(trial.config).items()} for trial in own]
+    for quantity in QUANTITIES:
+        values = [sampling_of(each)[quantity] for each in settings]
+        if len({*values}) > 1:
+            yield (
+                f"the evaluations would differ in their {quantity.words} ({_listed(_by_variant(variants, values))}), "
+                f"so a trial could win without learning: add {quantity.remedy(values)} for all variants"
+            )
+    differing = []
+    for name in dict.fromkeys(name for each in settings for name in each):
+        if role_of(name) in (Role.grading, Role.problems) or name in _OF_SCORE:
+            by_variant = _by_variant(variants, [each.get(name, NOT_SET) for each in settings])
+            if len({*by_variant.values()}) > 1:
+                differing.append(name)
+    if differing:
+        yield (
+            f"the variants would be evaluated with another {few(differing, 3)}: give all the same, or compare them "
+            "with --accept-differences"
+        )
+
+
+def _by_variant(variants: Sequence[str], values: Sequence[str]) -> dict[str, str]:
+    """The values of each variant, which has several if they are an axis."""
+    sets: dict[str, set[str]] = {}
+    for variant, value in zip(variants, values, strict=True):
+        sets.setdefault(variant, set()).add(value)
+    return {variant: " or ".join(sorted(of_variant)) for variant, of_variant in sets.items()}
+
+
+def _listed(by_variant: dict[str, str]) -> str:
+    """One variant for each value."""
+    examples: dict[str, str] = {}
+    for variant, value in by_variant.items():
+        examples.setdefault(value, variant)
+    return few([f"{variant}: {value}" for value, variant in examples.items()], 4, "; ")

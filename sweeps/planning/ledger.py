@@ -1,0 +1,284 @@
+"""Reads the state of each trial from a sweep's plan and the trials' folders. Changes nothing."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum
+from pathlib import Path
+from shlex import quote
+from typing import Any
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError, DamagedError, nearest
+from minrl.core.values import settings
+from minrl.sweeps.planning.trials import PLAN_FILE, read_plan
+from minrl.trainer.display.no_signal import trial_warnings
+from minrl.trainer.display.progress import held_out_accuracy
+from minrl.trainer.record.continuing import has_more_steps, why_outdated
+from minrl.trainer.record.directory import CODE_WARNINGS, DIED, PROGRAM, State, Status, TrialRecord
+from minrl.trainer.record.owner import doing, owner_alive
+from minrl.trainer.record.reevaluation import asked, final_metrics
+from minrl.trainer.record.repair import faults
+from minrl.trainer.record.stop_request import requested_stop
+
+
+class TrialState(StrEnum):
+    """The state of a trial. planned: not started."""
+
+    planned = "planned"
+    running = "running"
+    interrupted = "interrupted"
+    done = "done"
+    diverged = "diverged"
+    stopped = "stopped"
+    failed = "failed"
+
+
+FINISHED = tuple(map(TrialState, keys.ENDED))
+ENDED = (*FINISHED, TrialState.failed)
+
+
+@dataclass(frozen=True)
+class TrialRow:
+    """A planned trial.
+
+    metrics: the newest values, and those of the final evaluation.
+    started_at, updated_at: seconds since the epoch.
+    other_code: whether the current trainer would compute other results (`record.results`); None if not started.
+    doing: the current activity of a running trial within a step.
+    died: how often the trial's process has died and another one has resumed it.
+    ended_at: the last step of a trial that was done, if the sweep now has more steps.
+    warnings: why the trial has no signal to learn from (`trainer.display.no_signal`), and those about its custom code.
+    """
+
+    variant: str
+    seed: int
+    axes: Mapping[str, Any]
+    trial_id: str
+    path: Path
+    standing: TrialState
+    step: int
+    steps: int
+    metrics: Mapping[str, float] = field(default_factory=dict)
+    reason: str | None = None
+    started_at: float | None = None
+    updated_at: float | None = None
+    other_code: bool | None = None
+    doing: str | None = None
+    died: int = 0
+    ended_at: int | None = None
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def label(self) -> str:
+        """The variant with the values of the sweep's axes, as in figures and tables."""
+        return ", ".join([self.variant, *settings(self.axes)])
+
+    @property
+    def accuracy(self) -> float | None:
+        """The newest held-out accuracy, or the training accuracy if nothing was evaluated yet."""
+        held_out = held_out_accuracy(self.metrics)
+        return self.metrics.get(keys.REWARD_ACCURACY) if held_out is None else held_out
+
+    @property
+    def name(self) -> str:
+        return f"{self.label}, seed {self.seed}"
+
+    def plain(self) -> dict[str, Any]:
+        """All fields, for JSON."""
+        return {**asdict(self), "path": str(self.path), "seconds_left": self.seconds_left}
+
+    @property
+    def progress(self) -> str:
+        """``12/50``, or ``12`` for a custom trainer that does not report its number of steps."""
+        return f"{self.step}/{self.steps}" if self.steps else str(self.step)
+
+    @property
+    def seconds_left(self) -> float | None:
+        """The remaining training time, estimated from the trial's own speed; None if unknown."""
+        spent = self.metrics.get(keys.PERF_WALL_TIME)
+        return (
+            None if spent is None or self.step <= 0 or not self.steps else spent / self.step * (self.steps - self.step)
+        )
+
+
+def sweep_names(runs_dir: Path) -> list[str]:
+    """All sweeps that were submitted to a runs folder."""
+    return sorted(plan.parent.name for plan in runs_dir.glob(f"*/{PLAN_FILE}"))
+
+
+def newest_sweep(runs_dir: Path) -> str:
+    """The sweep that was submitted last. Raises `ConfigError` if there is none."""
+    plans = sorted(runs_dir.glob(f"*/{PLAN_FILE}"), key=lambda plan: plan.stat().st_mtime)
+    if not plans:
+        raise no_sweep(runs_dir)
+    return plans[-1].parent.name
+
+
+def no_sweep(runs_dir: Path) -> ConfigError:
+    """The error for a runs folder without sweeps."""
+    return ConfigError(f"no sweep in {runs_dir}: run `minrl sweep demo`, or give another --runs-dir")
+
+
+def reject_archive(name: str) -> None:
+    """Raises `ConfigError` if a command that works on a runs folder was given an archive."""
+    if name.endswith(".zip") or ".zip:" in name:
+        raise ConfigError(
+            f"{name} is an archive, but this command needs a sweep in a runs folder. "
+            f"`minrl dashboard {quote(name)}` shows the archive"
+        )
+
+
+def named_sweep(name: str, runs_dir: Path) -> str:
+    """`name`, if there is such a sweep. Otherwise raises `ConfigError`."""
+    reject_archive(name)
+    names = sweep_names(runs_dir)
+    if not names:
+        raise no_sweep(runs_dir)
+    if name not in names:
+        raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, names)}; there: {', '.join(names)}")
+    return name
+
+
+def read_ledger(sweep_dir: Path) -> list[TrialRow]:
+    """All trials of the newest plan, in its order; empty if the sweep was never submitted."""
+    plan = read_plan(sweep_dir)
+    return [] if plan is None else read_rows(sweep_dir, plan["trials"])
+
+
+def read_rows(sweep_dir: Path, planned: Sequence[Mapping[str, Any]], glance: bool = False) -> list[TrialRow]:
+    """The rows for a plan's entries. The plan need not be written yet.
+
+    A trial with a corrupted record counts as failed, whatever its status says. It runs again, from its intact files.
+    With `glance`, only the trials' statuses are read, for displays that update every second.
+    """
+    return [_row(sweep_dir, entry, glance) for entry in planned]
+
+
+class CachedLedger:
+    """Rows of a plan's entries that are read repeatedly. Trials that are not running come from a cache."""
+
+    def __init__(self, sweep_dir: Path, planned: Sequence[Mapping[str, Any]]) -> None:
+        self._sweep_dir = sweep_dir
+        self._planned = {str(sweep_dir / entry["directory"] / "status.json"): entry for entry in planned}
+        self._resting: dict[str, tuple[int | None, TrialRow]] = {}
+
+    def __call__(self) -> list[TrialRow]:
+        return [self._row(status, entry) for status, entry in self._planned.items()]
+
+    def _row(self, status: str, entry: Mapping[str, Any]) -> TrialRow:
+        try:
+            written = os.stat(status).st_mtime_ns
+        except FileNotFoundError:
+            written = None
+        before, row = self._resting.get(status, (-1, None))
+        if row is None or before != written:
+            row = _row(self._sweep_dir, entry, glance=True)
+            if row.standing in ENDED or row.standing is TrialState.planned:
+                self._resting[status] = written, row
+        return row
+
+
+def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
+    record = TrialRecord(sweep_dir / entry["directory"])
+    fault: DamagedError | None = None
+    status = None
+    try:
+        status = record.status()
+        # The process of a running trial has already checked them.
+        if not glance and (status is None or status.state is not State.running):
+            fault = next(faults(record), None)
+    except DamagedError as error:
+        fault = error
+    environment = _environment(record)
+    # If this is corrupted, the version of the code is unknown.
+    other_code = None if environment is None else _other_code(record, environment)
+    standing = TrialState.failed if fault else _standing(record, status, entry["steps"])
+    if standing is TrialState.done and entry.get("evaluate") not in (None, _evaluated(record)):
+        standing = TrialState.interrupted  # only its evaluation is left
+    return TrialRow(
+        variant=entry["variant"],
+        seed=entry["seed"],
+        axes=entry["axes"],
+        trial_id=entry["trial_id"],
+        path=record.path,
+        standing=standing,
+        step=status.step if status else 0,
+        # A custom trainer reports its steps only while it runs.
+        steps=entry["steps"] or (status.steps if status else 0),
+        metrics={**(status.metrics if status else {}), **(_final(record) if standing in FINISHED else {})},
+        reason=str(fault) if fault else _reason(record, status, standing),
+        started_at=status.started_at if status else None,
+        updated_at=status.updated_at if status else None,
+        other_code=other_code,
+        doing=doing(record.path) if standing is TrialState.running else None,
+        died=(environment or {}).get(DIED, 0),
+        ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
+        warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *(trial_warnings(record, status) if status else ())),
+    )
+
+
+def _final(record: TrialRecord) -> Mapping[str, float]:
+    try:
+        return final_metrics(record)
+    except DamagedError:  # reported as a fault, except with `glance`
+        return {}
+
+
+def _evaluated(record: TrialRecord) -> str | None:
+    """The id of the command `evaluate` whose results the trial has."""
+    try:
+        return (asked(record) or {}).get("evaluate")
+    except DamagedError:
+        return None
+
+
+def _other_code(record: TrialRecord, environment: Mapping[str, Any]) -> bool:
+    return PROGRAM not in environment and (not environment or why_outdated(record) is not None)
+
+
+def _environment(record: TrialRecord) -> dict[str, Any] | None:
+    """None if the trial has not started; empty if the file is corrupted."""
+    try:
+        return record.environment()
+    except FileNotFoundError:
+        return None
+    except DamagedError:
+        return {}
+
+
+def _standing(record: TrialRecord, status: Status | None, steps: int) -> TrialState:
+    standing = _standing_of(record, status, steps)
+    # A trial that a user has stopped does not start again, even if its process could not write this state.
+    resumes = standing in (TrialState.planned, TrialState.interrupted, TrialState.failed)
+    return TrialState.stopped if resumes and requested_stop(record.path) is not None else standing
+
+
+def _standing_of(record: TrialRecord, status: Status | None, steps: int) -> TrialState:
+    if status is None:  # also if the process was killed after creating the folder, before it wrote a status
+        return TrialState.failed if _is_on_full_disk(record) else TrialState.planned
+    if status.state is State.running:
+        return TrialState.running if owner_alive(status, record.path) else TrialState.interrupted
+    if has_more_steps(status, steps):
+        return TrialState.interrupted
+    return TrialState(status.state.value)
+
+
+def _reason(record: TrialRecord, status: Status | None, standing: TrialState) -> str | None:
+    if standing is TrialState.stopped and (status is None or status.state is not State.stopped):
+        return requested_stop(record.path)
+    if status is None:
+        return "the disk is full: free some space, and run the sweep again" if standing is TrialState.failed else None
+    return status.reason
+
+
+def _is_on_full_disk(record: TrialRecord) -> bool:
+    """Whether the trial has begun, and there is no room for its status."""
+    try:
+        disk = shutil.disk_usage(record.path)
+    except OSError:  # it has no folder yet
+        return False
+    return disk.free < 2**16 < disk.total

@@ -1,0 +1,257 @@
+"""Keeps the settings with which a sweep started, if a newer release of minrl submits it again.
+
+A release may change a default or a preset. Settings that are not in the sweep file then keep the values with which the
+sweep's trials were trained, also in variants that are added later. Changes to the file since the last submission do
+apply.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.commands import training_values
+from minrl.sweeps.planning.named_files import NAMED, has_read, named_files
+from minrl.sweeps.planning.trials import Trial, expand, read_plan
+from minrl.trainer.config import TrialConfig, is_trained_first
+from minrl.trainer.config.compose import from_dict, key_of, to_dict
+from minrl.trainer.config.program import fields_of
+from minrl.trainer.record.base import kept_base
+from minrl.trainer.record.continuing import (
+    begun_with,
+    earlier_defaults,
+    same_experiment,
+    why_outdated,
+    with_changes,
+    with_defaults,
+)
+from minrl.trainer.record.directory import PROGRAM, TrialRecord
+from minrl.trainer.record.identity import ids_of, program_code, trial_id
+from minrl.trainer.record.inputs import INPUTS, changed_inputs
+from minrl.trainer.record.results import VERSIONS
+
+
+@dataclass(frozen=True)
+class Began:
+    """The recorded configuration of one variant at one value of each axis, and the trial ids by seed.
+
+    ids is empty if the trials are different now, because their data, model or task code has changed.
+    """
+
+    config: TrialConfig
+    ids: Mapping[int, str]
+
+
+def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> list[Trial]:
+    """Gives the trials the settings and ids from earlier submissions of the sweep."""
+    if spec.program is not None:  # releases of minrl do not change the settings of other trainers
+        return [_as_begun(trial, sweep_dir) for trial in trials]
+    plan = read_plan(sweep_dir)
+    began = _began(plan, sweep_dir) if plan else {}
+    if plan is None or not began:
+        return list(trials)
+    earlier = _composed_today(plan, spec) if _edited(plan, spec) else None
+    firsts: dict[str, Trial] = {}  # the seeds of a point differ in nothing else
+    for trial in trials:
+        firsts.setdefault(_point_of(trial), trial)
+    resumed = {
+        point: _resumed(trial, began, earlier, _newly_named(plan, spec, trial)) for point, trial in firsts.items()
+    }
+    others = [(each.config, firsts[point].config) for point, each in resumed.items() if each is not None]
+    if None in resumed.values() and (defaults := earlier_defaults(others)):
+        for point, trial in firsts.items():
+            resumed[point] = resumed[point] or Began(with_defaults(trial.config, defaults, _named(spec, trial)), {})
+    return [_continued(trial, resumed[_point_of(trial)]) for trial in trials]
+
+
+def _as_begun(trial: Trial, sweep_dir: Path) -> Trial:
+    """A custom trainer's trial with the id under which it has begun, if that had the same command, values and files."""
+    if trial.former_id in (None, trial.identity.trial_id) or (sweep_dir / trial.directory).exists():
+        return trial
+    for folder in sorted(sweep_dir.glob(f"{trial.directory.rpartition('-')[0]}-{'?' * 8}")):
+        record = TrialRecord(folder)
+        with suppress(DamagedError, FileNotFoundError):  # `minrl doctor` reports this
+            identity = replace(trial.identity, trial_id=record.identity().trial_id)
+            if identity.folder == folder.name and _is_same(trial, record):
+                return replace(trial, identity=identity)
+    return trial
+
+
+def _is_same(trial: Trial, record: TrialRecord) -> bool:
+    environment, config, then = record.environment(), trial.config, record.config()
+    program = environment.get(PROGRAM) or {}
+    if (then.trainer.stop_at, then.trainer.stop_below) != (config.trainer.stop_at, config.trainer.stop_below):
+        return False
+    if NAMED not in program:  # an earlier release, which may have taken the result of another label
+        is_doubtful = "taken_from" in environment and "variant" in fields_of(config.program.command or "")
+        return record.identity().trial_id == trial.former_id and not is_doubtful
+    is_alike = (
+        training_values(then.program) == training_values(config.program)
+        and program_code(config.program).items() <= program.items()
+    )
+    return is_alike and has_read(program, named_files(config, trial.identity.variant))
+
+
+def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, rerun_changed: bool) -> list[Trial]:
+    """Gives the trials the base models that the sweep began with: new trials too, which are compared with old ones.
+
+    rerun_changed: whether trials of an earlier trainer are trained again, so that their base models do not count.
+    """
+    kept: dict[str, str] = {}
+    for trial in trials:
+        if trial.base in kept or not is_trained_first(trial.config.model):
+            continue
+        record = TrialRecord(sweep_dir / trial.directory)
+        base = kept_base(record, trial.config, bases_dir)
+        if base is not None and not (rerun_changed and why_outdated(record)):
+            kept[trial.base] = base
+    return [replace(trial, base=kept.get(trial.base, trial.base)) for trial in trials]
+
+
+def _resumed(
+    trial: Trial, began: Mapping[str, Began], earlier: Mapping[str, TrialConfig] | None, named: Collection[str]
+) -> Began | None:
+    """The configuration and ids to resume all seeds of `trial` with; None if there is no earlier submission."""
+    point, config = _point_of(trial), trial.config
+    if point not in began or (earlier is not None and point not in earlier):
+        return None
+    first = began[point]
+    now = with_changes(first.config, config if earlier is None else earlier[point], config, named)
+    return Began(now, first.ids if same_experiment(_at(first.config, now), now) else {})
+
+
+def _continued(trial: Trial, point: Began | None) -> Trial:
+    if point is None:
+        return trial
+    config = _at(point.config, trial.config)
+    ids = ids_of(config)
+    known = point.ids.get(trial.identity.seed)
+    return Trial(replace(trial.identity, trial_id=known or ids.trial), config, ids.base, forks=trial.forks)
+
+
+def _at(recorded: TrialConfig, config: TrialConfig) -> TrialConfig:
+    """`recorded` with the seeds of `config`."""
+    return replace(recorded, seed=config.seed, model=replace(recorded.model, base_seed=config.model.base_seed))
+
+
+def _began(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Began]:
+    """The original configurations by variant and axes: from the first started trial of each, or else from the plan."""
+    entries: dict[str, list[Mapping[str, Any]]] = {}
+    for entry in plan["trials"]:
+        entries.setdefault(_point(entry["variant"], entry["axes"]), []).append(entry)
+    found = {}
+    for point, planned in entries.items():
+        record = next(filter(_readable, (TrialRecord(sweep_dir / entry["directory"]) for entry in planned)), None)
+        if record is not None:
+            settings = plan.get("settings", {})
+            same = _same_contents(record, point in settings.get("ids", {})) or _same_as_planned(settings, point)
+            ids = {entry["seed"]: entry["trial_id"] for entry in planned} if same else {}
+            found[point] = Began(record.config(), ids)
+        elif point in plan.get("settings", {}).get("points", {}):
+            found[point] = Began(from_dict(_of_plan(plan["settings"], point)), {})
+    return found
+
+
+def _named(spec: SweepSpec, trial: Trial) -> set[str]:
+    """The settings and sections that the trial's variant and axes choose. Other variants say nothing about them."""
+    return {"algorithm", *trial.identity.axes, *map(key_of, spec.variants[trial.identity.variant])}
+
+
+def _newly_named(plan: Mapping[str, Any], spec: SweepSpec, trial: Trial) -> set[str]:
+    """The settings and sections that the file has come to name for `trial`, perhaps with today's default."""
+    variant = trial.identity.variant
+    before = {*plan["overrides"], *plan["variants"].get(variant, ())}
+    return {key_of(given) for given in (*spec.overrides, *spec.variants[variant]) if given not in before}
+
+
+def _readable(record: TrialRecord) -> bool:
+    try:
+        return record.exists and bool(record.config()) and bool(record.environment())
+    except DamagedError:
+        return False
+
+
+def _same_contents(record: TrialRecord, has_planned_id: bool) -> bool:
+    """Whether the data, the model and the task's code have not changed since the trial started.
+
+    The first release computed ids in another way, so its trials cannot be checked. Later ones left out the
+    `further_inputs`. For their trials, only an id in the plan can show a change of these.
+    """
+    environment = record.environment()
+    if environment.get("code_hash") == VERSIONS[0].label:
+        return True
+    try:
+        ids = ids_of(config := begun_with(record))
+        if INPUTS in environment:
+            return ids.plain == environment[INPUTS]["id"] and not changed_inputs(environment, config)
+        return record.identity().trial_id == (ids.trial if has_planned_id else ids.plain)
+    except ConfigError:  # the data or model is not on this machine
+        return True
+
+
+def _same_as_planned(settings: Mapping[str, Any], point: str) -> bool:
+    """Whether the data, the model and the task's code have not changed since the last submission.
+
+    A trial's own id does not show this if the trial has taken it over from an earlier attempt.
+    """
+    planned = settings.get("ids", {}).get(point)
+    try:
+        ids = None if planned is None else ids_of(from_dict(_of_plan(settings, point)))
+        return ids is not None and planned in (ids.trial, ids.plain)
+    except ConfigError:  # the data or model of that submission is gone
+        return False
+
+
+def _edited(plan: Mapping[str, Any], spec: SweepSpec) -> bool:
+    """Whether the sweep file's settings differ from those of the last submission."""
+    now = {"scale": spec.scale, "overrides": spec.overrides, "variants": spec.variants, "axes": spec.axes}
+    return any(json.dumps(plan.get(key)) != json.dumps(value) for key, value in now.items())
+
+
+def _composed_today(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, TrialConfig]:
+    """The configurations that the file of the last submission would give today, by variant and axes.
+
+    Empty if the file is no longer valid.
+    """
+    texts = {
+        "scale": plan["scale"],
+        "overrides": tuple(plan["overrides"]),
+        "variants": {label: tuple(given) for label, given in plan["variants"].items()},
+        "axes": {key: tuple(values) for key, values in plan["axes"].items()},
+    }
+    try:
+        trials = expand(replace(spec, **texts), [plan["seeds"][0]], missing=[])
+    except ConfigError:
+        return {}
+    return {_point_of(trial): trial.config for trial in trials}
+
+
+def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
+    """The trials' settings for the plan: one complete configuration, and the differing sections of the others."""
+    common = to_dict(trials[0].config)
+    points, ids = {}, {}
+    for trial in trials:
+        point = _point_of(trial)
+        if point not in points:
+            content = to_dict(trial.config)
+            points[point] = {name: section for name, section in content.items() if section != common[name]}
+            ids[point] = trial_id(trial.config)
+    return {"common": common, "points": points, "ids": ids}
+
+
+def _of_plan(settings: Mapping[str, Any], point: str) -> dict[str, Any]:
+    return {**settings["common"], **settings["points"][point]}
+
+
+def _point_of(trial: Trial) -> str:
+    return _point(trial.identity.variant, trial.identity.axes)
+
+
+def _point(variant: str, axes: Mapping[str, Any]) -> str:
+    return json.dumps([variant, dict(axes)], sort_keys=True)

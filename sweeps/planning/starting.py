@@ -1,0 +1,101 @@
+"""Starts a study: writes its sweep file, and prints its cost and the next commands."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.durations import duration
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.values import plural
+from minrl.sweeps.file.changes import Changes, changed
+from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec, shipped_specs, sweep_name
+from minrl.sweeps.file.writing import commented_text, write_new
+from minrl.sweeps.planning.estimate.needs import warn
+from minrl.sweeps.planning.estimate.totals import forecast_totals
+from minrl.sweeps.planning.trials import Trial, expand
+from minrl.trainer.config.preset_files import PRESETS_DIR, presets
+from minrl.trainer.display.tables import size
+from minrl.trainer.prepare.needed import needed_sets
+
+LONG_S = 7 * 24 * 3600  # from here on, the output names ways to spend less
+
+
+def scales() -> dict[str, str]:
+    """The description of each scale: the first comment of its file, below Hydra's own."""
+    files = {name: PRESETS_DIR / "scale" / f"{name}.yaml" for name in presets("scale")}
+    return {name: file.read_text().splitlines()[1].removeprefix("# ") for name, file in files.items()}
+
+
+def start_sweep(name: str, changes: Changes, out: Path | None, console: Console) -> Path:
+    """Writes the built-in sweep `name` with `changes` to `out`, by default NAME.yaml. Returns the file.
+
+    Raises `ConfigError` before it writes anything if the sweep would be invalid, or if a file would be replaced.
+    """
+    if name not in shipped_specs():
+        raise ConfigError(f"no built-in sweep {name!r}{nearest(name, shipped_specs())}: `minrl init` lists them")
+    file = out or Path(f"{name}.yaml")
+    if file.suffix not in (".yaml", ".yml"):
+        raise ConfigError(f"--out {file} must be a file that ends with .yaml")
+    original = load_spec(SPECS_DIR / f"{name}.yaml")
+    spec, notes = changed(original, changes)
+    spec = replace(spec, name=sweep_name(file.stem))
+    try:
+        trials = expand(spec, missing=[])
+    except ConfigError as error:
+        raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
+    written = write_new(file, commented_text(original, spec, notes), original)
+    counts = (
+        f"{plural(len(spec.variants), 'variant')}, {plural(len(spec.seeds), 'seed')}, {plural(len(trials), 'trial')}"
+    )
+    console.print(f"wrote {', '.join(map(str, written))}: {counts}", soft_wrap=True)
+    for note in notes:
+        warn(note, console)
+    _print_cost(spec, trials, console)
+    _print_next(spec, trials, file, console)
+    if spec.name != name:
+        _print_claims(spec.name, name, console)
+    return file
+
+
+def _print_claims(sweep: str, built_in: str, console: Console) -> None:
+    """`minrl claims` finds a sweep's own claims by its name. Under another name, it needs an option."""
+    from minrl.analysis.claims.claims_file import of_sweeps  # only here, because pandas takes a second to import
+
+    if built_in in of_sweeps():
+        console.print(f"  minrl claims {sweep} --claims {built_in}", soft_wrap=True)
+
+
+def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> None:
+    if spec.program is not None:
+        console.print("the memory and time of a custom trainer are not known")
+        return
+    totals = forecast_totals(trials)
+    if totals.seconds is None:
+        lines = [f"estimate: {size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"]
+    else:
+        lines = [
+            f"estimate: {totals.gpu_hours:,.0f} GPU-hours, which is {duration(totals.seconds)} on {totals.machine}, "
+            f"and {size(totals.disk_bytes)} of disk space",
+            "This rests on published figures of the GPU, and on responses of half their limit. The rehearsal measures.",
+        ]
+        if totals.seconds > LONG_S:
+            lines.append(
+                f"Each seed takes {totals.gpu_hours / len(spec.seeds):,.0f} GPU-hours. To spend less, remove variants, "
+                "lower trainer.steps, raise evaluation.every, or take --scale paper_24gb."
+            )
+    console.print("\n".join(lines), soft_wrap=True)
+
+
+def _print_next(spec: SweepSpec, trials: Sequence[Trial], file: Path, console: Console) -> None:
+    quoted, commands = shlex.quote(str(file)), []
+    if spec.program is None:
+        if any(needed_sets(trial.config.task) for trial in trials):
+            commands.append(f"minrl data prepare {quoted}")
+        commands.append(f"minrl sweep {quoted} --rehearse")
+    commands += [f"minrl sweep {quoted}", f"minrl figures {spec.name}"]
+    console.print("\nnext:\n" + "\n".join(f"  {command}" for command in commands), soft_wrap=True)

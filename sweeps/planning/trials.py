@@ -1,0 +1,355 @@
+"""Turns a sweep file into trials, and stores the plan of each submission.
+
+Trials are ordered by seed, so that a sweep that stops halfway has all variants for its first seeds.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+import re
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.files import FORMAT
+from minrl.core.values import written
+from minrl.sweeps.file.command import setting
+from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
+from minrl.sweeps.file.values import MOST_TRIALS
+from minrl.sweeps.planning import commands as external
+from minrl.sweeps.planning.named_files import named_files
+from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, is_trained_first
+from minrl.trainer.config.compose import compose, compose_seeds, flatten
+from minrl.trainer.config.effect import refuse_unread, unread_in
+from minrl.trainer.config.names import Names, description_of
+from minrl.trainer.config.preset_files import GROUPS, precompose
+from minrl.trainer.config.schema import START_FROM, TRUNKS, references
+from minrl.trainer.config.trunks import NO_FORKS, Forks, is_inherited, with_trunks
+from minrl.trainer.record.directory import TrialIdentity
+from minrl.trainer.record.identity import ids_of
+from minrl.trainer.record.plan import PLAN_COPY as PLAN_COPY
+from minrl.trainer.record.plan import PLAN_FILE as PLAN_FILE
+from minrl.trainer.record.plan import read_plan as read_plan
+from minrl.trainer.record.plan import write_plan as write_plan
+from minrl.trainer.tasks.permission import check_algorithm_code, check_code
+from minrl.trainer.trial.preflight import checks, names_before
+
+
+@dataclass(frozen=True)
+class Trial:
+    """A trial of a sweep: its identity, its complete configuration, and the id of the model that it starts from.
+
+    former_id: of a custom trainer's trial in releases whose ids did not cover its label and named files.
+    forks: the steps at which trials of the sweep share their training with it.
+    """
+
+    identity: TrialIdentity
+    config: TrialConfig
+    base: str
+    former_id: str | None = None
+    forks: Forks = NO_FORKS
+
+    @property
+    def directory(self) -> str:
+        """The name of the trial's folder in the sweep's folder."""
+        return self.identity.folder
+
+
+@dataclass(frozen=True)
+class _Point:
+    """A variant at one value of each axis, with the configuration of each seed. settings: those of a custom trainer."""
+
+    variant: str
+    axes: Mapping[str, Scalar]
+    configs: Mapping[int, TrialConfig]
+    settings: Sequence[str] = ()
+    forks: Forks = NO_FORKS
+
+
+def expand(
+    spec: SweepSpec,
+    seeds: Iterable[int] | None = None,
+    missing: list[str] | None = None,
+    runs_dir: Path | None = None,
+) -> list[Trial]:
+    """All trials of a sweep, for the seeds of its file or for `seeds`.
+
+    missing: if given, missing models and data sets are added to this list instead of raising an error.
+    runs_dir: may contain copies of models that earlier releases installed.
+
+    Raises `ConfigError` with the variant's name for an invalid configuration, and if two variants are the same trial.
+    """
+    wanted = spec.seeds if seeds is None else tuple(seeds)
+    if spec.tuned is not None and (used := set(wanted) & set(spec.tuned.seeds)):
+        raise ConfigError(f"{spec.source}: seed {min(used)} has chosen the settings of this sweep: use other seeds")
+    number = len(wanted) * len(spec.variants) * math.prod(map(len, spec.axes.values()))
+    if number > MOST_TRIALS:
+        raise ConfigError(
+            f"{spec.source}: these are {number:,} trials, and a sweep has {MOST_TRIALS:,} at most: split it"
+        )
+    points = _with_trunks(spec, list(_points(spec, wanted, missing, runs_dir)))
+    trials = [_trial(spec, point, seed) for seed in wanted for point in points]
+    seen: dict[str, Trial] = {}
+    for trial in trials:
+        first = seen.setdefault(trial.identity.trial_id, trial)
+        if first is not trial:
+            spelling = first.config.program.values != trial.config.program.values
+            advice = "write their numbers in quotes" if spelling else "change what it overrides"
+            raise ConfigError(
+                f"{spec.source}: {first.identity.run_name} and {trial.identity.run_name} are the same trial "
+                f"(equal configurations): remove one, or {advice}"
+            )
+    return trials
+
+
+def tasks_of(spec: SweepSpec) -> list[TaskConfig]:
+    """The different tasks of a sweep. Unlike `expand`, this needs neither their data nor the model."""
+    tasks: list[TaskConfig] = []
+    for variant, overrides in spec.variants.items():
+        for values in itertools.product(*spec.axes.values()):
+            at = [as_override(key, value) for key, value in zip(spec.axes, values, strict=True)]
+            try:
+                task = compose(
+                    [f"scale={spec.scale}", *spec.overrides, *overrides, *at, *_resource_settings(spec)]
+                ).task
+                check_code(task, spec.allowed_code, spec.folder)
+            except ConfigError as error:
+                raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
+            if task not in tasks:
+                tasks.append(task)
+    return tasks
+
+
+def _resource_settings(spec: SweepSpec) -> list[str]:
+    return [f"resources.{name}={number}" for name, number in spec.resources.items()]
+
+
+def first_wanted(spec: SweepSpec, trials: Iterable[Trial]) -> list[Trial]:
+    """Sorts trials of the variants in `priority` first, in this order. The order of the others does not change."""
+    places = {variant: place for place, variant in enumerate(spec.priority)}
+    return sorted(trials, key=lambda trial: places.get(trial.identity.variant, len(places)))
+
+
+def _points(
+    spec: SweepSpec, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None
+) -> Iterator[_Point]:
+    """For each variant and combination of axis values, the configuration of each seed."""
+    common = [f"scale={spec.scale}", *spec.overrides]
+    settings = _resource_settings(spec)
+    if spec.program is not None:
+        settings += ["evaluation.tuning=true"] * spec.is_tuning
+        yield from _external_points(spec, spec.program, settings, seeds, runs_dir)
+        return
+    settings += spec.stop.settings
+    before = checks(runs_dir)  # of models, packages and tasks
+    precompose(item.removeprefix("algorithm=") for overrides in spec.variants.values() for item in overrides)
+    for variant, overrides in spec.variants.items():
+        for values in itertools.product(*spec.axes.values()):
+            axes = dict(zip(spec.axes, values, strict=True))
+            try:
+                at = [as_override(key, value) for key, value in axes.items()]
+                configs = compose_seeds([*common, *overrides, *at, *settings], seeds)
+                config = configs[seeds[0]]  # seeds differ in nothing that is checked
+                refuse_unread(list(spec.axes), unread_in(config))  # an axis that nothing reads would change nothing
+                _tell_missing(partial(check_code, config.task, spec.allowed_code, spec.folder), missing)
+                check_algorithm_code(config, spec.allowed_code, spec.folder)
+                for check in before:
+                    _tell_missing(partial(check, config), missing)
+            except ConfigError as error:
+                raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
+            yield _Point(variant, axes, configs)
+
+
+def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
+    """Gives ``VARIANT@STEP`` its meaning: that variant at the same seed and the same values of the axes.
+
+    While a sweep is tuned, it means that variant at its `held` values.
+    """
+    if not any(references(config) for point in points for config in point.configs.values()):
+        return points
+    by_place = {(point.variant, repr(point.axes)): point for point in points}
+    steps: dict[tuple[str, str], set[int]] = defaultdict(set)
+
+    def place_of(label: str, point: _Point) -> tuple[str, str]:
+        config, held = next(iter(point.configs.values())), spec.held.get(label, {})
+        inherited = inherited_axes(config, label, point.axes)
+        fixed = {key: value for key, value in held.items() if key not in inherited and value in spec.axes.get(key, ())}
+        return label, repr({**point.axes, **fixed})
+
+    def complete(point: _Point, seed: int, waiting: tuple[str, ...] = ()) -> TrialConfig:
+        def config_of(label: str) -> TrialConfig:
+            if label not in spec.variants:
+                raise ConfigError(f"there is no variant {label!r}{nearest(label, [*spec.variants])} to start from")
+            if label in (*waiting, point.variant):
+                raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
+            return complete(by_place[place_of(label, point)], seed, (*waiting, point.variant))
+
+        for label, step in references(point.configs[seed]).values():
+            steps[place_of(label, point)].add(step)
+        return with_trunks(point.configs[seed], config_of)
+
+    def completed(point: _Point) -> _Point:
+        try:
+            return replace(point, configs={seed: complete(point, seed) for seed in point.configs})
+        except ConfigError as error:
+            raise ConfigError(f"{spec.source}: variant {point.variant}: {error}") from error
+
+    def with_forks(point: _Point) -> _Point:
+        by_label = {at[0]: tuple(sorted(stops)) for at, stops in steps.items() if at == place_of(at[0], point)}
+        own = tuple(sorted(steps.get((point.variant, repr(point.axes)), ())))
+        return replace(point, forks=Forks(own, tuple(by_label.items())))
+
+    return [*map(with_forks, [*map(completed, points)])]
+
+
+def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:
+    """The axes in which a trial must equal the variant `label`, because it continues that variant."""
+    start = references(config).get(START_FROM)
+    if start is None or start[0] != label:
+        return []
+    return [key for key in axes if is_inherited(config, key)]
+
+
+def _external_points(
+    spec: SweepSpec, program: ProgramConfig, reserved: Sequence[str], seeds: Sequence[int], runs_dir: Path | None
+) -> Iterator[_Point]:
+    """`_points` for a sweep with a custom trainer."""
+    folder = runs_dir.resolve() if runs_dir else Path("runs")
+    for variant, own in spec.variants.items():
+        for values in itertools.product(*map(external.axis, spec.axes.values())):
+            at = dict(zip(spec.axes, values, strict=True))
+            settings = [*spec.overrides, *own, *(setting(key, passed) for key, (passed, _) in at.items())]
+            try:
+                configs = external.configs(program, settings, {}, reserved, seeds, spec.stop)
+                for command in (program.command, program.resume, program.evaluate):
+                    external.text_of(command, configs[seeds[0]], variant, folder)  # rejects what cannot be passed
+            except ConfigError as error:
+                raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
+            yield _Point(variant, {key: recorded for key, (_, recorded) in at.items()}, configs, settings)
+
+
+def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
+    try:
+        check()
+    except MissingError as error:
+        if missing is None:
+            raise
+        if str(error) not in missing:
+            missing.append(str(error))
+
+
+def _trial(spec: SweepSpec, point: _Point, seed: int) -> Trial:
+    """A trial, with the axes' values taken from its configuration, where they have the types of the schema."""
+    config = point.configs[seed]
+    settings = flatten(config)
+    axes = {key: settings.get(key, value) for key, value in point.axes.items()}
+    if spec.program is None:
+        ids, former = ids_of(config), None
+    else:
+        plain = external.identified(config, point.settings)
+        ids = ids_of(external.with_inputs(plain, point.variant, named_files(config, point.variant)))
+        former = ids_of(plain).trial
+    return Trial(
+        TrialIdentity(spec.name, point.variant, config.seed, ids.trial, axes), config, ids.base, former, point.forks
+    )
+
+
+def bases_of(trials: Iterable[Trial]) -> dict[str, TrialConfig]:
+    """The base models that must be trained for these trials, by id, each with a configuration that describes it."""
+    return {trial.base: trial.config for trial in trials if is_trained_first(trial.config.model)}
+
+
+def as_override(key: str, value: Scalar) -> str:
+    """An axis value as an override. Text is quoted, so that "4" does not become a number, except names of presets."""
+    if not isinstance(value, str) or key in GROUPS:
+        return f"{key}={written(value)}"
+    escaped = re.sub(r"(\\*)('|$)", lambda found: found[1] * 2 + ("\\'" if found[2] else ""), value)
+    return f"{key}='{escaped}'"
+
+
+def differences(trials: Sequence[Trial]) -> dict[str, dict[str, str]]:
+    """The settings that differ between trials, for each variant and combination of axis values. Seeds are ignored."""
+    first_seed = trials[0].identity.seed
+    rows = {
+        trial.identity.run_name.removesuffix(f"-seed{first_seed}"): trial.config.program.values or flatten(trial.config)
+        for trial in trials
+        if trial.identity.seed == first_seed
+    }
+    names = sorted({key for row in rows.values() for key in row} - {TRUNKS})
+    differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
+    text = written if trials[0].config.program.command is None else str  # a command gets its values as text
+    return {label: {key: text(row.get(key)) for key in differing} for label, row in rows.items()}
+
+
+def of_what(trials: Sequence[Trial]) -> str:
+    """Describes the models, tasks and held-out problems of the trials. Slow: it creates or reads the problems."""
+    first_seed = trials[0].identity.seed
+    found: dict[str, Names] = {}
+    for config in (trial.config for trial in trials if trial.identity.seed == first_seed):
+        kind = repr((config.model, config.task, config.evaluation))
+        if kind not in found:
+            found[kind] = names_before(config)
+    return description_of(found.values())
+
+
+# --- plan.json ------------------------------------------------------------------------------------------------------
+
+
+def describe(spec: SweepSpec, trials: Sequence[Trial], code_hash: str) -> dict[str, Any]:
+    """The content of plan.json and the sweep's MLflow run: the sweep, its trials, and the version of their results."""
+    return {
+        "name": spec.name,
+        "file": Path(argument(spec)).name,  # without folders, as plans are copied to other machines
+        "about": spec.about,
+        "scale": spec.scale,
+        "overrides": list(spec.overrides),
+        "variants": {label: external.keys_in_config(spec.program, given) for label, given in spec.variants.items()},
+        "axes": {key: list(values) for key, values in spec.axes.items()},
+        "seeds": list(dict.fromkeys(trial.identity.seed for trial in trials)),
+        "added_seeds": sorted({trial.identity.seed for trial in trials} - set(spec.seeds)),
+        "submitted_at": time.time(),
+        "code_hash": code_hash,
+        "format": FORMAT,
+        "trials": entries(trials),
+        **({"tuned": spec.tuned.plain()} if spec.tuned else {}),
+    }
+
+
+def argument(spec: SweepSpec) -> str:
+    """The argument with which `minrl sweep` runs this sweep: its file, or the name of a built-in one."""
+    file = Path(spec.source)
+    return file.stem if file.parent == SPECS_DIR else str(file)
+
+
+def entries(trials: Iterable[Trial]) -> list[dict[str, Any]]:
+    """The plan's entries for these trials."""
+    return [_entry(trial) for trial in trials]
+
+
+def _entry(trial: Trial) -> dict[str, Any]:
+    identity = trial.identity
+    return {
+        "variant": identity.variant,
+        "seed": identity.seed,
+        "axes": dict(identity.axes),
+        "trial_id": identity.trial_id,
+        "directory": trial.directory,
+        "steps": trial.config.trainer.steps,
+        **(
+            {"evaluate": external.evaluation_id(trial.config, identity.variant)}
+            if trial.config.program.evaluate
+            else {}
+        ),
+    }
+
+
+def all_seeds(spec: SweepSpec, sweep_dir: Path, added: Sequence[int]) -> tuple[int, ...]:
+    """The seeds of the file, those added by earlier submissions, and those added now, each once."""
+    earlier = (read_plan(sweep_dir) or {}).get("added_seeds", [])
+    return tuple(dict.fromkeys([*spec.seeds, *earlier, *added]))

@@ -1,0 +1,164 @@
+"""Checks a Ray cluster before anything is written: whether it answers, and whether its nodes can run the trials."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, PATIENCE_S
+from minrl.sweeps.storage.objects import Storage
+from minrl.trainer.record.environment import environment
+
+CONNECT_S = 60.0  # a head node that is busy or has just started may need many seconds
+REACH_S = 3.0  # for connecting to the port
+REFUSED = "InvalidAuthToken"  # Ray's error for a token that is wrong, or missing on one side
+NOT_RAY = "Failed to connect to GCS"  # Ray's first message, after five seconds, if the port belongs to another program
+# With other versions, a trial would give other results or not start.
+ALIKE = ("torch", "transformers", "numpy", "hydra-core")
+
+
+@dataclass(frozen=True)
+class Node:
+    address: str
+    cpus: float
+    gpus: float
+
+
+def check_cluster(address: str, runs_dir: Path, trials: Sequence[Trial], storage: Storage | None = None) -> None:
+    """Raises `ConfigError` if the cluster at `address` cannot run `trials`. The message names the node.
+
+    Trials are written to `runs_dir`, or to `storage` if given.
+    """
+    check_reachable(address)
+    place = str(runs_dir.resolve()) if storage is None else storage.uri
+    with _marker_in(runs_dir) if storage is None else storage.marker() as marker:
+        nodes = _ask(address, marker)
+    here = environment()
+    for told in nodes:
+        fault = _fault(told["seen"], here, place, storage is not None)
+        if fault:
+            raise ConfigError(f"node {told['address']} of the cluster at {address} {fault}")
+    _check_room([Node(told["address"], told["cpus"], told["gpus"]) for told in nodes], trials)
+
+
+def check_reachable(address: str) -> None:
+    """Raises `ConfigError` if nothing listens at the address. Ray itself would report this only after two minutes."""
+    host, _, port = address.rpartition("://")[2].rpartition(":")
+    if not host or not port.isdigit():
+        return  # names such as `auto`, which Ray resolves
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), timeout=REACH_S).close()
+    except (OSError, OverflowError) as error:
+        reason = getattr(error, "strerror", None) or str(error)
+        raise ConfigError(
+            f"no cluster answers at --address {address} ({reason}): `ray start --head` prints the address of a cluster"
+        ) from None
+
+
+@contextmanager
+def _marker_in(runs_dir: Path) -> Iterator[str]:
+    """A file that a node can see if it shares the runs folder. It exists while the block runs.
+
+    If the runs folder does not exist yet, the file is in the nearest existing parent.
+    """
+    folder = next(parent for parent in (runs_dir.resolve(), *runs_dir.resolve().parents) if parent.is_dir())
+    with tempfile.NamedTemporaryFile(prefix=".minrl-seen-", dir=folder) as marker:
+        yield marker.name
+
+
+def _ask(address: str, marker: str) -> list[dict[str, Any]]:
+    """What `sweeps.ray_tune.clusters.nodes` reports about each node."""
+    command = [sys.executable, "-P", "-m", "minrl.sweeps.ray_tune.clusters.nodes", address, marker]
+    same_code = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
+    with tempfile.TemporaryDirectory(prefix="minrl-cluster-") as folder:
+        said, complaints = Path(folder, "said"), Path(folder, "complaints")
+        with said.open("wb") as out, complaints.open("wb") as err:
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=same_code)
+        try:
+            _wait(process, said, complaints, address)
+        finally:
+            process.kill()
+            process.wait()
+        if process.returncode:
+            reason = next(reversed(complaints.read_text(errors="replace").splitlines()), "it says nothing")
+            raise ConfigError(f"no Ray cluster answers at --address {address} ({reason})")
+        nodes: list[dict[str, Any]] = json.loads(said.read_text().splitlines()[-1])
+        return nodes
+
+
+def _wait(process: subprocess.Popen[bytes], said: Path, complaints: Path, address: str) -> None:
+    begun = time.monotonic()
+    while process.poll() is None:
+        complained = complaints.read_text(errors="replace")
+        if REFUSED in complained:
+            raise ConfigError(
+                f"the Ray cluster at --address {address} rejects this machine's token: set RAY_AUTH_MODE=token, and "
+                "RAY_AUTH_TOKEN to what `ray get-auth-token` prints on the cluster, or both as they are there"
+            )
+        waited, connected = time.monotonic() - begun, CONNECTED in said.read_text()
+        if not connected and (NOT_RAY in complained or waited > CONNECT_S):
+            raise ConfigError(f"no Ray cluster answers at --address {address}, though something listens there")
+        if waited > CONNECT_S + 2 * PATIENCE_S:
+            raise ConfigError(
+                f"the Ray cluster at --address {address} answers, and runs nothing: see `ray status` there"
+            )
+        time.sleep(0.1)
+
+
+def _fault(seen: Mapping[str, Any] | None, here: Mapping[str, Any], place: str, stored: bool) -> str | None:
+    """Why a node cannot run a trial, and how to fix it; None if it can."""
+    if seen is None:
+        return f"starts no process within {PATIENCE_S:g} s: see `ray status`"
+    if seen["python"] != here["python"]:
+        return f"runs Python {seen['python']}, this machine {here['python']}: use one environment on all"
+    if "lacks" in seen:
+        return f"cannot import minrl (it lacks {seen['lacks']}): install there what is installed here"
+    if not seen["sees"]:
+        if stored:
+            why = seen.get("why") or "it does not see this machine's files"
+            return f"cannot read --storage {place} ({why}): it needs the address and the keys that this machine has"
+        return f"does not see the runs folder {place}: --runs-dir names one that all nodes share, or take --storage"
+    for package in ALIKE:
+        there, needed = (_release(versions["versions"].get(package)) for versions in (seen, here))
+        if there != needed:
+            return f"has {package} {there}, this machine {needed}: use one environment on all"
+    if seen["code_hash"] != here["code_hash"]:
+        return "has another version of minrl than this machine: install the same there"
+    return None
+
+
+def _release(version: str | None) -> str:
+    """The version without its build suffix, because a head node without a GPU may have PyTorch's CPU build."""
+    return "none" if version is None else version.partition("+")[0]
+
+
+def _check_room(nodes: Sequence[Node], trials: Sequence[Trial]) -> None:
+    """Raises `ConfigError` if the cluster is too small. Tune would wait forever without a message.
+
+    All resources of a rank must be on one node.
+    """
+    for trial in trials:
+        reserved, ranks = trial.config.resources, trial.config.engine.ranks
+        if sum(_ranks_on(node, reserved.cpus, reserved.gpus) for node in nodes) < ranks:
+            each = f" for each of {ranks} ranks" if ranks > 1 else ""
+            have = ", ".join(f"{node.address} (cpus: {node.cpus:g}, gpus: {node.gpus:g})" for node in nodes)
+            raise ConfigError(
+                f"{trial.identity.run_name} reserves {{cpus: {reserved.cpus:g}, gpus: {reserved.gpus:g}}}{each}, "
+                f"for which the cluster has no room; its nodes are {have}: set resources in the sweep file"
+            )
+
+
+def _ranks_on(node: Node, cpus: float, gpus: float) -> float:
+    return min((has // needs for has, needs in ((node.cpus, cpus), (node.gpus, gpus)) if needs), default=float("inf"))

@@ -1,0 +1,234 @@
+"""Runs sweeps as jobs on a Ray cluster, which can be submitted, followed and stopped from any machine."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import shlex
+import shutil
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from ray.job_submission import JobDetails, JobStatus, JobSubmissionClient
+from rich.console import Console
+
+from minrl.core.errors import ConfigError, MachineError, nearest
+from minrl.core.files import is_module_name
+from minrl.core.moved import OWN, PACKAGES
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.ray_tune.clusters.checks import check_reachable
+from minrl.trainer.config.program import scripts
+from minrl.trainer.custom_code import is_file_name, module_file
+from minrl.trainer.record.environment import COMMIT, git_state
+
+FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
+HEAVY = ("shipped", "notebooks")  # not needed by sweeps
+SWEEP, RUNS_DIR = "minrl.sweep", "minrl.runs_dir"  # metadata of a job
+GRACE_S = 600.0  # used if the sweep sets none; Ray's own limit of three seconds is too short for a checkpoint
+TIME_TO_END_S = 60.0  # in addition to the steps: for Ray Tune, and for sending results to MLflow
+START_S = 60.0  # from a cluster's first answer until it accepts jobs
+NOBODY = "No available agent"  # Ray's message if no node accepts jobs, now or at all
+PIP_SAYS = "ERROR: "  # prefix of pip's error messages
+NOT_FOUND = 127  # a shell's exit code for an unknown command
+
+
+def connect(address: str) -> JobSubmissionClient:
+    """A client for the cluster's job server, such as http://HEAD:8265. Raises `ConfigError` if none answers."""
+    check_reachable(address)
+    for module in ("dashboard_sdk", "job.sdk"):  # they log every package and connection
+        logging.getLogger(f"ray.dashboard.modules.{module}").setLevel(logging.ERROR)
+    # Ray prefers these variables to the given address. Needed until tests/upstream/test_ray.py::test_job_address fails.
+    for name in ("RAY_API_SERVER_ADDRESS", "RAY_ADDRESS"):
+        os.environ.pop(name, None)
+    try:
+        return JobSubmissionClient(address)
+    except Exception as error:  # of many kinds, for ports of other programs and for wrong tokens
+        reason = " ".join(str(error).split())
+        raise ConfigError(f"no job server of a Ray cluster answers at --address {address} ({reason})") from None
+
+
+def submit_job(
+    client: JobSubmissionClient,
+    spec: SweepSpec,
+    file: Path | None,
+    runs_dir: str,
+    options: Sequence[str],
+    requirements: Path | None = None,
+) -> str:
+    """Starts ``minrl sweep`` on the cluster, and returns the job's id.
+
+    file: None for a built-in sweep.
+    requirements: a file with packages that Ray installs on the nodes for this job.
+    """
+    running = jobs_of(client).get(spec.name)
+    if running is not None and not running.status.is_terminal():
+        raise ConfigError(f"{spec.name} runs there already, as {running.submission_id}: `minrl logs` follows it")
+    sweep = spec.name if file is None else file.name
+    command = ["minrl", "sweep", sweep, "--address", "auto", "--runs-dir", runs_dir, *options]
+    grace_s = (GRACE_S if spec.grace_s is None else spec.grace_s) + TIME_TO_END_S
+    commit, dirty = git_state()
+    told = {COMMIT: f"{commit} dirty" if dirty else commit} if commit else {}
+    with _job_package(spec, file) as folder:
+        return _submitted(
+            client,
+            entrypoint=shlex.join(command),
+            submission_id=f"{spec.name}-{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}",
+            runtime_env={
+                "working_dir": folder,
+                "env_vars": {"RAY_JOB_STOP_WAIT_TIME_S": str(round(grace_s)), "COLUMNS": "120", **told},
+                **({"pip": str(requirements)} if requirements else {}),
+            },
+            metadata={SWEEP: spec.name, RUNS_DIR: runs_dir},
+        )
+
+
+def _submitted(client: JobSubmissionClient, **job: Any) -> str:
+    """Submits a job and returns its id. Waits for a cluster that has just started and does not accept jobs yet.
+
+    If a node's machine also runs another Ray, such as that of a local sweep, the node never accepts jobs unless it uses
+    another port.
+    """
+    deadline = time.monotonic() + START_S
+    while True:
+        try:
+            return str(client.submit_job(**job))
+        except RuntimeError as error:  # raised for every answer except success
+            reason = " ".join(str(error).split())
+            if NOBODY not in reason:
+                raise MachineError(f"the cluster did not accept the job ({reason})") from error
+            if time.monotonic() > deadline:
+                # Needed until tests/upstream/test_ray.py::test_job_port fails.
+                raise MachineError(
+                    "no node of the cluster takes jobs: where another Ray runs on a node's machine, start the node "
+                    "with `ray start --dashboard-agent-listen-port=PORT`, a free one"
+                ) from error
+        time.sleep(1)
+
+
+@contextmanager
+def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
+    """A folder with everything that the job needs.
+
+    It contains this machine's version of minrl, which the nodes use instead of an installed one, and the sweep file. It
+    also contains what the sweep file or its options may refer to: modules and claims files next to it, and the scripts
+    of a custom trainer.
+    """
+    with tempfile.TemporaryDirectory(prefix="minrl-job-") as folder:
+        shutil.copytree(OWN, Path(folder, "minrl"), ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
+        for name in PACKAGES:  # custom code may import these, and a node's own ones may be of an earlier release
+            Path(folder, f"{name}.py").write_text(FORMER_NAME)
+        if file is not None:
+            shutil.copy2(file, folder)
+        for each in () if file is None else file.resolve().parent.iterdir():
+            if each.suffix in {".py", ".yaml"}:
+                shutil.copy2(each, folder)
+            elif (each / "__init__.py").is_file():
+                shutil.copytree(each, Path(folder, each.name), ignore=shutil.ignore_patterns("__pycache__"))
+        for name in (name.partition(":")[0] for name in spec.code_names if file):
+            code = module_file(name, spec.folder) if is_file_name(name) or is_module_name(name) else None
+            if code is not None and (inside := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
+                for each in code.parent.rglob("*.py"):
+                    copy = Path(folder, inside, each.relative_to(code.parent))
+                    copy.parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copy2(each, copy)
+        for name, script in (
+            (scripts(spec.program) | scripts(replace(spec.program, command=spec.program.evaluate))).items()
+            if spec.program and file
+            else ()
+        ):
+            copy = Path(folder, name)
+            if copy.resolve().is_relative_to(folder):
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy2(script, copy)
+        yield folder
+
+
+def jobs_of(client: JobSubmissionClient) -> dict[str, JobDetails]:
+    """The newest job of each sweep, by the sweep's name."""
+    jobs = sorted(client.list_jobs(), key=lambda job: job.start_time or 0)
+    return {job.metadata[SWEEP]: job for job in jobs if SWEEP in (job.metadata or {})}
+
+
+def job_of(client: JobSubmissionClient, sweep: str) -> JobDetails:
+    """The newest job of a sweep. Raises `ConfigError` with the known sweeps if there is none."""
+    jobs = jobs_of(client)
+    if sweep not in jobs:
+        known = ", ".join(jobs) or "none"
+        raise ConfigError(f"no sweep {sweep!r} was submitted there{nearest(sweep, list(jobs))}; there: {known}")
+    return jobs[sweep]
+
+
+def follow(client: JobSubmissionClient, job: str, console: Console) -> int | None:
+    """Prints the job's output until it ends. Returns its exit code, or None after Ctrl-C, which only stops printing."""
+
+    async def tell() -> None:
+        async for lines in client.tail_job_logs(job):
+            console.print(lines, end="", soft_wrap=True)
+
+    try:
+        asyncio.run(tell())
+    except KeyboardInterrupt:
+        return None
+    except Exception as error:  # raised by several libraries if the network or the cluster is down
+        reason = " ".join(str(error).split()) or type(error).__name__
+        raise MachineError(
+            f"the connection to the cluster was lost ({reason}): run `minrl logs` to reconnect"
+        ) from error
+    _wait(client, job)  # the last output arrives shortly before the job's end
+    return _exit_code(client, job)
+
+
+def status_there(client: JobSubmissionClient, sweep: str, options: Sequence[str], console: Console) -> int:
+    """Runs ``minrl status`` on the cluster (`run_there`)."""
+    return run_there(client, "status", sweep, options, console)
+
+
+def run_there(client: JobSubmissionClient, name: str, sweep: str, options: Sequence[str], console: Console) -> int:
+    """Runs ``minrl NAME SWEEP`` on the cluster, prints its output, and returns its exit code.
+
+    Only the cluster needs access to the runs folder.
+    """
+    job = job_of(client, sweep)
+    command = ["minrl", name, sweep, "--runs-dir", job.metadata[RUNS_DIR], *options]
+    width = {"env_vars": {"COLUMNS": str(console.width)}}
+    asked = _submitted(client, entrypoint=shlex.join(command), runtime_env=width)
+    with console.status("asking the cluster"):
+        _wait(client, asked)
+    _, _, said = client.get_job_logs(asked).partition(shlex.join(command) + "\n")  # Ray prints the command first
+    console.print(said, end="", soft_wrap=True)
+    return _exit_code(client, asked)
+
+
+def stop_job(client: JobSubmissionClient, job: str, console: Console) -> None:
+    """Asks the sweep to stop, like Ctrl-C, and waits until it has stopped."""
+    client.stop_job(job)
+    with console.status("running trials finish their step and write a checkpoint"):
+        _wait(client, job)
+
+
+def _wait(client: JobSubmissionClient, job: str) -> None:
+    while not client.get_job_status(job).is_terminal():
+        time.sleep(0.5)
+
+
+def _exit_code(client: JobSubmissionClient, job: str) -> int:
+    found = client.get_job_info(job)
+    if found.status is JobStatus.STOPPED:
+        return 143
+    if found.driver_exit_code == NOT_FOUND:
+        raise ConfigError("the cluster's head has no `minrl` on its PATH: start Ray there in minrl's environment")
+    if found.driver_exit_code is None:
+        raise MachineError(f"the job {job} has ended without its sweep: {_reason(str(found.message))}")
+    return int(found.driver_exit_code)
+
+
+def _reason(message: str) -> str:
+    """Why a job did not start: the last line of Ray's message, or of pip's errors."""
+    lines = [line.strip() for line in message.splitlines() if line.strip()] or ["Ray does not say why"]
+    return next((line for line in reversed(lines) if line.startswith(PIP_SAYS)), lines[-1])

@@ -1,0 +1,74 @@
+"""Checks every node of a Ray cluster. `sweeps.ray_tune.clusters.checks` runs this in a separate process.
+
+    python -m minrl.sweeps.ray_tune.clusters.nodes ADDRESS FILE
+
+A separate process is needed because Ray tries for minutes to reach a cluster that does not answer, reports the reason
+only on standard error, and cannot be interrupted. The function that runs on the nodes is in `__main__`, so that Ray
+sends its code: a node may lack minrl. What it needs is imported there.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import sys
+from typing import Any
+
+CONNECTED = "connected"
+PATIENCE_S = 60.0  # for a node to start a process that imports Ray
+
+
+def seen_there(file: str) -> dict[str, Any]:
+    """Describes the node on which it runs, and checks whether `file`, a path or an fsspec address, is visible there."""
+    import os
+    import platform
+
+    found = {"python": platform.python_version(), "sees": os.path.exists(file)}
+    if "://" in file:
+        try:
+            import fsspec
+
+            system, path = fsspec.core.url_to_fs(file)
+            found["sees"] = system.exists(path)
+        except Exception as error:  # each service has its own errors, and a package may be missing
+            found["why"] = " ".join(str(error).split()) or type(error).__name__
+    try:
+        from minrl.trainer.record.environment import environment
+    except ImportError as error:
+        return {**found, "lacks": str(error.name)}
+    there = environment()
+    return {**found, **{key: there[key] for key in ("versions", "code_hash")}}
+
+
+def main(address: str, file: str) -> None:
+    import ray  # only here, because `sweeps.ray_tune.clusters.checks` uses this module's names without Ray
+    from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+
+    from minrl.sweeps.ray_tune.connection import job_config
+
+    try:
+        ray.init(address=address, log_to_driver=False, logging_level=logging.CRITICAL, job_config=job_config())
+    except Exception as error:  # raised in many kinds, with many lines; only the last printed line is read
+        sys.exit(" ".join(str(error).split()))
+    print(CONNECTED, flush=True)
+    nodes = [node for node in ray.nodes() if node["Alive"]]
+    look = ray.remote(num_cpus=0, max_retries=0)(seen_there)
+    asked = [
+        look.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)).remote(file)
+        for node in nodes
+    ]
+    answered, _ = ray.wait(asked, num_returns=len(asked), timeout=PATIENCE_S)
+    told = [
+        {
+            "address": node["NodeManagerAddress"],
+            "cpus": node["Resources"].get("CPU", 0.0),
+            "gpus": node["Resources"].get("GPU", 0.0),
+            "seen": ray.get(answer) if answer in answered else None,
+        }
+        for node, answer in zip(nodes, asked, strict=True)
+    ]
+    print(json.dumps(told), flush=True)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,229 @@
+"""Starts Ray on this machine and ends all of its processes afterwards, or connects to a running cluster."""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import secrets
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+import psutil
+import ray
+from ray.job_config import JobConfig
+
+from minrl.core.errors import ConfigError, MachineError
+from minrl.core.signals import signals_blocked
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.machine import available_cores
+from minrl.trainer.record.owner import is_alive
+
+ENVIRONMENT = {
+    "RAY_AIR_NEW_OUTPUT": "0",
+    "RAY_CHDIR_TO_TRIAL_DIR": "0",
+    "RAY_USAGE_STATS_ENABLED": "0",
+    "TUNE_DISABLE_AUTO_CALLBACK_LOGGERS": "1",
+    "TUNE_DISABLE_SIGINT_HANDLER": "1",
+    "TUNE_GLOBAL_CHECKPOINT_S": "inf",  # trials have their own checkpoints, so Tune's are never used
+    "TUNE_PRINT_ALL_TRIAL_ERRORS": "0",
+}
+START_PATIENCE_S = 60  # for Ray's server, which takes longer than Ray's own 20 seconds if all cores are busy
+START_ATTEMPTS = 3  # Ray gives its agents a fixed 15 s to load, too little on a busy machine or a cold network disk
+END_PATIENCE_S = 5.0  # for workers, which check every second whether their daemon still runs
+OBJECT_STORE_BYTES = 128 * 2**20  # only the jobs' configurations are stored there
+CONSTANTS = "ray._private.ray_constants"
+
+_daemons: list[psutil.Process] = []  # Ray's server and its daemon, if this process started them
+
+
+class _SlowStartError(MachineError):
+    """Ray's daemons did not start in time. Another attempt may succeed."""
+
+
+@contextmanager
+def connected(
+    address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None
+) -> Iterator[None]:
+    """Starts Ray, or connects to the cluster at `address`. After the block, all processes started here have ended.
+
+    `trials` will run, `concurrency` at a time. A nested block uses the same Ray, and ends it.
+    """
+    os.environ.update(ENVIRONMENT)
+    try:
+        for left in reversed(range(0 if ray.is_initialized() else START_ATTEMPTS)):
+            try:
+                _begin(address, stop, trials, concurrency)
+                break
+            except _SlowStartError:
+                if not left or stop.requested():
+                    raise
+                _end()
+        yield
+    finally:
+        _end()
+
+
+def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None) -> None:
+    others = psutil.Process().children()
+    # After a signal, trials still finish their step. This needs Ray's daemons, so they must not receive SIGTERM. Ray
+    # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
+    # too, because a process whose `ray.init` was interrupted crashes when it exits.
+    with stop.put_off(), signals_blocked():
+        _forget_token()
+        try:
+            _start(trials, concurrency) if address is None else _join(address)
+        finally:
+            _daemons.extend(each for each in psutil.Process().children() if each not in others)
+            stop.install()
+
+
+def _end() -> None:
+    """Ends Ray with all of its processes.
+
+    `ray.shutdown` waits only for the daemons, and workers may run for some seconds longer on a busy machine.
+    """
+    started = {each for daemon in _daemons for each in _family(daemon)}
+    _daemons.clear()
+    threading.Thread(target=_end_with_raylet, args=(started,), daemon=True).start()
+    ray.shutdown()
+    left = _wait_for(started, END_PATIENCE_S)
+    for process in left:
+        with suppress(psutil.NoSuchProcess):
+            process.kill()
+    _wait_for(left, END_PATIENCE_S)
+
+
+def _family(process: psutil.Process) -> list[psutil.Process]:
+    try:
+        return [process, *process.children(recursive=True)]
+    except psutil.NoSuchProcess:
+        return []
+
+
+def _end_with_raylet(started: Collection[psutil.Process]) -> None:
+    """Kills Ray's other daemons as soon as the raylet has ended, because nothing needs them then.
+
+    Ray would send each of them a signal that they block, and wait a second for it.
+    """
+    raylets = {process for process in started if _name(process) == "raylet"}
+    _wait_for(raylets, math.inf)
+    for process in set(started) - raylets if raylets else ():
+        with suppress(psutil.NoSuchProcess):
+            process.kill()
+
+
+def _wait_for(processes: Collection[psutil.Process], seconds: float) -> list[psutil.Process]:
+    """Returns the processes that still run after this time. psutil's own function would also wait for zombies."""
+    deadline = time.monotonic() + seconds
+    while (left := [process for process in processes if is_alive(process.pid)]) and time.monotonic() < deadline:
+        time.sleep(0.02)
+    return left
+
+
+def _name(process: psutil.Process) -> str | None:
+    try:
+        return str(process.name())
+    except psutil.NoSuchProcess:
+        return None
+
+
+# --- the start --------------------------------------------------------------------------------------------------------
+
+
+def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
+    """Starts Ray with the number of CPUs that the trials reserve at the same time."""
+    # Otherwise Ray writes a key into the user's home, which may be read-only in a container.
+    # Needed until tests/upstream/test_ray.py::test_local_token fails.
+    os.environ.setdefault("RAY_AUTH_TOKEN", secrets.token_hex(32))
+    os.environ.setdefault("RAY_gcs_server_port_wait_time_s", str(START_PATIENCE_S))
+    os.environ.update(RAY_prestart_worker_first_driver="0")  # Tune starts new processes for its trials in any case
+    try:
+        # With the first, anyone in the network could read Ray's metrics. With the second, `uv run` would make Ray pack
+        # the current folder for workers that can already read it.
+        # Needed until tests/upstream/test_ray.py::test_loopback fails.
+        with _switched_off("ENABLE_RAY_CLUSTER"), _switched_off("RAY_ENABLE_UV_RUN_RUNTIME_ENV"):
+            ray.init(
+                address="local",
+                num_cpus=_cpus(trials, concurrency),
+                include_dashboard=False,
+                object_store_memory=OBJECT_STORE_BYTES,
+                **_options(),
+            )
+    except Exception as error:  # Ray raises this if its daemons do not start in time
+        reason = str(error).splitlines()[0] if str(error) else type(error).__name__
+        if "AF_UNIX path length" in reason:
+            raise MachineError(
+                f"Ray did not start: the path of the temporary folder, {tempfile.gettempdir()}, is too long for its "
+                "sockets. Set a shorter one, e.g. TMPDIR=/tmp"
+            ) from error
+        raise _SlowStartError(f"Ray did not start ({reason}): run the same command again") from error
+
+
+@contextmanager
+def _switched_off(name: str) -> Iterator[None]:
+    """Sets one of Ray's constants to False in the block. Its variable counts only before Ray is imported."""
+    constants = vars(sys.modules[CONSTANTS]) if CONSTANTS in sys.modules else {}
+    before = constants.get(name)
+    constants[name] = False
+    try:
+        yield
+    finally:
+        constants[name] = before
+
+
+def _forget_token() -> None:
+    """Ray reads the token only once per process, but an earlier Ray of this process may have had another one."""
+    with suppress(ImportError, AttributeError):  # private names, which only a process's second Ray needs
+        import_module("ray._raylet").AuthenticationTokenLoader.instance().reset_cache()
+
+
+def _cpus(trials: Sequence[TrialConfig], concurrency: int | None) -> int:
+    each = [trial.resources.cpus * trial.engine.ranks for trial in trials]
+    at_a_time = sum(sorted(each, reverse=True)[:concurrency])
+    return max(1, min(math.ceil(at_a_time), available_cores()))
+
+
+def _join(address: str) -> None:
+    """Connects to a running cluster."""
+    try:
+        ray.init(address=address, **_options())
+    except (ConnectionError, ValueError) as error:
+        reason = str(error).splitlines()[0]
+        raise ConfigError(f"no Ray cluster at --address {address} ({reason}): start one with `ray start`") from None
+
+
+def _options() -> dict[str, Any]:
+    for name in ("ray", "ray.tune", "ray.train", "ray.data"):
+        logging.getLogger(name).setLevel(logging.CRITICAL)
+    return {"log_to_driver": False, "logging_level": logging.CRITICAL, "job_config": job_config()}
+
+
+def job_config() -> JobConfig:
+    """Keeps the current directory off the path of Ray's workers, if Ray still has the private argument for it."""
+    try:
+        return JobConfig(_py_driver_sys_path=WorkerPath())
+    except TypeError:
+        return JobConfig()
+
+
+class WorkerPath(list[str]):
+    """The folders that Ray puts first on the path of its workers. Only checkouts of minrl are kept.
+
+    Ray adds the current directory, where a user's module such as `profile.py` would hide Python's own.
+    """
+
+    # Needed until tests/upstream/test_ray.py::test_path_of_workers fails.
+    def extend(self, folders: Iterable[str]) -> None:
+        super().extend(folder for folder in folders if Path(folder, "minrl", "__init__.py").is_file())
+
+    def __bool__(self) -> bool:
+        return True  # otherwise `JobConfig` replaces the empty list by one of its own

@@ -1,0 +1,235 @@
+"""Submits a sweep: checks it, locks it, handles trials of other code, writes the plan, runs the trials, and sums up."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+
+from minrl.core.addresses import sqlite_file
+from minrl.core.errors import ConfigError
+from minrl.core.signals import signals_blocked
+from minrl.core.values import plural
+from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve
+from minrl.sweeps.planning.estimate.needs import print_cautions
+from minrl.sweeps.planning.estimate.pace import at_once
+from minrl.sweeps.planning.ledger import CachedLedger
+from minrl.sweeps.planning.trials import Trial, bases_of, entries, first_wanted, of_what
+from minrl.sweeps.progress.conclusion import end_run, with_error
+from minrl.sweeps.progress.notice import tell
+from minrl.sweeps.progress.views import LiveView, PlainView, SweepProgress, view
+from minrl.sweeps.ray_tune.clusters.checks import check_cluster
+from minrl.sweeps.running.ending import conclude
+from minrl.sweeps.running.preparation import Submission, announce, check_all_data, check_machine, job_of, settle_changed
+from minrl.sweeps.running.repair.leftovers import SweepRunningError, is_run, locked, what_was_left, without_orphans
+from minrl.sweeps.storage.bases import BaseTraining
+from minrl.sweeps.storage.presence import workers
+from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
+from minrl.sweeps.storage.sharing import sent_in_background, take_over
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.sweeps.storage.sync import StorageSync
+from minrl.trainer.tracking.store import Tracking, prepare_store
+
+if TYPE_CHECKING:
+    from minrl.sweeps.storage.archives import Archived
+
+
+def submit(submission: Submission, console: Console) -> int:
+    """Runs the unfinished trials of the sweep. Returns 0, 1 if a trial failed, or 130 or 143 if stopped.
+
+    Raises `ConfigError` before anything is written if something is wrong with the sweep or the store.
+    """
+    # Ray reads this when it is imported. Otherwise it prints a page for each process that dies.
+    os.environ["RAY_DEDUP_LOGS_SKIP_REGEX"] = "worker died or was killed"
+    missing: list[str] = []
+    trials = submission.trials(missing)
+    check_machine(submission, trials)
+    if missing:
+        raise ConfigError(f"{submission.spec.source}: {missing[0]}")
+    check_all_data(submission, trials, console)
+    archived = submission.archived(trials)
+    if submission.address is not None:
+        with console.status("asking the cluster's nodes"):
+            check_cluster(submission.address, submission.runs_dir, trials, submission.storage)
+    elif submission.storage is not None:
+        with submission.storage.marker():
+            pass  # only checks that it is writable
+    stop = StopRequest(submission.sweep_dir, submission.spec.budget_s, submission.spec.grace_s)
+    stop.install()
+    try:
+        with ExitStack() as ray_runs:
+            # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
+            with signals_blocked(), console.status("starting Ray"):
+                to_train = [trial for trial in trials if trial.identity.trial_id not in archived]
+                ray_runs.enter_context(_ray_ahead(submission, to_train, stop))
+            if submission.uri is not None:
+                with console.status("opening MLflow's store"):  # a new store takes seconds to create
+                    prepare_store(submission.uri)
+            with locked(submission.sweep_dir), stop.cleared():
+                return _submit_locked(submission, trials, archived, stop, console)
+    except KeyboardInterrupt:
+        if stop.exit_code is None:
+            raise
+        if stop.grace_over:
+            console.print(f"not every step has ended within the {submission.spec.grace_s:g} s of grace")
+        console.print("stopped: run the same command again to resume")
+        return stop.exit_code
+
+
+def _ray_ahead(submission: Submission, trials: Sequence[Trial], stop: StopRequest) -> AbstractContextManager[None]:
+    """Starts Ray on this machine if there are trials to run."""
+    rows = zip(trials, submission.rows(trials), strict=True)
+    to_run = [trial.config for trial, row in rows if submission.has_to_run(row)]
+    elsewhere = submission.address or submission.storage  # may add trials, or contain finished ones
+    if not to_run or elsewhere or is_run(SharedFolder(submission.sweep_dir)):
+        return nullcontext()
+    from minrl.sweeps.ray_tune.connection import (
+        connected,  # only here, because a finished sweep should not wait for Ray
+    )
+
+    return connected(None, stop, to_run, submission.concurrency or submission.spec.concurrency)
+
+
+def _submit_locked(
+    submission: Submission, trials: list[Trial], archived: Mapping[str, Archived], stop: StopRequest, console: Console
+) -> int:
+    gathering = None
+    if submission.storage is not None:
+        gathering = StorageSync(submission.storage, submission.sweep_dir)
+        with console.status("reading the sweep from the storage"):
+            gathering.bring()
+        if workers(StoredFolder(submission.sweep_dir, submission.storage)):
+            raise SweepRunningError(
+                f"{submission.spec.name} is being run by `minrl work`: wait for it, or stop it first"
+            )
+        trials = submission.trials()  # includes seeds that were added elsewhere
+    rows = without_orphans(lambda: submission.rows(trials), console)
+    to_run = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
+    of = of_what(trials)
+    counted = f"{plural(len(trials), 'trial')}, {len(trials) - len(to_run)} done before, {len(to_run)} to run"
+    console.print(f"{submission.spec.name}: {counted}")
+    console.print(of, soft_wrap=True)
+    tracking = announce(submission, trials, of)
+    if submission.address is None:
+        print_cautions(to_run, console)
+    left = [row for row in rows if submission.has_to_run(row)]
+    for line in what_was_left([row for row in left if not (row.other_code and submission.rerun_changed)]):
+        console.print(line, soft_wrap=True)
+    settle_changed(left, submission, console)
+    taken = _take_finished(submission, to_run, archived, console)
+    shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
+    # A trial that is taken over may still lack the results of `evaluate`.
+    due = [trial for trial in to_run if trial.identity.trial_id in taken and trial.config.program.evaluate]
+    done = {*taken} - {row.trial_id for row in submission.rows(due) if submission.has_to_run(row)}
+    to_run = [trial for trial in to_run if trial.identity.trial_id not in done]
+    to_run = first_wanted(submission.spec, to_run)
+    errors: dict[str, str] = {}
+    if to_run:
+        try:
+            with (
+                gathering.begin(bases_of(to_run)) if gathering else nullcontext(),
+                sent_in_background(shared, tracking),
+            ):
+                errors = _run(submission, trials, to_run, tracking, stop, console, of)
+        except BaseException:  # after an error of Ray or a second signal, MLflow must not show a running sweep
+            end_run(submission.rows(trials), trials, of, tracking)
+            raise
+    rows = [with_error(row, errors.get(row.trial_id)) for row in submission.rows(trials)]
+    return conclude(submission, trials, rows, of, tracking, stop, console)
+
+
+def _take_finished(
+    submission: Submission, to_run: Sequence[Trial], archived: Mapping[str, Archived], console: Console
+) -> Collection[str]:
+    """Copies the trials that other sweeps or archives have finished, and returns their ids."""
+    taken = take_over(to_run, submission.sweep_dir)
+    if archived:
+        from minrl.sweeps.storage.archives import restore  # only here, because pandas takes a second to import
+
+        taken |= restore(archived, to_run, submission.sweep_dir)
+    elif submission.reuse:
+        console.print(
+            f"no finished trial in {' or '.join(submission.reuse)} has the settings of this sweep", soft_wrap=True
+        )
+    for source, number in Counter(taken.values()).items():
+        console.print(f"{number} of them are done in {source}, and are taken over from there", soft_wrap=True)
+    return taken.keys()
+
+
+def _run(
+    submission: Submission,
+    trials: Sequence[Trial],
+    to_run: Sequence[Trial],
+    tracking: Tracking | None,
+    stop: StopRequest,
+    console: Console,
+    of: str,
+) -> dict[str, str]:
+    """Trains the base models and runs the trials, while showing their progress. Returns errors by trial id."""
+    expected = submission.seconds(to_run)
+    if expected is not None:
+        console.print(submission.describe_time(to_run, expected))
+    at_a_time = submission.concurrency or submission.spec.concurrency
+    gpus = gpus_to_reserve(to_run, submission.address is not None, console)
+    if submission.address is None:
+        at_a_time = at_once(to_run[0].config, at_a_time, gpus[to_run[0].identity.trial_id])
+    following = SweepProgress(
+        CachedLedger(submission.sweep_dir, entries(trials)),
+        submission.spec.name,
+        of,
+        at_a_time,
+        time.time(),
+        expected,
+    )
+    following.note(submission.sweep_dir)
+    with (
+        BaseTraining(bases_of(to_run), submission.bases_dir) as bases,
+        view(console, following, "starting Ray") as shown,
+    ):
+        return _run_trials(submission, to_run, gpus, tracking, stop, partial(_tick, shown, following, bases, stop))
+
+
+def _tick(shown: LiveView | PlainView, following: SweepProgress, bases: BaseTraining, stop: StopRequest) -> None:
+    """Runs several times per second: starts waiting base models, and shows what the trials are waiting for."""
+    if stop.requested():
+        shown.tick("stopping: running trials finish their step and write a checkpoint")
+        return
+    base = bases.progress()
+    if base is not None:
+        shown.tick(f"training base models, each once: {base:.0%}")
+    else:
+        shown.tick("" if following.begun() else "starting the trials' processes")
+
+
+def _run_trials(
+    submission: Submission,
+    to_run: Sequence[Trial],
+    gpus: Mapping[str, float],
+    tracking: Tracking | None,
+    stop: StopRequest,
+    on_tick: Callable[[], None],
+) -> dict[str, str]:
+    # Imported here, because Ray is not needed to show a sweep, or to find that it is finished.
+    from minrl.sweeps.ray_tune.tuner import run_jobs
+    from minrl.sweeps.running.central_mirror import sent_from_here
+
+    # several machines must not write to the same SQLite file
+    elsewhere = submission.address is not None or submission.storage is not None
+    from_here = tracking if elsewhere and tracking and sqlite_file(tracking.uri) else None
+    own = None if from_here else tracking
+    jobs = [job_of(submission, trial, own, stop.file, gpus[trial.identity.trial_id]) for trial in to_run]
+    concurrency = submission.concurrency or submission.spec.concurrency
+
+    def on_failure(index: int, error: str) -> None:
+        sweep = submission.spec.name
+        tell(submission.notify, sweep, f"{sweep}: {to_run[index].identity.run_name} has failed: {error}")
+
+    with sent_from_here([job.path for job in jobs], from_here):
+        errors = run_jobs(jobs, concurrency, submission.spec.retries, submission.address, stop, on_tick, on_failure)
+    return {to_run[index].identity.trial_id: error for index, error in errors.items()}

@@ -1,0 +1,44 @@
+"""Runs trials under Ray Tune, each in its own process."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from ray.tune import Trainable
+
+from minrl.sweeps.ray_tune.ranks import RayLauncher
+from minrl.sweeps.running.job import Job, Steps
+from minrl.trainer.custom_code import hide_no_package
+
+
+class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
+    """Takes the `Steps` of a trial. Its parameter is an index into the jobs.
+
+    Trials are stopped through a file, not by Tune. Tune kills a process ten seconds after a stop request, which is too
+    early for a large model to finish its step and write a checkpoint.
+
+    If `step` raises an error, Tune restarts the trial.
+    """
+
+    _steps: Steps
+
+    def setup(self, config: dict[str, Any], jobs: Sequence[Job]) -> None:
+        hide_no_package()
+        self._jobs = jobs
+        self._take(config["index"])
+
+    def reset_config(self, new_config: dict[str, Any]) -> bool:
+        """Runs the next trial in the same process, which saves ten seconds of loading packages."""
+        self.config = new_config
+        self._take(new_config["index"])
+        return True
+
+    def step(self) -> dict[str, Any]:
+        return self._steps.step()
+
+    def cleanup(self) -> None:
+        self._steps.close()
+
+    def _take(self, index: int) -> None:
+        self._steps = Steps(self._jobs[index], RayLauncher)

@@ -1,1 +1,0 @@
-"""Takes over finished trials: from archives, from other sweeps, and from earlier releases."""

@@ -1,0 +1,72 @@
+"""Ends a sweep, whether Ray Tune or workers have run it: stores the results, and prints them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.errors import ConfigError, MachineError
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow
+from minrl.sweeps.planning.trials import Trial, argument
+from minrl.sweeps.progress.conclusion import end_run, print_end
+from minrl.sweeps.progress.notice import news, tell
+from minrl.sweeps.progress.table import Outcome
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.trainer.tracking.store import Tracking
+
+
+def conclude(
+    submission: Submission,
+    trials: Sequence[Trial],
+    rows: Sequence[TrialRow],
+    of: str,
+    tracking: Tracking | None,
+    stop: StopRequest,
+    console: Console,
+) -> int:
+    """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
+    end_run(rows, trials, of, tracking)
+    tell(submission.notify, submission.spec.name, news(submission.spec.name, rows))
+    ended = all(row.standing in FINISHED for row in rows)
+    found = outcome(submission.spec.name, submission.runs_dir, submission.uri) if ended else None
+    given = argument(submission.spec)
+    test = None if submission.confirms is None else submission.confirms.test
+    return print_end(rows, of, stop, submission.runs_dir, submission.uri, console, given, found, test)
+
+
+def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
+    """The results of a sweep. None with a single variant, an axis with several values, or no held-out accuracy."""
+    # Imported here, because this takes a second, and trials should not wait for it.
+    from minrl.analysis.compare.beside import Column, beside, marks
+    from minrl.analysis.compare.brief import brief
+    from minrl.analysis.compare.comparisons import Comparisons
+    from minrl.analysis.compare.ranking import ranking
+    from minrl.analysis.figures.differences import reference
+    from minrl.analysis.measures.ends import STEADY
+    from minrl.analysis.runs.source import open_sources
+
+    try:
+        [runs] = open_sources([sweep], runs_dir, uri)
+        variants = list(map(str, runs.runs["variant"].unique()))
+        if len(variants) < 2 or len(runs.points) > len(variants):
+            return None
+        comparisons, against = Comparisons([runs]), reference(runs)
+        ranked = ranking(comparisons, against, STEADY)
+        if not any(each.difference.n for each in ranked):
+            return None
+        column = Column(STEADY, comparisons.level(against, STEADY), ranked, is_headline=True)
+        found = brief(comparisons, [column, *(it for it in beside(comparisons, against) if not it.is_headline)])
+    except (ConfigError, MachineError):  # `minrl compare` reports these errors
+        return None
+    shown = (STEADY, "entropy_late", "kl_late")
+    return Outcome(
+        against,
+        {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
+        found.answer,
+        [*found.table, "", *found.caveats],
+        all(each.difference.is_tested for each in ranked if each.difference.n),
+        marks([column]),
+    )

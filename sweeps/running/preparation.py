@@ -1,0 +1,227 @@
+"""Prepares a sweep before its trials run: checks the machine, writes the plan, and handles trials of other code."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Console
+
+from minrl.core.durations import duration
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.terminal import escape_all
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.estimate.needs import duration_here, warn
+from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows
+from minrl.sweeps.planning.recorded import settings_of, with_kept_bases, with_recorded
+from minrl.sweeps.planning.trials import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
+from minrl.sweeps.running.job import Job
+from minrl.sweeps.running.repair.leftovers import SUPERSEDED, can_continue, set_aside
+from minrl.sweeps.storage.bases import missing_bases
+from minrl.sweeps.storage.objects import Storage
+from minrl.trainer.config.machine import available_cores, check_gpus
+from minrl.trainer.custom_code import looked_beside
+from minrl.trainer.record.continuing import why_outdated
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.inputs import inputs
+from minrl.trainer.record.results import code_hash
+from minrl.trainer.tasks import data_parameters
+from minrl.trainer.tracking.parent import ensure_parent
+from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.trial.preflight import data_settings, summarize_data
+
+if TYPE_CHECKING:
+    from minrl.sweeps.storage.archives import Archived
+
+
+@dataclass(frozen=True)
+class Confirmation:
+    """sweep: the one whose claims are confirmed. claims: for the plan. test: the arguments of minrl that test them."""
+
+    sweep: str
+    claims: Mapping[str, str]
+    test: str
+
+
+@dataclass(frozen=True)
+class Submission:
+    """A sweep file with the options of the command line.
+
+    uri: None for a sweep without MLflow.
+    looks: the numbers of seeds at which an interim analysis decides whether the sweep continues.
+    notify: a web address or a command (`sweeps.progress.notice`).
+    storage: shared by the nodes of a cluster or the workers, if they do not share the runs folder.
+    reuse: archives whose finished trials are not trained again.
+    confirms: set if the sweep is a confirmation (`sweeps.studies.claims.confirming`).
+    """
+
+    spec: SweepSpec
+    runs_dir: Path
+    uri: str | None
+    added_seeds: tuple[int, ...] = ()
+    address: str | None = None
+    concurrency: int | None = None
+    rerun_changed: bool = False
+    looks: tuple[int, ...] = ()
+    notify: str | None = None
+    storage: Storage | None = None
+    reuse: tuple[str, ...] = ()
+    confirms: Confirmation | None = None
+
+    @property
+    def sweep_dir(self) -> Path:
+        return self.runs_dir / self.spec.name
+
+    @property
+    def bases_dir(self) -> Path:
+        return self.runs_dir / ".bases"
+
+    def trials(self, missing: list[str] | None = None) -> list[Trial]:
+        """All trials. Missing models and data sets are added to `missing`; without it, they raise an error."""
+        trials = expand(self.spec, all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir)
+        began = self.sweep_dir
+        if self.confirms is not None and read_plan(began) is None:  # it starts with the settings of the first sweep
+            began = self.runs_dir / self.confirms.sweep
+        trials = with_recorded(self.spec, trials, began)
+        return with_kept_bases(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
+
+    def rows(self, trials: Sequence[Trial]) -> list[TrialRow]:
+        """The current state of the trials (`read_rows`)."""
+        return read_rows(self.sweep_dir, entries(trials))
+
+    def archived(self, trials: Sequence[Trial]) -> Mapping[str, Archived]:
+        """Which of the trials are finished in the archives of `reuse`, by trial id."""
+        if not self.reuse:
+            return {}
+        from minrl.sweeps.storage.archives import archived_trials  # only here, because pandas takes a second to import
+
+        return archived_trials(self.reuse, trials)
+
+    def seconds(self, trials: Sequence[Trial]) -> float | None:
+        """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
+        at_a_time = self.concurrency or self.spec.concurrency
+        return None if self.address else duration_here(trials, self.runs_dir, at_a_time)
+
+    def describe_time(self, trials: Sequence[Trial], seconds: float) -> str:
+        """``it takes about 5 min here``, for `trials` that take this many `seconds`."""
+        missing = missing_bases(bases_of(trials), self.bases_dir)
+        first = ", once its base models are trained" if missing else ""
+        return f"it takes about {duration(seconds)} here{first}"
+
+    def has_to_run(self, row: TrialRow) -> bool:
+        return row.standing not in FINISHED or (self.rerun_changed and bool(row.other_code))
+
+
+def check_machine(submission: Submission, trials: Sequence[Trial]) -> None:
+    """Raises `ConfigError` if a trial needs resources that this machine lacks. Clusters are checked separately."""
+    cores = available_cores()
+    for trial in trials:
+        if submission.storage is not None and trial.config.trainer.trunks is not None:
+            raise ConfigError(
+                f"{submission.spec.source}: {trial.identity.variant} needs the training of another variant, which "
+                "machines cannot share through --storage: use a runs folder that all of them can read"
+            )
+        if submission.address is None:
+            check_gpus(trial.config)
+        cpus, ranks = trial.config.resources.cpus, trial.config.engine.ranks
+        if submission.address is None and cpus * ranks > cores:
+            each = f" for each of {ranks} ranks" if ranks > 1 else ""
+            raise ConfigError(
+                f"{submission.spec.source}: {trial.identity.run_name} reserves resources.cpus={cpus:g}{each}, "
+                f"but this machine has {cores}: set resources: {{cpus: {cores / ranks:g}}}"
+            )
+
+
+def check_all_data(submission: Submission, trials: Sequence[Trial], console: Console) -> None:
+    """Checks the data of each kind of trial (`trainer.data_check`), and that all are evaluated alike. Prints notes.
+
+    Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
+    skipped: `Submission.trials` reports them.
+    """
+    if submission.spec.program is not None:
+        return
+    kinds: dict[str, Trial] = {}
+    to_run = set()
+    for trial, row in zip(trials, submission.rows(trials), strict=True):
+        kind = data_settings(trial.config)
+        if submission.has_to_run(row):
+            to_run.add(kind)
+        if kind in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
+            kinds.setdefault(kind, trial)
+    notes = [*evaluation_warnings(trials)]
+    for kind, trial in kinds.items():
+        try:
+            with console.status("checking the data"):
+                notes += summarize_data(trial.config).notes
+        except MissingError:
+            continue
+        except ConfigError as error:
+            if kind in to_run:
+                raise ConfigError(f"{submission.spec.source}: variant {trial.identity.variant}: {error}") from error
+            notes.append(str(error))
+    for note in dict.fromkeys(notes):
+        warn(escape_all(note), console)
+
+
+def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:
+    """Reports trials that an earlier version of the trainer started, and moves away those that are trained again."""
+    changed = [row for row in to_run if row.other_code]
+    again = [row for row in changed if submission.rerun_changed or not can_continue(row)]
+    if not changed:
+        return
+    reasons = filter(None, {why_outdated(TrialRecord(row.path)) for row in changed})
+    console.print(
+        f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", soft_wrap=True
+    )
+    if len(again) < len(changed):
+        console.print(
+            f"{len(changed) - len(again)} will resume with this version: add --rerun-changed to train from the start",
+            soft_wrap=True,
+        )
+    if again:
+        set_aside(again, submission.spec.name, submission.uri)
+        aside = submission.sweep_dir / SUPERSEDED
+        console.print(f"{len(again)} start again from step 0: their records are kept in {aside}", soft_wrap=True)
+
+
+def announce(submission: Submission, trials: Sequence[Trial], of: str) -> Tracking | None:
+    """Writes the plan, and creates the sweep's run in MLflow. `of` describes the models and tasks of the trials."""
+    plan = plan_of(submission, trials, of)
+    write_plan(submission.sweep_dir, plan)
+    return tracked(submission, plan)
+
+
+def plan_of(submission: Submission, trials: Sequence[Trial], of: str) -> dict[str, Any]:
+    """The content of plan.json."""
+    looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
+    plan = describe(submission.spec, trials, code_hash())
+    plan |= {} if submission.confirms is None else {"confirms": dict(submission.confirms.claims)}
+    return {**plan, "settings": settings_of(trials), "of": of, "looks": list(looks)}
+
+
+def tracked(submission: Submission, plan: Mapping[str, Any]) -> Tracking | None:
+    """Creates the sweep's run in MLflow if it is missing; None for a sweep without MLflow."""
+    if submission.uri is None:
+        return None
+    return Tracking(submission.uri, ensure_parent(submission.uri, submission.spec.name, plan))
+
+
+def job_of(submission: Submission, trial: Trial, tracking: Tracking | None, stop_file: Path, gpus: float) -> Job:
+    """What the trial's process needs. `gpus` is what each rank reserves."""
+    return Job(
+        config=trial.config,
+        identity=trial.identity,
+        base=trial.base,
+        path=(submission.sweep_dir / trial.directory).resolve(),
+        bases_dir=submission.bases_dir.resolve(),
+        tracking=tracking,
+        stop_file=stop_file.resolve(),
+        beside=looked_beside(),
+        storage=submission.storage,
+        inputs=inputs(trial.config),
+        gpus=gpus,
+        forks=trial.forks,
+    )

@@ -1,0 +1,174 @@
+"""Checks all files of a runs folder, and repairs those that are corrupted or do not fit together.
+
+Files of running processes are never changed. Corrupted files are only deleted if they can be created again.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.files import read_sealed
+from minrl.core.terminal import followed
+from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
+from minrl.sweeps.running.repair.leftovers import SUPERSEDED, aside_from
+from minrl.sweeps.storage.sharing import HALF_COPIED
+from minrl.trainer.bases.kept import ANSWERS
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.record.owner import is_alive, owned, owner_alive
+from minrl.trainer.record.repair import faults, reopen
+from minrl.trainer.record.sums import changed
+
+BASES = ".bases"
+PLANNED = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan
+DAMAGED = "is damaged"
+AGAIN = "it is set aside; run the trial again to restore it with the same numbers"
+_TEMPORARY = re.compile(r"\..+\.(\d+)\.tmp")  # names from `core.files.atomic_path`, which contain the process id
+
+
+@dataclass(frozen=True)
+class Fault:
+    """A fault of `path`.
+
+    what: what is wrong. remedy: what the repair does, as text. repair: the function that does it; None if running the
+    trial again is enough.
+    """
+
+    path: Path
+    what: str
+    remedy: str
+    repair: Callable[[], object] | None
+
+
+def examine(runs_dir: Path) -> Iterator[Fault]:
+    """Finds the faults of all files in `runs_dir`, sweep by sweep. Changes nothing."""
+    for sweep_dir in sorted(path for path in runs_dir.iterdir() if path.is_dir() and not path.name.startswith(".")):
+        yield from _plan(sweep_dir)
+        trials = followed(sorted(sweep_dir.iterdir()), f"reading {sweep_dir.name}")
+        records = (TrialRecord(path) for path in trials if _is_trial(path))
+        yield from [fault for record in records for fault in _trial(record)]  # a list, to end the progress bar first
+    yield from _bases(runs_dir / BASES)
+    yield from _leftovers(runs_dir)
+
+
+def _is_trial(path: Path) -> bool:
+    return (path / "environment.json").exists() or (path / "status.json").exists()
+
+
+def _plan(sweep_dir: Path) -> Iterator[Fault]:
+    """Checks the plan and its copy. If one is corrupted, it is restored from the other."""
+    read: dict[str, bool] = {}
+    for name in (PLAN_FILE, PLAN_COPY):
+        with suppress(FileNotFoundError):
+            read[name] = _is_whole(sweep_dir / name)
+    for name, whole in read.items():
+        if whole:
+            continue
+        other = PLAN_COPY if name == PLAN_FILE else PLAN_FILE
+        file = sweep_dir / name
+        if read.get(other):
+            yield Fault(file, DAMAGED, "its copy takes its place", partial(shutil.copy2, sweep_dir / other, file))
+        else:
+            yield Fault(
+                file,
+                "is damaged, and has no copy",
+                "it is removed; the sweep's command writes it again (with --add-seeds, where seeds were added)",
+                file.unlink,
+            )
+
+
+def _is_whole(file: Path) -> bool:
+    try:
+        read_sealed(file)
+    except DamagedError:
+        return False
+    return True
+
+
+def _trial(record: TrialRecord) -> Iterator[Fault]:
+    """Finds files of a trial that cannot be read or have changed since they were written. Skips running trials."""
+    with suppress(DamagedError):
+        status = record.status()
+        if status is not None and status.state is State.running and owner_alive(status, record.path):
+            return
+    found = list(faults(record))
+    for fault in found:
+        if fault.path.name == "environment.json":
+            remedy = f"its code is unknown: the trial moves to {SUPERSEDED}, and starts again"
+            yield Fault(fault.path, DAMAGED, remedy, partial(_move_aside, record))
+            return
+        if fault.path.name in PLANNED:
+            yield Fault(fault.path, DAMAGED, "run the trial again to restore it", None)
+        else:
+            yield Fault(fault.path, "is damaged, or lacks steps", AGAIN, partial(_reopen, record))
+    if found:
+        return
+    try:
+        harmed = changed(record.path)
+    except DamagedError as error:
+        harmed = [error.path]
+    for file in harmed:
+        yield Fault(file, DAMAGED if file.exists() else "is gone", AGAIN, partial(_reopen, record))
+
+
+def _reopen(record: TrialRecord) -> None:
+    """Sets aside all corrupted files of a trial at once, because the trial runs again only once."""
+    with owned(record.path):
+        try:
+            harmed = changed(record.path)
+        except DamagedError as error:
+            harmed = [error.path]
+        reopen(record, harmed)
+
+
+def _move_aside(record: TrialRecord) -> None:
+    with owned(record.path):
+        shutil.move(record.path, aside_from(record.path))
+
+
+def _bases(folder: Path) -> Iterator[Fault]:
+    again = {
+        folder: "the base model is removed, and trained again by the next trial that needs it",
+        folder / ANSWERS: "it is removed; the next trial that needs it asks the base model again",
+    }
+    for place, remedy in again.items():
+        for kept in sorted(path for path in place.glob("*") if path.is_dir() and not path.name.startswith(".")):
+            try:
+                harmed = changed(kept)
+            except DamagedError as error:
+                harmed = [error.path]
+            if harmed:
+                yield Fault(harmed[0], DAMAGED, remedy, partial(shutil.rmtree, kept))
+
+
+def _leftovers(runs_dir: Path) -> Iterator[Fault]:
+    """Finds files that were never finished because their process ended."""
+    for path in sorted(runs_dir.rglob(".*")):
+        match = _TEMPORARY.fullmatch(path.name)
+        if path.name.startswith(HALF_COPIED) or (match and not is_alive(int(match[1]))):
+            yield Fault(path, "was never finished", "it is removed", partial(_remove, path))
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def repair(fault: Fault) -> str | None:
+    """Repairs the fault. If a process has started the trial in the meantime, returns an error message instead."""
+    try:
+        if fault.repair is not None:
+            fault.repair()
+    except ConfigError as error:
+        return str(error)
+    except FileNotFoundError:  # already done by the repair of another fault of this trial
+        pass
+    return None

@@ -1,0 +1,148 @@
+"""Handles what earlier submissions of a sweep left: a driver or trials that still run, and results of other code."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.locks import locked as locked_file
+from minrl.core.values import few
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.views import ReadRows
+from minrl.sweeps.storage.presence import workers
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.trainer.record.directory import SUPERSEDED as SUPERSEDED
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.owner import describe_owner, is_alive
+from minrl.trainer.tracking.parent import mark_superseded
+
+LOCK = ".lock"  # in the sweep's folder; contains the process that holds it
+NAMED = 4  # trials named in one line
+ORPHANS_WAIT_S = 30.0  # Ray ends the trials of a killed driver within a few seconds
+
+
+class SweepRunningError(ConfigError):
+    """Another process is running this sweep."""
+
+
+@contextmanager
+def locked(sweep_dir: Path) -> Iterator[None]:
+    """Allows one submission of a sweep at a time. The operating system releases the lock when the process ends."""
+    with ExitStack() as stack:
+        try:
+            file = stack.enter_context(locked_file(sweep_dir / LOCK, wait=False))
+        except BlockingIOError:
+            by = "`minrl work`" if workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
+            raise SweepRunningError(f"{sweep_dir} is being run by {by}: wait for it, or stop it first") from None
+        file.truncate(0)
+        file.write(f"{os.getpid()} {socket.gethostname()}")
+        file.flush()
+        try:
+            yield
+        finally:
+            file.truncate(0)
+
+
+@contextmanager
+def joined(sweep_dir: Path) -> Iterator[None]:
+    """Keeps `minrl sweep` from running the sweep within the block, but not other workers."""
+    with ExitStack() as stack:
+        try:
+            file = stack.enter_context(locked_file(sweep_dir / LOCK, wait=False, shared=True))
+        except BlockingIOError:
+            raise SweepRunningError(
+                f"{sweep_dir} is being run by `minrl sweep`, which workers cannot join: wait for it, or stop it first"
+            ) from None
+        file.truncate(0)  # a driver that was killed has left its process there
+        yield
+
+
+def is_run(shared: SharedFolder) -> bool:
+    """Whether a process is running the sweep. This does not try to take the lock, which could block another submission.
+
+    Drivers on other hosts cannot be checked. They count as running until they clear the lock's file.
+    """
+    if workers(shared):
+        return True
+    try:
+        pid, host = (shared.path / LOCK).read_text().split()
+    except (FileNotFoundError, ValueError):
+        return False
+    return host != socket.gethostname() or is_alive(int(pid))
+
+
+def without_orphans(read: ReadRows, console: Console) -> list[TrialRow]:
+    """The state of all trials, after waiting until processes of a killed driver have ended."""
+    deadline = time.monotonic() + ORPHANS_WAIT_S
+    told = False
+    while True:
+        rows = read()
+        running = [row for row in rows if row.standing is TrialState.running]
+        if not running:
+            return rows
+        if time.monotonic() > deadline:
+            status = TrialRecord(running[0].path).status()
+            assert status is not None
+            raise ConfigError(f"{running[0].path} is still being run {describe_owner(status, running[0].path)}")
+        if not told:
+            console.print(f"waiting for {len(running)} trials of an earlier run to end")
+            told = True
+        time.sleep(0.5)
+
+
+def _resumes_at(row: TrialRow) -> int | None:
+    record = TrialRecord(row.path)
+    return row.step if record.config().program.resume else record.checkpoint_step()
+
+
+def what_was_left(to_run: Sequence[TrialRow]) -> list[str]:
+    """Lines that say which trials resume, and from which step, and which start again. Empty if none had started."""
+    begun = [row for row in to_run if row.standing is not TrialState.planned]
+    resuming, anew = [], []
+    for row in begun:
+        step = _resumes_at(row)
+        of = f" of {row.steps}" if row.steps else ""
+        failed = f" after it failed ({row.reason})" if row.standing is TrialState.failed else ""
+        if step is not None:
+            resuming.append(f"{row.name} from step {step}{of}{failed}")
+        elif row.ended_at is not None:
+            anew.append(f"{row.name}, which did not keep its state after step {row.ended_at}")
+        else:
+            anew.append(f"{row.name}{failed or ', which was stopped'} before its first checkpoint")
+    waiting = f"{len(to_run) - len(begun)} not begun yet" if begun and len(begun) < len(to_run) else ""
+    fresh = "; ".join(filter(None, (few(anew, NAMED, "; "), waiting)))
+    lines = {"resuming": few(resuming, NAMED, "; "), "from the start": fresh}
+    return [f"{heading}: {names}" for heading, names in lines.items() if names]
+
+
+def can_continue(row: TrialRow) -> bool:
+    """Whether a started trial has a checkpoint to resume from."""
+    return TrialRecord(row.path).checkpoint_step() is not None
+
+
+def set_aside(rows: Sequence[TrialRow], sweep: str, uri: str | None) -> None:
+    """Moves trials of other code to another folder, because results of different code cannot form one trial."""
+    for row in rows:
+        if uri is not None:
+            mark_superseded(uri, row.trial_id, sweep)
+        shutil.move(row.path, aside_from(row.path))
+
+
+def aside_from(trial: Path) -> Path:
+    """A free path for a trial in the folder of superseded trials, which is created."""
+    try:
+        code = str(TrialRecord(trial).environment().get("code_hash", "unknown"))[:8]
+    except (DamagedError, FileNotFoundError):
+        code = "unknown"
+    aside = trial.parent / SUPERSEDED / f"{trial.name}-{code}"
+    aside.parent.mkdir(exist_ok=True)
+    names = (aside if number == 1 else aside.with_name(f"{aside.name}.{number}") for number in range(1, 10_000))
+    return next(name for name in names if not name.exists())

@@ -1,0 +1,70 @@
+"""Stops one trial of a sweep for good, or lets it run again. The other trials continue."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from minrl.core.errors import ConfigError, DamagedError, nearest
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
+from minrl.trainer.record.directory import State, Status, TrialRecord
+from minrl.trainer.record.owner import owned
+from minrl.trainer.record.reevaluation import drop
+from minrl.trainer.record.stop_request import STOP, request_stop, requested_stop
+from minrl.trainer.record.sums import SUMS
+
+
+def find_trial(rows: Sequence[TrialRow], name: str) -> TrialRow:
+    """Finds a trial by its short name (``grpo-seed0``), its folder, or ``grpo, seed 0``. Raises `ConfigError`."""
+    names = {short_name(row): row for row in rows}
+    known = {**names, **{row.path.name: row for row in rows}, **{row.name: row for row in rows}}
+    if name not in known:
+        raise ConfigError(f"no trial {name!r}{nearest(name, list(names))}: `minrl status SWEEP --trials` lists them")
+    return known[name]
+
+
+def short_name(row: TrialRow) -> str:
+    """The name of the trial's folder without the id at the end."""
+    return row.path.name.rpartition("-")[0]
+
+
+def stop_trial(row: TrialRow, reason: str) -> str:
+    """Stops the trial, and returns a message about what happens now. Raises `ConfigError` if it has already ended."""
+    if row.standing in FINISHED:
+        raise ConfigError(f"{row.name} has ended already: it is {row.standing}")
+    request_stop(row.path, reason)
+    if row.standing is TrialState.running:
+        return f"{row.name} stops after its current step"
+    _note(TrialRecord(row.path), State.stopped, reason)
+    return f"{row.name} is stopped: it will not start again"
+
+
+def resume_trial(row: TrialRow) -> str:
+    """Undoes `stop_trial`, and returns a message. Raises `ConfigError` if the trial was not stopped that way."""
+    if requested_stop(row.path) is None:
+        raise ConfigError(f"{row.name} was not stopped by `minrl stop`: it is {row.standing}")
+    (row.path / STOP).unlink()
+    if row.standing is TrialState.running:
+        return f"{row.name} continues"
+    record = TrialRecord(row.path)
+    if _note(record, State.interrupted, None):
+        (row.path / SUMS).unlink(missing_ok=True)
+        drop(record)
+    else:
+        with suppress(OSError):  # not empty, because the trial has started
+            os.rmdir(row.path)
+    return f"{row.name} is planned again: run the sweep again to train it"
+
+
+def _note(record: TrialRecord, state: State, reason: str | None) -> bool:
+    """Writes the state of a trial that is not running. Returns False if the trial has no status yet."""
+    status: Status | None = None
+    with suppress(DamagedError):  # the next run of the sweep repairs the status
+        status = record.status()
+    if status is None:
+        return False
+    with owned(record.path):
+        record.write_status(replace(status, state=state, reason=reason))
+    return True

@@ -1,0 +1,103 @@
+"""Finds differences between MLflow's store and the trials' folders, for `minrl doctor`, like `minrl sync`.
+
+MLflow is imported only if there is a store to check, because this takes seconds.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from minrl.core.addresses import default_uri, sqlite_file
+from minrl.core.errors import DamagedError
+from minrl.core.keys import SINGLE
+from minrl.core.terminal import followed, open_console
+from minrl.sweeps.running.repair.doctor import Fault
+from minrl.sweeps.running.repair.leftovers import locked
+from minrl.sweeps.running.repair.syncing import all_names, records_of, sync
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.repair import ASIDE
+from minrl.trainer.tracking.contents import read_mark
+from minrl.trainer.tracking.parent import Missing, missing, prepare_store, send
+from minrl.trainer.tracking.store import DamagedStoreError, Tracking, answering
+
+
+def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
+    """Finds faults of the store, or what it lacks of each finished trial. Changes nothing.
+
+    Without `tracking_uri`, the store is the file in `runs_dir`, if there is or was one. Raises `ConfigError` if the
+    store does not answer.
+    """
+    uri = tracking_uri or default_uri(runs_dir)
+    file = sqlite_file(uri)
+    if tracking_uri is None and file is not None and not file.is_file():
+        if any(_was_sent_to(file, record) for sweep in all_names(runs_dir) for record in _records(runs_dir / sweep)):
+            remedy = "it is filled again from the trials' folders"
+            yield Fault(file, "is gone, though trials were sent to it", remedy, partial(_renew, uri, file, runs_dir))
+        return
+    try:
+        with answering(uri):
+            for sweep in all_names(runs_dir) or [SINGLE]:  # a store can be corrupted before any trial is recorded
+                yield from _sweep(runs_dir / sweep, uri)
+    except DamagedStoreError:
+        assert file is not None
+        remedy = "it is brought up to date, or moved aside and filled again from the trials' folders"
+        yield Fault(
+            file, "is damaged, incomplete, or from an earlier MLflow", remedy, partial(_renew, uri, file, runs_dir)
+        )
+
+
+def _renew(uri: str, file: Path, runs_dir: Path) -> None:
+    try:
+        prepare_store(uri)
+    except DamagedStoreError:
+        os.replace(file, file.with_name(file.name + ASIDE))
+        prepare_store(uri)
+    if all_names(runs_dir):
+        sync((), runs_dir, uri, open_console(quiet=True))
+
+
+def _was_sent_to(file: Path, record: TrialRecord) -> bool:
+    """Whether the trial was sent to this database, possibly before the runs folder was moved."""
+    uri = read_mark(record.path).get("uri")
+    sent_to = sqlite_file(str(uri)) if uri else None
+    if sent_to is None or sent_to.name != file.name:
+        return False
+    return sent_to.resolve() == file.resolve() or not sent_to.parent.is_dir()
+
+
+def _records(sweep_dir: Path) -> list[TrialRecord]:
+    try:
+        return records_of(sweep_dir)
+    except DamagedError:  # the corrupted plan is reported separately
+        return []
+
+
+def _sweep(sweep_dir: Path, uri: str) -> Iterator[Fault]:
+    tracking = Tracking(uri, None)
+    records = followed(_records(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
+    for lack in missing(tracking, sweep_dir.name, records):
+        if lack and not lack.only_newer:
+            yield Fault(lack.record.path, _told(lack), "it is sent again", partial(_send, tracking, lack))
+
+
+def _told(lack: Missing) -> str:
+    parts = (
+        (lack.points, f"{lack.points} points"),
+        (lack.files, f"{len(lack.files)} files"),
+        (lack.settings, f"{len(lack.settings)} settings"),
+    )
+    lacks = [text for amount, text in parts if amount]
+    wrong = [f"MLflow lacks {' and '.join(lacks)} of it"] if lacks else []
+    if lack.twins:
+        wrong.append(f"stands in MLflow {lack.twins + 1} times")
+    if lack.other:
+        wrong.append("MLflow has other metric values for it")
+    return "; ".join(wrong)
+
+
+def _send(tracking: Tracking, lack: Missing) -> None:
+    with locked(lack.record.path.parent), answering(tracking.uri):
+        send(tracking, lack)

@@ -1,0 +1,111 @@
+"""Implements `minrl sync`: compares sweeps with MLflow's store, and sends missing points and files."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.keys import SINGLE
+from minrl.core.terminal import followed
+from minrl.sweeps.planning.ledger import read_ledger, reject_archive, sweep_names
+from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.progress.conclusion import final_state
+from minrl.sweeps.running.repair.leftovers import SweepRunningError, locked
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.repair import faults
+from minrl.trainer.tracking.parent import Missing, ensure_parent, finish_parent, missing, prepare_store, send
+from minrl.trainer.tracking.policies import log_policies
+from minrl.trainer.tracking.store import Tracking, answering
+
+
+def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, policies: Collection[str] = ()) -> int:
+    """Updates the store from the folders of these sweeps, or of all sweeps without names. Prints one line per sweep.
+
+    policies: variants whose trained models are logged to MLflow.
+
+    Returns the exit code, which is 1 if something is still missing. Raises `ConfigError` for an unknown name, and if
+    the store does not answer.
+    """
+    for name in names:
+        reject_archive(name)
+    known = all_names(runs_dir)
+    if not known:
+        raise ConfigError(f"no sweep in {runs_dir}: run `minrl sweep demo`, or give another --runs-dir")
+    for name in names:
+        if name not in known:
+            raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, known)}; there: {', '.join(known)}")
+    chosen = [*dict.fromkeys(names or known)]
+    _check_variants(policies, [runs_dir / name for name in chosen])
+    prepare_store(uri)
+    whole = True
+    for name in chosen:
+        try:
+            with locked(runs_dir / name), answering(uri):
+                line, left = _sync_one(name, runs_dir / name, uri, console)
+                if policies:
+                    wanted = [record for record in _whole(runs_dir / name) if record.identity().variant in policies]
+                    line += f"; {_count(log_policies(uri, wanted), 'new model')}"
+        except SweepRunningError as running:
+            line, left = f"{name}: {running}", 1
+        console.print(line, soft_wrap=True)
+        whole &= not left
+    return 0 if whole else 1
+
+
+def all_names(runs_dir: Path) -> list[str]:
+    """The names of all sweeps, and the one that is used for trials of `minrl train`, if there are any."""
+    return [*sweep_names(runs_dir), *([SINGLE] if records_of(runs_dir / SINGLE) else [])]
+
+
+def _check_variants(asked: Collection[str], folders: Sequence[Path]) -> None:
+    known = {record.identity().variant for folder in folders for record in _whole(folder)} if asked else set()
+    for variant in asked:
+        if variant not in known:
+            raise ConfigError(f"no trial is of a variant {variant!r}{nearest(variant, sorted(known))}")
+
+
+def _whole(sweep_dir: Path) -> list[TrialRecord]:
+    """The trials that have started and can be read."""
+    return [record for record in records_of(sweep_dir) if record.exists and next(faults(record), None) is None]
+
+
+def _sync_one(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tuple[str, int]:
+    """The line to print, and the number of trials that are still incomplete."""
+    plan, records = read_plan(sweep_dir), records_of(sweep_dir)
+    harmed = sum(next(faults(record), None) is not None for record in records)
+    tracking = Tracking(uri, ensure_parent(uri, sweep, plan) if plan is not None else None)
+    found = missing(tracking, sweep, followed(records, f"comparing {sweep} with MLflow"))
+    lacking = [each for each in found if each]
+    for each in followed(lacking, f"sending {sweep}"):
+        if not send(tracking, each):
+            break
+    left = [each for each in missing(tracking, sweep, [each.record for each in lacking]) if each] if lacking else []
+    if tracking.parent_run_id is not None:
+        states = {row.path.name: final_state(row) for row in read_ledger(sweep_dir)}
+        finish_parent(uri, tracking.parent_run_id, states)
+    told = f"; {_count(harmed, 'damaged trial')} left out: see `minrl doctor`" if harmed else ""
+    return f"{sweep}: {_told(found, lacking, left)}{told}", len(left) + harmed
+
+
+def records_of(sweep_dir: Path) -> list[TrialRecord]:
+    """The trials of the newest plan. Without a plan, as for `minrl train`, all trials in the folder."""
+    if (plan := read_plan(sweep_dir)) is not None:
+        return [TrialRecord(sweep_dir / entry["directory"]) for entry in plan["trials"]]
+    return [TrialRecord(path.parent) for path in sorted(sweep_dir.glob("[!.]*/trial.json"))]
+
+
+def _told(found: Sequence[Missing], lacking: Sequence[Missing], left: Sequence[Missing]) -> str:
+    whole = len(found) - len(lacking)
+    if not lacking:
+        return f"{_count(whole, 'trial')} compared, nothing was missing" if found else "no trial has ended yet"
+    points, files = sum(each.points for each in lacking), sum(len(each.files) for each in lacking)
+    sent = [_count(number, name) for number, name in ((points, "point"), (files, "file")) if number]
+    line = f"{' and '.join(sent) or 'settings'} of {_count(len(lacking), 'trial')} sent; {whole} were whole"
+    return f"{line}; {len(left)} are incomplete: run the same command again" if left else line
+
+
+def _count(number: int, name: str) -> str:
+    return f"{number} {name}" + ("" if number == 1 else "s")

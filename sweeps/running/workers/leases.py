@@ -1,0 +1,127 @@
+"""Which worker has which trial.
+
+A lease is a folder ``TRIAL.NUMBER`` with one file. Only one worker can create it (`SharedFolder.create`). Leases are
+never removed, and the highest number counts. So a worker that sees an outdated list of them cannot take a trial that
+another one has.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
+from enum import StrEnum
+
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.storage.presence import Life, Others
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.owner import is_alive
+
+LEASES = ".leases"  # in the sweep's folder
+CONTENT = "lease.json"
+
+
+@dataclass(frozen=True)
+class Lease:
+    """A trial that a worker has, or had.
+
+    worker: None after the worker has returned the trial.
+    step: the trial's step at that time.
+    died: how often in a row a process has died with the trial, without any progress.
+    """
+
+    trial: str
+    number: int
+    worker: str | None
+    step: int
+    died: int = 0
+
+
+class Claim(StrEnum):
+    """What a worker may do with a trial. over: nothing is left to train. unclear: its worker may be gone."""
+
+    free = "free"
+    taken = "taken"
+    unclear = "unclear"
+    over = "over"
+
+
+class Leases:
+    """The leases of a sweep, seen by the worker `me`. `rows` are the trials when it starts.
+
+    Workers that start after a trial has failed train it once more, like a sweep that is submitted again.
+    """
+
+    def __init__(self, shared: SharedFolder, me: str, rows: Sequence[TrialRow]) -> None:
+        self._shared, self._me = shared, me
+        self._others = Others(shared)
+        self._returned: dict[str, Lease] = {}  # which no longer change
+        newest = self.newest()
+        self._failed_before = {
+            row.path.name: _number(newest.get(row.path.name)) for row in rows if row.standing is TrialState.failed
+        }
+
+    def newest(self) -> dict[str, Lease]:
+        """The lease that counts, for each trial that has had one."""
+        numbers: dict[str, int] = {}
+        for name in self._shared.names(LEASES):
+            trial, _, number = name.rpartition(".")
+            numbers[trial] = max(int(number), numbers.get(trial, 0))
+        return {trial: self._read(trial, number) for trial, number in numbers.items()}
+
+    def claim(self, row: TrialRow, lease: Lease | None) -> Claim:
+        """Whether this worker can take the trial. `lease` is the newest one."""
+        if row.standing in FINISHED:
+            return Claim.over
+        if lease is None or lease.worker is None:
+            if row.standing is TrialState.failed:
+                return Claim.free if self._failed_before.get(row.path.name) == _number(lease) else Claim.over
+            return Claim.unclear if row.standing is TrialState.running else Claim.free
+        if lease.worker != self._me:  # this worker asks only while it trains nothing
+            life = self._others.life(lease.worker)
+            if life is not Life.gone:
+                return Claim.taken if life is Life.alive else Claim.unclear
+        return Claim.unclear if _ends_now(row) else Claim.free
+
+    def take(self, row: TrialRow, before: Lease | None) -> Lease | None:
+        """The lease of a free trial; None if another worker was faster. `before` is the newest one.
+
+        Afterwards, this machine sees all files of the trial's earlier workers.
+        """
+        vanished = before is not None and before.worker is not None
+        died = before.died + 1 if before and vanished and row.step <= before.step else 0
+        lease = Lease(row.path.name, _number(before) + 1, self._me, row.step, died)
+        if not self._shared.create(_place(lease.trial, lease.number), asdict(lease)):
+            return None
+        if before is not None and before.worker not in (None, self._me):
+            self._others.dismiss(str(before.worker))
+        self._shared.refresh()
+        return lease
+
+    def give_back(self, lease: Lease) -> None:
+        """Returns a trial that has ended."""
+        self._shared.write(_place(lease.trial, lease.number), asdict(replace(lease, worker=None)))
+
+    def _read(self, trial: str, number: int) -> Lease:
+        place = _place(trial, number)
+        lease = self._returned.get(place) or Lease(**self._shared.read(place))
+        if lease.worker is None:
+            self._returned[place] = lease
+        return lease
+
+
+def _place(trial: str, number: int) -> str:
+    return f"{LEASES}/{trial}.{number}/{CONTENT}"
+
+
+def _number(lease: Lease | None) -> int:
+    return 0 if lease is None else lease.number
+
+
+def _ends_now(row: TrialRow) -> bool:
+    """Whether the trial's process still runs on this machine. It ends soon after its worker."""
+    if row.standing is not TrialState.running:
+        return False
+    status = TrialRecord(row.path).status()
+    return status is not None and status.host == socket.gethostname() and is_alive(status.pid, status.updated_at)

@@ -1,0 +1,99 @@
+"""Reuses trials that another sweep in the runs folder has finished. Equal settings and code give equal results.
+
+The sweep copies such a trial instead of running it again, so the copy remains if the other sweep is deleted.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict
+from pathlib import Path
+from threading import Event, Thread
+
+from minrl.core.errors import DamagedError
+from minrl.core.files import link_or_copy, write_sealed
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows, sweep_names
+from minrl.sweeps.planning.trials import Trial, read_plan
+from minrl.trainer.record.base import kept_base
+from minrl.trainer.record.directory import MIRROR, TrialRecord
+from minrl.trainer.record.owner import ALIVE
+from minrl.trainer.tracking.parent import mirror_sweep
+from minrl.trainer.tracking.store import Tracking
+
+HALF_COPIED = ".taking"
+
+
+def finished(trials: Sequence[Trial], runs_dir: Path, but: str | None = None) -> dict[str, TrialRow]:
+    """Which of `trials` another sweep in `runs_dir` has finished with the current code, by trial id.
+
+    but: the name of a sweep to skip.
+    """
+    wanted = {trial.identity.trial_id: trial for trial in trials}
+    found: dict[str, TrialRow] = {}
+    for name in sweep_names(runs_dir):
+        try:
+            plan = read_plan(runs_dir / name) if name != but else None
+        except DamagedError:  # `minrl doctor` reports this
+            continue
+        if plan is None:
+            continue
+        rows = read_rows(runs_dir / name, [entry for entry in plan["trials"] if entry["trial_id"] in wanted])
+        found |= {row.trial_id: row for row in rows if _has_results_of(row, wanted[row.trial_id])}
+    return found
+
+
+def _has_results_of(row: TrialRow, trial: Trial) -> bool:
+    """Equal ids are not enough, because a sweep may have kept the base model of an earlier release."""
+    if row.standing not in FINISHED or row.other_code:
+        return False
+    return kept_base(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (None, trial.base)
+
+
+def take_over(trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
+    """Copies finished trials of other sweeps into this one. Returns the name of the other sweep for each trial id.
+
+    Trials that this sweep has already started are not replaced. They resume.
+    """
+    mine = {trial.identity.trial_id: trial for trial in trials if not (sweep_dir / trial.directory).exists()}
+    taken = finished(list(mine.values()), sweep_dir.parent, but=sweep_dir.name)
+    for trial_id, row in taken.items():
+        _copy(row.path, sweep_dir / mine[trial_id].directory, mine[trial_id])
+    return {trial_id: row.path.parent.name for trial_id, row in taken.items()}
+
+
+@contextmanager
+def sent_in_background(trials: Sequence[Path], tracking: Tracking | None) -> Iterator[None]:
+    """Sends reused trials to MLflow while the block runs, so that they can be compared with the running ones.
+
+    The end of the sweep sends the rest.
+    """
+    if tracking is None or not trials:
+        yield
+        return
+    ended = Event()
+
+    def send() -> None:
+        for path in trials:
+            if not ended.is_set():
+                mirror_sweep(tracking, path.parent.name, [TrialRecord(path)])
+
+    thread = Thread(target=send, name="sends what was taken over")
+    thread.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()
+
+
+def _copy(source: Path, target: Path, trial: Trial) -> None:
+    """Copies a trial's folder so that it appears only when it is complete."""
+    half = target.parent / f"{HALF_COPIED}.{target.name}"  # workers copy several at the same time
+    shutil.rmtree(half, ignore_errors=True)
+    shutil.copytree(source, half, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR, ALIVE))
+    write_sealed(half / "trial.json", asdict(trial.identity))
+    record = TrialRecord(half)
+    record.write_environment({**record.environment(), "taken_from": source.parent.name})
+    half.rename(target)

@@ -1,0 +1,97 @@
+"""Checks whether sweeps provide the runs for the tests of a claims file, and what these would cost.
+
+Nothing is run, and no results are read. Trials are paired like their runs in `minrl claims`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.analysis.claims.catalogue import Catalogue, Claim
+from minrl.analysis.claims.claims_file import find_claims, load_claims
+from minrl.analysis.claims.judge import selection_of
+from minrl.analysis.compare.selection import place as at_values
+from minrl.analysis.runs import MARK, Runs
+from minrl.analysis.runs.comparability import studied
+from minrl.analysis.runs.planned import Planned, planned_runs
+from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.untrained import with_untrained
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.text_table import TextTable
+from minrl.sweeps.file.spec import SweepSpec, find_spec, load_spec
+from minrl.sweeps.planning.estimate.needs import describe_cost
+from minrl.sweeps.planning.trials import Trial, describe, expand
+from minrl.sweeps.storage.sharing import finished
+
+
+@dataclass(frozen=True)
+class ClaimTrials:
+    """The ids of the trials that a claim's tests compare, and the number of units in its smallest test."""
+
+    claim: Claim
+    trials: frozenset[str]
+    units: int
+
+
+def print_asked(given: str, sweeps: Sequence[str], runs_dir: Path, console: Console) -> None:
+    """Prints the claims of the file `given` with the trials that each needs, and the cost of unfinished trials.
+
+    sweeps: names of sweep files; by default those that the claims name.
+
+    Raises `ConfigError`, with the claim and the test, if the sweeps do not provide the runs for a test.
+    """
+    path = find_claims(given)
+    catalogue = load_claims(path)
+    named = sweeps or tuple(dict.fromkeys(sweep for claim in catalogue.claims for sweep in claim.sweeps))
+    if not named:
+        raise ConfigError(f"{path}: no claim names its sweeps: add `sweeps: [...]`, or name sweep files before --check")
+    plans = {spec.name: (spec, expand(spec, missing=[], runs_dir=runs_dir)) for spec in _specs(named)}
+    found = asked(catalogue, [_planned(*plan) for plan in plans.values()], str(path))
+    rows = [(each.claim.id, each.claim.statement, len(each.trials), each.units) for each in found]
+    console.print(TextTable(["claim", "", "trials", "units"], rows, title=catalogue.title, framed=True))
+    trials = {trial.identity.trial_id: trial for _, plan in plans.values() for trial in plan}
+    needed = {name: trials[name] for each in found for name in sorted(each.trials)}
+    done = finished(list(needed.values()), runs_dir)
+    left = [trial for name, trial in needed.items() if name not in done]
+    told = f"{len(needed)} different trials, {len(done)} done"
+    if left:
+        commands = ", ".join(f"minrl sweep {name}" for name in named)
+        told += f"; the others take about {describe_cost(left, runs_dir)}: {commands}"
+    console.print(told, soft_wrap=True)
+
+
+def asked(catalogue: Catalogue, sources: Sequence[Runs], place: str) -> list[ClaimTrials]:
+    """What each claim needs from planned runs, including its secondary tests."""
+    catalogue = catalogue.allowing(studied(sources))
+    runs = with_untrained(pool(sources), catalogue.roles.values())
+    return [_asked(claim, runs, catalogue, f"{place}: claim {claim.id}") for claim in catalogue.claims]
+
+
+def _asked(claim: Claim, runs: Runs, catalogue: Catalogue, place: str) -> ClaimTrials:
+    trials, units = set[str](), list[int]()
+    for test in (*claim.tests, *claim.beside):
+        try:
+            selection = selection_of(runs, catalogue, claim, test)
+            if absent := selection.absent:
+                near = nearest(absent[0], runs.variants)
+                raise ConfigError(f"there is no trial of {', '.join(absent)}{at_values(test.at)}{near}")
+        except ConfigError as error:
+            raise ConfigError(f"{place}, {test.pair}: {error}") from error
+        trials.update(trial for row in selection.pairs.values() for trial in row if not trial.endswith(MARK))
+        units.append(len({at.unit for at in selection.pairs}))
+    return ClaimTrials(claim, frozenset(trials), min(units))
+
+
+def _specs(names: Iterable[str]) -> list[SweepSpec]:
+    return [load_spec(find_spec(name)) for name in names]
+
+
+def _planned(spec: SweepSpec, trials: Sequence[Trial]) -> Runs:
+    planned = [
+        Planned(t.identity.trial_id, t.identity.variant, t.identity.seed, t.identity.axes, t.config) for t in trials
+    ]
+    return planned_runs(spec.name, describe(spec, trials, ""), planned)

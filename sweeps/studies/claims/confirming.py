@@ -1,0 +1,79 @@
+"""Trains new seeds to confirm claims that are named beforehand (`minrl sweep --confirm`).
+
+The new seeds form a separate sweep with only the variants that the claims compare. Its plan records the claims, so
+every test of its runs is corrected for these claims only, and never includes the seeds that suggested them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.analysis.claims.claims_file import claims_option, find_claims, load_claims
+from minrl.analysis.claims.declared import claim_ids, confirmation_name, declaration, declared_in, first_sweep
+from minrl.analysis.runs import is_custom, is_imported
+from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs.source import open_source
+from minrl.analysis.statistics.means import LEAST
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.sweeps.file.spec import LONGEST_LABEL, SweepSpec, parse_spec
+from minrl.sweeps.planning.trials import all_seeds, read_plan
+from minrl.sweeps.running.preparation import Confirmation, Submission
+from minrl.sweeps.studies.claims.deciding import compared_variants
+
+
+def confirmation(submission: Submission, given: str, file: str | None) -> Submission:
+    """The submission that trains the added seeds of `submission` as a confirmation of the claims `given`.
+
+    Raises `ConfigError` if the sweep lacks a variant of the claims, or if results of these seeds may be known.
+    """
+    spec, seeds, claims = submission.spec, submission.added_seeds, claim_ids(given, "--confirm")
+    if len(seeds) < LEAST:
+        raise ConfigError(f"--confirm needs at least {LEAST} new seeds: add --add-seeds {_free(submission)}")
+    catalogue = load_claims(find_claims(file, [spec.name]))
+    declared, name = declaration(catalogue, claims), confirmation_name(spec.name, seeds)
+    if len(name) > LONGEST_LABEL:
+        raise ConfigError(f"the name {name} has more than {LONGEST_LABEL} characters: shorten the sweep's name")
+    needed = spec.with_named(compared_variants(claims, catalogue, spec))
+    plan = read_plan(submission.runs_dir / name)
+    resumes = plan is not None and (declared_in(plan), set(plan["seeds"])) == (declared, set(seeds))
+    if not resumes and (used := _used(submission) & set(seeds)):
+        raise ConfigError(
+            f"results of seed {seed_range(used)} may be known, so they cannot confirm these claims: "
+            f"use --add-seeds {_free(submission)}"
+        )
+    own = replace(
+        spec,
+        name=name,
+        seeds=seeds,
+        variants={label: settings for label, settings in spec.variants.items() if label in needed},
+    )
+    confirms = Confirmation(spec.name, declared, f"claims {name}{claims_option(catalogue.file, [name])}")
+    return replace(submission, spec=own, added_seeds=(), confirms=confirms)
+
+
+def spec_in_archive(given: str, runs_dir: Path) -> SweepSpec:
+    """The sweep of an archive, so that its claims can be confirmed without its file.
+
+    Raises `ConfigError` for runs of another trainer, and if the archive has several sweeps.
+    """
+    runs = open_source(given, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
+    wanted = ("scale", "overrides", "variants", "axes", "seeds")
+    if is_imported(runs) or is_custom(runs) or runs.plan is None or not runs.plan.keys() >= set(wanted):
+        raise ConfigError(f"{given} does not record how to train its runs: give the sweep file")
+    content = {key: runs.plan[key] for key in (*wanted, "tuned") if runs.plan.get(key)}
+    return parse_spec({"name": first_sweep(runs.sweep), **content}, given)
+
+
+def _used(submission: Submission) -> set[int]:
+    """The seeds of the sweep and of its earlier confirmations."""
+    spec = submission.spec
+    others = [folder for folder in submission.runs_dir.glob(f"{spec.name}_*") if first_sweep(folder.name) == spec.name]
+    earlier = (seed for folder in others for seed in (read_plan(folder) or {}).get("seeds", ()))
+    return {*all_seeds(spec, submission.sweep_dir, ()), *earlier}
+
+
+def _free(submission: Submission) -> str:
+    first = max(_used(submission)) + 1
+    return f"{first}-{first + max(LEAST, len(submission.added_seeds)) - 1}"

@@ -1,0 +1,175 @@
+"""Adds seeds to a sweep until claims are decided. The claims are tested only at planned numbers of seeds.
+
+If you look at results and then add seeds, you find effects that do not exist. Here the sweep's plan contains the
+numbers of seeds for all tests from the start. Every verdict on these runs is corrected for all of them
+(`analysis.statistics.looks`), now and in later tests.
+
+A more precise evaluation can replace seeds. It is chosen once, before the first test (`analysis.claims.study_size`).
+All later seeds are evaluated in the same way. `benchmarks/precise_first.py` measures the error rate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from itertools import count, islice
+
+from rich.console import Console
+
+from minrl.analysis.claims.advice import Advice
+from minrl.analysis.claims.catalogue import Catalogue
+from minrl.analysis.claims.claims_file import find_claims, load_claims
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.outlook import with_outlooks
+from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.claims.study_size import responses_before_test
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.analysis.measures.evaluation_time import problems_to_ask
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.source import open_sources
+from minrl.analysis.runs.untrained import UNTRAINED
+from minrl.core.commands import with_commands
+from minrl.core.errors import ConfigError
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.ledger import FINISHED, read_ledger
+from minrl.sweeps.planning.trials import all_seeds, read_plan
+from minrl.sweeps.ray_tune.submission import submit
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.running.repair.syncing import sync
+from minrl.sweeps.studies.reevaluation import reevaluate
+from minrl.trainer.evaluation.size import Size, final_size
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.reevaluation import asked as evaluated_as
+
+EVERY = 2  # seeds that are added between two tests
+
+
+def submit_until_decided(
+    submission: Submission, claims: Collection[int], most: int | None, file: str | None, console: Console
+) -> int:
+    """Runs the sweep with the seeds of its file, then adds two at a time, until all `claims` are decided.
+
+    Before the first test, it evaluates the trials with more responses if this takes less time than the seeds that it
+    saves. It stops at `most` seeds. Returns the exit code.
+
+    Raises `ConfigError` before anything is run, if the sweep cannot decide these claims, or if it was started without
+    these planned tests, because its results may already be known.
+    """
+    spec = submission.spec
+    catalogue = load_claims(find_claims(file, [spec.name]))
+    if submission.added_seeds:
+        raise ConfigError("--until-decided adds the seeds itself: leave out --add-seeds")
+    if most is None:
+        raise ConfigError("--until-decided needs --max-seeds: the looks are planned before the first")
+    _check(claims, catalogue, spec)
+    sizes = looks(len(spec.seeds), most)
+    _check_plan(submission, sizes)
+    there = len(all_seeds(spec, submission.sweep_dir, ()))
+    evaluation, is_open = _chosen(submission)
+    for size in sizes:
+        if size < there:  # already tested and undecided, so the sweep resumes here
+            continue
+        following = islice(count(max(spec.seeds) + 1), size - len(spec.seeds))
+        code = submit(replace(submission, added_seeds=tuple(following), looks=sizes), console)
+        if code:
+            return code
+        if is_open:
+            evaluation, is_open = _choose(*_judged(submission, claims, catalogue), console), False
+        if evaluation is not None and (code := _evaluate(submission, evaluation, console)):
+            return code
+        source, asked = _judged(submission, claims, catalogue)
+        for verdict in with_outlooks(asked, Advice([source], catalogue)):
+            said = sentence(verdict if size == most else replace(verdict, more_seeds=None))  # this command continues
+            text = with_commands(
+                f"with {size} seeds, claim {verdict.claim.id}: {said}", submission.runs_dir, submission.uri
+            )
+            console.print(text, soft_wrap=True)
+        if not any(verdict.status is ClaimStatus.undecided for verdict in asked):
+            break
+    return 0
+
+
+def looks(planned: int, most: int) -> tuple[int, ...]:
+    """The numbers of seeds at which claims are tested: ``(5, 7, 9, 10)`` from 5 to 10."""
+    if most <= planned:
+        raise ConfigError(f"--max-seeds {most} leaves nothing to add to the {planned} seeds of the sweep file")
+    return (*range(planned, most, EVERY), most)
+
+
+def _chosen(submission: Submission) -> tuple[Size | None, bool]:
+    """The evaluation that an earlier command has chosen, and whether it can still be chosen.
+
+    If the first seeds are done, or seeds were added, the claims may have been tested, so it is too late.
+    """
+    rows = read_ledger(submission.sweep_dir)
+    first = [row for row in rows if row.seed in submission.spec.seeds]
+    done = [TrialRecord(row.path) for row in first if row.standing in FINISHED]
+    for record in done:
+        size, own = evaluated_as(record), final_size(record.config())
+        if size is not None and (own is None or size != own.plain()):
+            return Size(size["k"], size["problems"], tuple(size["overrides"])), False
+    return None, not rows or len(done) < len(first) == len(rows)
+
+
+def _choose(source: Runs, asked: Sequence[ClaimVerdict], console: Console) -> Size | None:
+    """The evaluation that saves time compared with more seeds; None if that of the trials is precise enough."""
+    responses = responses_before_test(asked, source)
+    if not responses:
+        return None
+    text = f"{responses} responses to each problem take less time than more seeds: evaluating all trials"
+    console.print(text, soft_wrap=True)
+    return Size(responses, problems_to_ask(source))
+
+
+def _evaluate(submission: Submission, size: Size, console: Console) -> int:
+    """Evaluates all trials that have no evaluation of this size yet, and updates MLflow. Returns the exit code."""
+    spec, storage = submission.spec, submission.storage
+    address = submission.address if storage is None else None  # with storage, this machine evaluates
+    code = reevaluate(
+        *(spec.name, size, submission.runs_dir, console, submission.concurrency, address),
+        allowed_code=spec.allowed_code,
+        storage=storage,
+    )
+    if code or submission.uri is None:
+        return code
+    return sync([spec.name], submission.runs_dir, submission.uri, console)
+
+
+def _judged(submission: Submission, claims: Collection[int], catalogue: Catalogue) -> tuple[Runs, list[ClaimVerdict]]:
+    """The sweep's runs, and the verdicts on `claims`."""
+    [source] = open_sources([submission.spec.name], submission.runs_dir, submission.uri)
+    return source, judge([source], catalogue, only=claims)
+
+
+def _check(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> None:
+    known = [claim.id for claim in catalogue.claims]
+    for number in claims:
+        if number not in known:
+            raise ConfigError(f"--until-decided {number}: the claims are {', '.join(map(str, known))}")
+    compared_variants(claims, catalogue, spec)
+
+
+def compared_variants(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> set[str]:
+    """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
+    found: set[str] = set()
+    for claim in (claim for claim in catalogue.claims if claim.id in claims):
+        labels = [catalogue.roles[role] for role in claim.roles]
+        if absent := [label for label in labels if label not in (*spec.variants, UNTRAINED)]:
+            raise ConfigError(
+                f"claim {claim.id} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another "
+                "claim, or add the variant"
+            )
+        found.update(labels)
+    return found
+
+
+def _check_plan(submission: Submission, sizes: tuple[int, ...]) -> None:
+    plan = read_plan(submission.sweep_dir)
+    if plan is None or tuple(plan.get("looks", ())) == sizes:
+        return
+    planned = plan.get("looks") or "none"
+    raise ConfigError(
+        f"sweep {submission.spec.name} was begun with other looks ({planned}), and its results may be known: give the "
+        "same --max-seeds, or the sweep another name"
+    )

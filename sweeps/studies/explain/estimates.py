@@ -1,0 +1,160 @@
+"""Scales the gradients as Adam does, and estimates with intervals over batches how the updates differ.
+
+Each estimate is a function of a few inner products between batches. Those of two different batches show what the
+updates have in common, without their noise. Intervals come from the jackknife, which leaves out one batch at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import product
+
+import numpy as np
+import torch
+from scipy import stats
+from torch import Tensor
+
+from minrl.analysis.runs.explanation import ALL, COSINE, GAP, SHARE, SIGNAL, SIZE, Likeness
+from minrl.analysis.statistics.means import Array
+from minrl.sweeps.studies.explain.batches import BatchGradients
+
+EPSILON = 1e-8  # Adam's
+ALIKE_COSINE, ALIKE_SIZE, ALIKE_PUSH = 0.98, 0.1, 0.25  # docs/reference/explain.md has the rule
+LEVEL, MOST_FLIPS = 0.05, 4096
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """A value with the half width of its 95% interval. Both are NaN if it is not defined."""
+
+    value: float
+    half_width: float
+
+    @property
+    def is_clear(self) -> bool:
+        return abs(self.value) > self.half_width
+
+
+def jackknife(statistic: Callable[..., float], *matrices: Array) -> Estimate:
+    """matrices: [batches, batches] each."""
+    count = len(matrices[0])
+    with np.errstate(invalid="ignore", divide="ignore"):
+        others = [np.delete(np.arange(count), left) for left in range(count)]
+        without = np.array([statistic(*(each[np.ix_(rows, rows)] for each in matrices)) for rows in others])
+        error = np.sqrt((count - 1) * without.var())
+        return Estimate(float(statistic(*matrices)), float(stats.t.ppf(1 - LEVEL / 2, count - 1) * error))
+
+
+def across(products: Array) -> float:
+    """The mean over pairs of different batches."""
+    return float((products.sum() - products.trace()) / (len(products) * (len(products) - 1)))
+
+
+def within(products: Array) -> np.float64:
+    """The mean over single batches. As a NumPy number, it gives NaN in a division of zeros."""
+    return np.float64(products.trace() / len(products))
+
+
+def _products(one: Tensor, other: Tensor) -> Array:
+    return np.asarray((one.double() @ other.double().T).numpy())
+
+
+class Updates:
+    """The steps that one variant would take on each batch, if Adam had seen gradients like these for a long time."""
+
+    def __init__(self, batches: Sequence[BatchGradients], name: str, lr: float) -> None:
+        self._own = [batch.variants[name] for batch in batches]
+        updates = max(1, sum(each.updates for each in self._own))
+        self.squares = sum((each.squares for each in self._own), torch.tensor(0.0)) / updates
+        self.lr_scale = float(np.mean([each.lr_scale for each in self._own]))
+        is_rounding = bool(self.squares.mean().sqrt() < EPSILON)  # as that of a KL term at the reference
+        self._factors = -lr / (self.squares.sqrt() + EPSILON) * (not is_rounding)
+
+    @property
+    def gradients(self) -> Tensor:
+        """[batches, weights]"""
+        return torch.stack([each.by_kind.sum(0) for each in self._own])
+
+    @cached_property
+    def whole(self) -> Tensor:
+        return self.gradients * self._factors
+
+    def of_kind(self, kind: int) -> Tensor:
+        return torch.stack([each.by_kind[kind] for each in self._own]) * self._factors
+
+
+def probes_of(batches: Sequence[BatchGradients], scale: float) -> dict[str, Tensor]:
+    """For each quantity [batches, weights]: the product with an update is its change as a share of its level."""
+    levels = {name: float(np.mean([batch.levels[name] for batch in batches])) for name in batches[0].levels}
+    return {
+        name: torch.stack([it.probes[name] for it in batches]) * scale / (levels[name] or np.nan) for name in levels
+    }
+
+
+def described(
+    own: Updates, baseline: Updates, probes: Mapping[str, Tensor], kinds: Sequence[str]
+) -> Iterator[tuple[str, str, Estimate]]:
+    """Kind, quantity and estimate: for the whole update, and for the part of each kind of response."""
+    mine, theirs = _products(own.whole, own.whole), _products(baseline.whole, baseline.whole)
+    yield ALL, COSINE, jackknife(_cosine, _products(own.whole, baseline.whole), mine, theirs)
+    yield ALL, SIZE, jackknife(lambda a, b: np.sqrt(within(a) / within(b)), mine, theirs)
+    yield ALL, SIGNAL, jackknife(lambda a: across(a) / within(a), mine)
+    for name, probe in probes.items():
+        yield ALL, name, push(probe, own.whole)
+        yield ALL, name + GAP, push(probe, own.whole - baseline.whole)
+    for place, kind in enumerate(kinds):
+        part = own.of_kind(place)
+        yield kind, SHARE, jackknife(lambda a, b: within(a) / within(b), _products(part, own.whole), mine)
+        for name, probe in probes.items():
+            yield kind, name, push(probe, part)
+            yield kind, name + GAP, push(probe, part - baseline.of_kind(place))
+
+
+def push(probe: Tensor, updates: Tensor) -> Estimate:
+    """The first-order change of a quantity in one step. An update meets only the probes of other batches."""
+    return jackknife(across, _products(probe, updates))
+
+
+def _cosine(both: Array, one: Array, other: Array) -> float:
+    return float(within(both) / np.sqrt(within(one) * within(other)))
+
+
+def p_of_difference(own: Updates, baseline: Updates) -> float:
+    """Tests whether the two variants point in the same direction on average.
+
+    If they do, they can change places in each batch, which flips the sign of their difference. Both get one scale for
+    this, because their own scales differ by chance in the same way in all batches.
+    """
+    squares = sum(each.squares / each.squares.mean().clamp(min=1e-30) for each in (own, baseline))
+    scale = 1 / (torch.as_tensor(squares).sqrt() + EPSILON)
+    one, other = (torch.nn.functional.normalize(each.gradients * scale, dim=1) for each in (own, baseline))
+    products = _products(one - other, one - other)
+    if 2 ** (len(products) - 1) <= MOST_FLIPS:
+        signs = np.array([(1, *each) for each in product((1, -1), repeat=len(products) - 1)])
+    else:
+        signs = np.random.default_rng(0).choice((1, -1), (MOST_FLIPS, len(products)))
+        signs[0] = 1
+    sums = np.einsum("sa,ab,sb->s", signs, products, signs)
+    return float(np.mean(sums >= sums[0] - 1e-9))
+
+
+def likeness(
+    whole: Mapping[str, Estimate], pushes: Sequence[str], p: float, has_unseen: bool, is_scaled: bool = False
+) -> Likeness:
+    """whole: the estimates of the whole update, by quantity. is_scaled: a step function has changed its size."""
+    if np.isnan(whole[COSINE].value):
+        return Likeness.no_update
+
+    def is_pushed_otherwise(name: str) -> bool:
+        gap, own = whole[name + GAP], whole[name]
+        return abs(gap.value) - gap.half_width > ALIKE_PUSH * (abs(own.value) + own.half_width)
+
+    cosine, size = whole[COSINE], whole[SIZE]
+    is_near = cosine.value - cosine.half_width >= ALIKE_COSINE and abs(size.value - 1) <= ALIKE_SIZE
+    if is_near and not any(map(is_pushed_otherwise, pushes)):
+        return Likeness.not_shown if has_unseen else Likeness.alike
+    if is_scaled and abs(size.value - 1) - size.half_width > ALIKE_SIZE:
+        return Likeness.different
+    return Likeness.different if p <= LEVEL else Likeness.unclear

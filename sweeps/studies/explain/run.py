@@ -1,0 +1,174 @@
+"""Explains a sweep: samples the batches, compares the variants' updates on them, and saves the result."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import pandas as pd
+
+from minrl.analysis.figures.files import browser, write_drawings
+from minrl.analysis.figures.updates import updates_drawing
+from minrl.analysis.runs.explanation import ALL, FOLDER, Explanation, Likeness
+from minrl.core.errors import ConfigError
+from minrl.core.seeds import derive
+from minrl.sweeps.studies.explain import estimates
+from minrl.sweeps.studies.explain.batches import BatchGradients, kind_names, measure
+from minrl.sweeps.studies.explain.sketch import Sketch
+from minrl.sweeps.studies.explain.source import Source, baseline_of, find_source, load, spec_of
+from minrl.sweeps.studies.explain.variants import Batch, Loss, NotExplainedError, Variant, unseen, why_not
+from minrl.trainer.algorithm.custom_check import warn_once
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.config.machine import other_model
+from minrl.trainer.engines.frozen import FrozenModels
+from minrl.trainer.engines.passes import Passes
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.parts.assemble import close_parts
+from minrl.trainer.tasks.order import ProblemOrder
+from minrl.trainer.trial.isolation import seed_generators
+
+LEAST_BATCHES, MOST_BATCHES = 6, 200  # with fewer, no test of signs can reach 5%
+VALUES, LEAST_WEIGHTS = 2**27, 2**14  # all stored gradients together have 0.5 GB
+
+
+@dataclass(frozen=True)
+class Request:
+    """The arguments of `minrl explain`."""
+
+    sweep: str
+    runs_dir: Path
+    against: str | None = None
+    model: str | None = None
+    seed: int | None = None
+    responses: int | None = None
+    out: Path | None = None
+    allow_code: Sequence[str] = ()
+
+
+@dataclass
+class Laboratory:
+    """A loaded checkpoint, and the variants that can be explained there. left_out: why each of the others cannot."""
+
+    source: Source
+    runs_dir: Path
+    weights: int
+    left_out: dict[str, str] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.parts, base = load(self.source, self.runs_dir)
+        config, device = self.parts.config, pick_device(self.parts.config)
+        rollout = config.rollout
+        self._passes = Passes(config.engine, rollout.max_response_length, device, temperature=rollout.temperature)
+        assert isinstance(self.parts.engine, TorchEngine)
+        self.sketch = Sketch(self.parts.engine.policy, self._passes, self.weights, derive(config.seed, "sketch"))
+        self._variants: dict[str, Variant] = {}
+        for name, own in self.source.variants.items():
+            if reason := why_not(own):
+                self.left_out[name] = reason
+                continue
+            others = {other: other_model(other, path) for other, path in own.model.others.items()}
+            self._variants[name] = Variant(own, FrozenModels(replace(config, model=own.model), base, others, device))
+
+    def batch(self, number: int) -> Batch:
+        """Each has its own problems and seed. All count as the checkpoint's step, for methods with a schedule."""
+        config = replace(self.parts.config, seed=derive(self.parts.config.seed, "explain", number))
+        order = ProblemOrder(self.parts.order.problems, config.rollout.prompts_per_step, config.seed)
+        return Batch(replace(self.parts, config=config, order=order), self.source.step or 1)
+
+    def measure(self, batch: Batch) -> BatchGradients:
+        losses: dict[str, list[Loss]] = {}
+        for name, variant in self._variants.items():
+            try:
+                if name not in self.left_out:
+                    seed_generators(replace(variant.config, seed=batch.parts.config.seed), "explain")
+                    losses[name] = variant.losses(batch, self._passes)
+            except NotExplainedError as error:
+                self.left_out[name] = str(error)
+            except ConfigError as error:
+                raise ConfigError(f"variant {name}: {error}") from error
+        return measure(batch, losses, self._variants, self.sketch)
+
+    def warn(self) -> None:
+        """Reports the lines of step functions that have had no effect."""
+        for name, variant in self._variants.items():
+            if name not in self.left_out:
+                for line in variant.effects.warnings(is_over=True):
+                    warn_once(f"{name}: {line}")
+
+    def close(self) -> None:
+        close_parts(self.parts)
+
+
+def batches_for(config: TrialConfig, responses: int | None) -> int:
+    """By default a quarter of the trial's steps, from 8 to 16. Raises `ConfigError` for too few or too many."""
+    size = config.rollout.prompts_per_step * config.rollout.n
+    if responses is None:
+        return min(16, max(8, config.trainer.steps // 4))
+    if not LEAST_BATCHES <= responses // size <= MOST_BATCHES:
+        raise ConfigError(
+            f"--responses {responses} must be from {LEAST_BATCHES * size} to {MOST_BATCHES * size}: intervals need "
+            f"{LEAST_BATCHES} batches of {size} responses (rollout.prompts_per_step times rollout.n)"
+        )
+    return responses // size
+
+
+def weights_for(batches: int, variants: int) -> int:
+    """How many weights are sampled. Each batch keeps five vectors for each variant, and one for each probe."""
+    return max(LEAST_WEIGHTS, VALUES // (batches * (5 * variants + 2)))
+
+
+def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done, total: None) -> Explanation:
+    """Compares the updates, and saves the result. on_batch: gets the batches done and planned. Raises `ConfigError`."""
+    spec = spec_of(request.sweep, request.runs_dir, request.allow_code)
+    baseline = baseline_of(spec, request.against)
+    source = find_source(spec, baseline, request.model, request.seed, request.runs_dir)
+    count, batches = batches_for(source.config, request.responses), list[BatchGradients]()
+    lab = Laboratory(source, request.runs_dir, weights_for(count, len(source.variants)))
+    try:
+        while len(batches) < count and baseline not in lab.left_out:
+            on_batch(len(batches), count)
+            batches.append(lab.measure(lab.batch(len(batches))))
+    finally:
+        lab.close()
+    if baseline in lab.left_out:
+        raise ConfigError(f"{baseline} cannot be the baseline, because {lab.left_out[baseline]}: use --against")
+    on_batch(count, count)
+    lab.warn()
+    return _saved(
+        explanation_of(spec.name, baseline, lab, batches), request.out or request.runs_dir / spec.name / FOLDER
+    )
+
+
+def explanation_of(sweep: str, baseline: str, lab: Laboratory, batches: Sequence[BatchGradients]) -> Explanation:
+    source, kinds, probes = lab.source, kind_names(lab.parts.config), estimates.probes_of(batches, lab.sketch.scale)
+    optim = source.variants[baseline].optim
+    theirs = estimates.Updates(batches, baseline, lr := optim.lr * optim.lr_scale)
+    rows, verdicts = [], {}
+    for name in (name for name in dict.fromkeys([baseline, *source.variants]) if name not in lab.left_out):
+        own, hidden = estimates.Updates(batches, name, lr), _unseen(source, name, baseline)
+        found = [*estimates.described(own, theirs, probes, kinds)]
+        rows += [(name, kind, quantity, it.value, it.half_width) for kind, quantity, it in found]
+        whole, p = {quantity: it for kind, quantity, it in found if kind == ALL}, estimates.p_of_difference(own, theirs)
+        likeness = Likeness.baseline
+        if name != baseline:
+            likeness = estimates.likeness(whole, [*probes], p, bool(hidden), own.lr_scale != theirs.lr_scale)
+        verdicts[name] = {"likeness": str(likeness), "p": p, "not_shown": hidden}
+    counts = [sum(each) for each in zip(*(batch.counts for batch in batches), strict=True)]
+    return Explanation(
+        *(sweep, baseline, source.name, source.step, len(batches), dict(zip(kinds, counts, strict=True))),
+        levels={name: sum(batch.levels[name] for batch in batches) / len(batches) for name in probes},
+        variants=verdicts,
+        left_out=lab.left_out,
+        table=pd.DataFrame(rows, columns=["variant", "kind", "quantity", "value", "half_width"]),
+    )
+
+
+def _unseen(source: Source, name: str, baseline: str) -> list[str]:
+    return unseen(source.variants[name], source.variants[baseline], source.is_own_reference)
+
+
+def _saved(found: Explanation, folder: Path) -> Explanation:
+    drawn = write_drawings([updates_drawing(found)], folder, pictures=("png",) if browser() else ())
+    return replace(found, files=(found.save(folder), *drawn))

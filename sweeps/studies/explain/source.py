@@ -1,0 +1,171 @@
+"""Finds the sweep's variants and the checkpoint at which they are compared, and loads it without changing a trial."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import psutil
+import torch
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.sweeps.file.spec import SweepSpec, find_spec, load_spec, shipped_specs
+from minrl.sweeps.planning.ledger import read_ledger, reject_archive
+from minrl.sweeps.planning.trials import expand, read_plan
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config import ModelConfig, TrialConfig
+from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.config.schema import AlgorithmConfig, is_trained_first
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.evaluation.subject import find_subject
+from minrl.trainer.forecast.shapes import parameters_on_meta
+from minrl.trainer.parts import Parts
+from minrl.trainer.parts.assemble import build_parts
+from minrl.trainer.policy.lora import load_own_state
+from minrl.trainer.policy.model import load_policy
+from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.record.base import kept_base
+from minrl.trainer.record.checkpoint import read_checkpoint
+from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.tasks.permission import check_code
+
+
+@dataclass(frozen=True)
+class Source:
+    """A checkpoint with the settings of its model, task and sampling, and the variants to compare there.
+
+    trial: None for another model, which is then its own reference. step: None if it is not known.
+    """
+
+    name: str
+    config: TrialConfig
+    variants: Mapping[str, TrialConfig]
+    place: Path
+    trial: TrialRecord | None = None
+    step: int | None = None
+
+    @property
+    def is_own_reference(self) -> bool:
+        return self.trial is None or (bool(self.config.model.lora_rank) and self.place.name == "policy")
+
+
+def spec_of(sweep: str, runs_dir: Path, allow_code: Sequence[str]) -> SweepSpec:
+    """sweep: a file, a built-in sweep, or a sweep in the runs folder whose file is in the current folder."""
+    reject_archive(sweep)
+    if not Path(sweep).is_file() and (plan := read_plan(runs_dir / sweep)) is not None:
+        file = str(plan.get("file", sweep))
+        if not Path(file).is_file() and file not in shipped_specs():
+            raise ConfigError(f"the variants of {sweep} are in its sweep file: give the path of {file}")
+        sweep = file
+    spec = replace(load_spec(find_spec(sweep)), allowed_code=tuple(allow_code))
+    if spec.program is not None:
+        raise ConfigError(
+            f"{spec.source} runs a custom trainer, whose updates minrl cannot calculate. Write its variants with "
+            "minrl's settings in another sweep file, and give one of its checkpoints with --model"
+        )
+    return spec
+
+
+def baseline_of(spec: SweepSpec, against: str | None) -> str:
+    if against is not None and against not in spec.variants:
+        raise ConfigError(f"--against: {spec.source} has no variant {against!r}{nearest(against, [*spec.variants])}")
+    return against or ("grpo" if "grpo" in spec.variants else next(iter(spec.variants)))
+
+
+def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | None, runs_dir: Path) -> Source:
+    """model: a trial's folder, or any model; by default the baseline's trial that is furthest. Raises `ConfigError`."""
+    trial = _furthest(spec, baseline, seed, runs_dir) if model is None else TrialRecord(Path(model).expanduser())
+    if model is not None and (not trial.exists or trial.config().program.command is not None):
+        place = find_subject(model, runs_dir).place
+        variants = _variants(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)
+        return Source(model, variants[baseline], variants, Path(place))
+    identity, config = trial.identity(), trial.config()
+    check_code(config.task, spec.allowed_code, spec.folder)
+    variants, name = _variants(spec, identity.seed, identity.axes, runs_dir), f"{identity.point} seed {identity.seed}"
+    if (step := trial.checkpoint_step()) is not None:
+        return Source(name, config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
+    status = trial.status()
+    return Source(
+        name,
+        config,
+        variants,
+        Path(find_subject(str(trial.path), runs_dir).place),
+        trial,
+        status.step if status else None,
+    )
+
+
+def _furthest(spec: SweepSpec, baseline: str, seed: int | None, runs_dir: Path) -> TrialRecord:
+    rows = [row for row in read_ledger(runs_dir / spec.name) if row.variant == baseline and seed in (None, row.seed)]
+    for row in sorted(rows, key=lambda row: -row.step):
+        trial = TrialRecord(row.path)
+        is_usable = row.step and (status := trial.status()) is not None and status.state is not State.diverged
+        if is_usable and (trial.checkpoint_step() is not None or (row.path / "policy").is_dir()):
+            return trial
+    which = baseline if seed is None else f"{baseline} with seed {seed}"
+    raise ConfigError(
+        f"no trial of {which} in {runs_dir / spec.name} has a checkpoint: start the sweep, choose another variant with "
+        "--against, or give any trial or model with --model"
+    )
+
+
+def _variants(spec: SweepSpec, seed: int, axes: Mapping[str, object], runs_dir: Path) -> dict[str, TrialConfig]:
+    """At these values of the axes, or else at their first ones."""
+    at = {key: tuple(it for it in values if it == axes.get(key)) or values[:1] for key, values in spec.axes.items()}
+    trials = expand(replace(spec, axes=at, tuned=None), [seed], runs_dir=runs_dir)
+    return {trial.identity.variant: trial.config for trial in trials}
+
+
+def load(source: Source, runs_dir: Path) -> tuple[Parts, Path]:
+    """The checkpoint's policy in this process, with its reference, and the reference's folder."""
+    config, bases = _in_one_process(source.config), runs_dir / ".bases"
+    if source.is_own_reference:
+        base = source.place
+    else:
+        assert source.trial is not None
+        if (kept := kept_base(source.trial, config, bases)) is None and is_trained_first(config.model):
+            raise ConfigError(f"the base model of {source.name} is not in {bases}: give its --runs-dir, or its policy/")
+        base = ensure_base(config, bases, base=kept)
+    _check_memory(config, base)
+    parts = build_parts(config, base, LocalLauncher())
+    assert isinstance(parts.engine, TorchEngine)
+    if not source.is_own_reference:
+        load_own_state(parts.engine.policy, _weights(source.place))
+    parts.generator.load_weights(parts.engine.weights())
+    return parts, base
+
+
+def _weights(place: Path) -> Mapping[str, torch.Tensor]:
+    if place.name == "policy":
+        return dict(load_policy(place, torch.float32).state_dict())
+    if isinstance(found := read_checkpoint(place, mmap=True), str):
+        raise ConfigError(f"{found}. If the trial is running, try again; otherwise run `minrl doctor`")
+    return dict(found[1]["policy"])
+
+
+def _in_one_process(config: TrialConfig) -> TrialConfig:
+    """Without what only training needs. The algorithm keeps its kind of reward, which decides the kinds of response."""
+    is_vllm = config.rollout.backend is GeneratorBackend.vllm
+    return replace(
+        config,
+        algorithm=AlgorithmConfig(reward=config.algorithm.reward, positive_weight=config.algorithm.positive_weight),
+        model=replace(config.model, others={}),
+        optim=replace(config.optim, optimizer="adamw", optimizer_params={}),
+        engine=replace(config.engine, backend=EngineBackend.torch, ranks=1),
+        rollout=replace(config.rollout, backend=GeneratorBackend.transformers) if is_vllm else config.rollout,
+    )
+
+
+def _check_memory(config: TrialConfig, base: Path) -> None:
+    """Policy and reference take 4 bytes for each weight. With LoRA they are one model, of at least 2 bytes."""
+    device = pick_device(config)
+    needed = parameters_on_meta(ModelConfig(path=str(base))) * (2 if config.model.lora_rank else 8)
+    is_gpu = device.type == "cuda"
+    there = torch.cuda.get_device_properties(device).total_memory if is_gpu else psutil.virtual_memory().total
+    if needed > there:
+        raise ConfigError(
+            f"the policy and its reference need {needed / 1e9:.0f} GB on one device, which has {there / 1e9:.0f} GB: "
+            "use a larger GPU, or a sweep with model.lora_rank and give the policy with --model"
+        )

@@ -1,0 +1,245 @@
+"""Takes a variant's step on responses that all variants share, and records its losses in place of its updates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NoReturn, cast
+
+from torch import Tensor
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.algorithm.custom import step_function
+from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
+from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.sampling import GREEDY, Sampling
+from minrl.trainer.config.schema import operational_settings, references
+from minrl.trainer.custom_code import reported_at_line
+from minrl.trainer.effects import Effects
+from minrl.trainer.engines import Engine
+from minrl.trainer.engines.frozen import FrozenModels
+from minrl.trainer.engines.passes import Passes
+from minrl.trainer.loop import default_step
+from minrl.trainer.parts import Parts
+from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.record.code_analysis import names_in_code
+from minrl.trainer.rollout import Group, Problem, Rollout, Scores
+from minrl.trainer.step.clock import Clock
+from minrl.trainer.step.collect import Collector
+from minrl.trainer.step.interface import Step
+from minrl.trainer.step.tally import Tally
+
+Loss = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the place of each response in the batch
+
+# Settings whose whole effect shows in the first update of a step, and settings without an effect on training.
+_SHOWN = (
+    *(f"algorithm.{name}" for name in ("objective", "reward", "positive_weight", "keep_", "random_", "baseline")),
+    *(f"algorithm.{name}" for name in ("normalize", "sign", "loss_agg_mode", "denominator", "kl_", "entropy_coeff")),
+    *(f"algorithm.{name}" for name in ("dpo_beta", "zero_variance_weight", "advantage", "tis_clip", "rejected")),
+    *("optim.grad_clip", "trainer.shuffle_responses", "trainer.trunks", "evaluation.", "resources.", "scale"),
+)
+_NO_SAMPLER = "it needs the sampler's log-probabilities, which explain has only with rollout=native"
+_WORDS = {
+    "the ratio and its clip": ("algorithm.ratio", "algorithm.clip_ratio"),
+    "the custom loss at other ratios than 1": ("algorithm.loss",),
+    "dynamic sampling": ("algorithm.resample_rounds",),
+    "old samples": ("rollout.refresh_every",),
+    "the learning rate": ("optim.lr", "optim.warmup", "optim.schedule", "optim.min_lr"),
+    "the optimizer": ("optim.",),
+    "later steps of the step function": ("algorithm.step", "model.others"),
+}
+
+
+class NotExplainedError(Exception):
+    """A variant needs more than the shared responses."""
+
+
+def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -> list[str]:
+    """The differences between two variants that one batch cannot show, in words or as settings."""
+    own, other, ignored = flatten(config), flatten(baseline), (*_SHOWN, *operational_settings())
+    differing = [key for key in own | other if own.get(key) != other.get(key)]
+    found = [
+        next((words for words, starts in _WORDS.items() if key.startswith(starts)), key)
+        for key in differing
+        if not key.startswith(ignored)
+    ]
+    if is_own_reference and any(key.startswith("algorithm.kl_") for key in differing):
+        found.append("the KL terms (0 at this model)")
+    return [*dict.fromkeys(found)]
+
+
+def why_not(config: TrialConfig) -> str | None:
+    """Why a variant's update cannot be calculated at another variant's checkpoint; None if it can."""
+    if config.algorithm.baseline is Baseline.critic:
+        return "it needs its own trained critic"
+    if any(setting.startswith("model.others") for setting in references(config)):
+        return "its model.others names a variant: give the folder of that policy"
+    return None
+
+
+@dataclass
+class Batch:
+    """One batch of the checkpoint's policy. Each sampling, checking and scoring is done once for all variants."""
+
+    parts: Parts
+    number: int
+    drawn: dict[object, list[Group]] = field(default_factory=dict)
+    scored: dict[object, tuple[Sequence[Rollout], Scores]] = field(default_factory=dict)
+
+    def draw(self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None) -> list[Group]:
+        key = tuple(problem.id for problem in problems), n, sampling
+        if key not in self.drawn:
+            collector = Collector(self.number, self.parts, TrialProgress(), Clock(lambda doing: None))
+            self.drawn[key] = collector.draw(problems, [n] * len(problems), seed, sampling)
+        return self.drawn[key]
+
+    @property
+    def groups(self) -> list[Group]:
+        config = self.parts.config
+        return self.draw(self.parts.order.batch(self.number), config.rollout.n, config.seed)
+
+    def score(self, rollouts: Sequence[Rollout]) -> Scores:
+        key = tuple(map(id, rollouts))
+        if key not in self.scored:
+            self.scored[key] = rollouts, self.parts.engine.score(rollouts)  # they stay alive, so ids stay theirs
+        return self.scored[key][1]
+
+
+@dataclass
+class Variant:
+    """config: its settings in the sweep file. frozen, state, effects: of its step function.
+
+    lr_scales: the factor that this function gave the learning rate of each of the last `losses`.
+    """
+
+    config: TrialConfig
+    frozen: FrozenModels | None = None
+    state: dict[Any, Any] = field(default_factory=dict)
+    effects: Effects = field(default_factory=Effects)
+    lr_scales: list[float] = field(default_factory=list)
+
+    def losses(self, batch: Batch, passes: Passes) -> list[Loss]:
+        """The loss of each update of its step. Raises `NotExplainedError`, and `ConfigError` for a mistake."""
+        shared, algorithm = batch.parts.config, self.config.algorithm
+        if algorithm.rejected is Rejected.resample:
+            algorithm = replace(algorithm, rejected=Rejected.drop, resample_rounds=None)
+        config = replace(shared, algorithm=algorithm, trainer=self.config.trainer)
+        if batch.groups[0].rollouts[0].logprobs is None and self._needs_sampler():
+            raise NotExplainedError(_NO_SAMPLER)
+        recorder = _Recorder(batch, passes)
+        parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
+        parts = replace(parts, state=self.state, effects=self.effects)
+        tally = Tally(parts, _SharedSamples(batch, parts))
+        step = _RecordedStep(parts, tally, recorder)
+        if algorithm.step is None:
+            default_step(step)
+        else:
+            try:
+                with reported_at_line(algorithm.step, passing=NotExplainedError):
+                    step_function(algorithm)(step)
+            except ConfigError as error:  # it may need the state of earlier steps
+                raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
+        if recorder.lacking is not None:  # the function has caught the error
+            raise NotExplainedError(recorder.lacking)
+        if tally.audit:
+            tally.audit.end()
+        self.lr_scales = recorder.lr_scales
+        return recorder.losses
+
+    def _needs_sampler(self) -> bool:
+        is_read = "sampler_logprobs" in names_in_code(self.config)
+        has_them = self.config.rollout.backend is not GeneratorBackend.transformers
+        return self.config.algorithm.tis_clip is not None or (is_read and has_them)
+
+
+class _RecordedStep(Step):
+    def __init__(self, parts: Parts, tally: Tally, recorder: _Recorder) -> None:
+        super().__init__(parts, tally)
+        self._recorder = recorder
+
+    def update(self, groups: Any, updates: int | None = None, lr_scale: float = 1.0, **settings: Any) -> Any:
+        recorder = self._recorder
+        if settings.get("tis_clip") is not None and recorder.rollouts[0].logprobs is None:
+            recorder.give_up(_NO_SAMPLER)
+        super().update(groups, updates, lr_scale, **settings)
+        recorder.lr_scales += [float(lr_scale)] * (len(recorder.losses) - len(recorder.lr_scales))
+        return _UnknownMetrics(recorder)
+
+
+class _UnknownMetrics(Mapping[str, float]):
+    """What `update` returns. Only real updates have metrics."""
+
+    def __init__(self, recorder: _Recorder) -> None:
+        self._recorder = recorder
+
+    def _read(self, *key: str) -> NoReturn:
+        self._recorder.give_up("its step function reads the metrics of real updates")
+
+    __getitem__ = __iter__ = __len__ = _read
+
+
+class _SharedSamples(Collector):
+    def __init__(self, batch: Batch, parts: Parts) -> None:
+        super().__init__(batch.number, parts, TrialProgress(), Clock(lambda doing: None))
+        self._batch, self._has_shared = batch, False
+
+    def draw(
+        self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: Sampling | None
+    ) -> list[Group]:
+        groups = self._batch.groups
+        is_batch = [*problems] == [group.problem for group in groups]
+        if is_batch and sampling == GREEDY and {*sizes} == {1}:
+            return self._batch.draw(problems, 1, seed, sampling)
+        if self._has_shared or not is_batch or sampling is not None or {*sizes} != {len(groups[0].rollouts)}:
+            raise NotExplainedError("its step function samples other responses than the shared ones")
+        self._has_shared = True
+        return groups
+
+
+class _Recorder:
+    """The engine of a variant's step. lacking: why it cannot imitate this step."""
+
+    def __init__(self, batch: Batch, passes: Passes) -> None:
+        self.losses: list[Loss] = []
+        self.lr_scales: list[float] = []
+        self.lacking: str | None = None
+        self.rollouts = [rollout for group in batch.groups for rollout in group.rollouts]
+        self._batch, self._passes = batch, passes
+        self._places = {id(rollout.response_ids): place for place, rollout in enumerate(self.rollouts)}
+        self._needed_new_policy = False
+
+    def give_up(self, reason: str) -> NoReturn:
+        self.lacking = reason
+        raise NotExplainedError(reason)
+
+    def score(self, rollouts: Sequence[Rollout]) -> Scores:
+        self._needed_new_policy |= bool(self.losses)
+        return self._batch.score(rollouts)
+
+    def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
+        self._needed_new_policy |= bool(self.losses)
+        return self._batch.parts.engine.gradient(mini, scores, algorithm)
+
+    def weights(self) -> Iterable[tuple[str, Tensor]]:
+        return self._batch.parts.engine.weights()
+
+    def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
+        if self._needed_new_policy:
+            self.give_up("its step function uses the updated policy between two updates")
+        places = [self._place(sample.rollout) for sample in mini.samples]
+        current = self._batch.score(self.rollouts).of_rows(places)
+        loss: Loss = {}
+        for place, slopes in zip(places, self._passes.slopes(mini, scores, algorithm, current), strict=True):
+            if not slopes.isfinite().all():
+                raise ConfigError("its loss has a gradient that is not finite")
+            loss[place] = loss.get(place, 0) + slopes
+        self.losses.append(loss)
+        return {}
+
+    def _place(self, rollout: Rollout) -> int:
+        place = self._places.get(id(rollout.response_ids))
+        if place is None or rollout.prompt_ids != self.rollouts[place].prompt_ids:
+            self.give_up("its step function trains on other responses than the shared ones")
+        return place

@@ -1,0 +1,219 @@
+"""Evaluates all finished trials of a sweep again, using their saved models. Nothing is trained."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.durations import duration
+from minrl.core.errors import ConfigError
+from minrl.sweeps.planning.ledger import TrialRow, TrialState, named_sweep, read_ledger
+from minrl.sweeps.running.repair.leftovers import locked
+from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code import looked_beside
+from minrl.trainer.evaluation.settings import configure, named_modules, with_sampling
+from minrl.trainer.evaluation.size import Size
+from minrl.trainer.record.directory import AVERAGED_POLICY, RESTORED, TrialRecord
+from minrl.trainer.record.inputs import INPUTS, changed_grading, is_data
+from minrl.trainer.record.own_code import CODE
+from minrl.trainer.record.reevaluation import FILE, asked
+from minrl.trainer.tasks import load_task
+from minrl.trainer.tasks.verify import close
+
+WAIT_S = 0.5
+
+
+@dataclass(frozen=True)
+class Job:
+    """What a process needs to evaluate one trial.
+
+    beside: the folder of the sweep file. storage: where the trained model is, if not on this machine.
+    """
+
+    path: Path
+    size: Size
+    runs_dir: Path
+    allowed_code: tuple[str, ...]
+    beside: Path | None
+    storage: Storage | None
+
+
+def reevaluate(
+    sweep: str,
+    size: Size,
+    runs_dir: Path,
+    console: Console,
+    concurrency: int | None = None,
+    address: str | None = None,
+    allowed_code: Sequence[str] = (),
+    storage: Storage | None = None,
+) -> int:
+    """Evaluates the trials that were not evaluated with this `size` yet. Returns the exit code.
+
+    storage: contains the trained models, if the sweep ran with object storage.
+
+    The exit code is 0, 1 if a trial could not be evaluated, or 130 or 143 if stopped. The same command then resumes.
+    Raises `ConfigError` if no trial of the sweep has finished.
+    """
+    sweep_dir = runs_dir / named_sweep(sweep, runs_dir)
+    stop = StopRequest(sweep_dir, None)
+    stop.install()
+    try:
+        with locked(sweep_dir):
+            rows = read_ledger(sweep_dir)
+            ended = [row for row in rows if row.standing is TrialState.done or _stopped_with_policy(row)]
+            if not ended:
+                raise ConfigError(f"no trial of {sweep} is done: run `minrl sweep {sweep}` first")
+            first = TrialRecord(ended[0].path)
+            if first.config().program.command is not None:
+                raise ConfigError(f"{sweep} has a custom trainer: run `minrl evaluate` on a model that it saved")
+            if first.config().evaluation.tuning:
+                raise ConfigError(f"{sweep} was trained by `minrl tune`: evaluate the trials of the tuned sweep")
+            ended = [row for row in ended if not _is_from_archive(row)]
+            if not ended:
+                raise ConfigError(
+                    f"no trial of {sweep} has a saved model: train them in another folder without --reuse"
+                )
+            _check(size, first, allowed_code)
+            left = [row for row in ended if asked(TrialRecord(row.path)) != size.plain()]
+            for row in left:
+                _refuse_changed(size, row, allowed_code)
+            others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
+            counted = f"{len(ended)} trials are done, {len(left)} to evaluate{others}"
+            console.print(f"{sweep}: {counted}", soft_wrap=True)
+            common = (size, runs_dir.resolve(), tuple(allowed_code), looked_beside(), storage)
+            jobs = [Job(row.path.resolve(), *common) for row in left]
+            errors = _run(jobs, left, concurrency, address, stop, console) if jobs else 0
+    except KeyboardInterrupt:
+        if stop.exit_code is None:
+            raise
+        console.print("stopped: run the same command again to resume")
+        return stop.exit_code
+    return 1 if errors else 0
+
+
+def _stopped_with_policy(row: TrialRow) -> bool:
+    return row.standing is TrialState.stopped and (row.path / "policy").is_dir()
+
+
+def _is_from_archive(row: TrialRow) -> bool:
+    """Whether the trial was restored by --reuse, and so has no model."""
+    return bool(TrialRecord(row.path).environment().get(RESTORED))
+
+
+def _check(size: Size, record: TrialRecord, allowed_code: Sequence[str]) -> None:
+    """Raises `ConfigError` before Ray starts, if the trials' task does not accept the settings."""
+    config = with_sampling(configure(size.overrides, record, (), allowed_code), size.k)
+    close(load_task(config.task))
+
+
+def _refuse_changed(size: Size, row: TrialRow, allowed_code: Sequence[str]) -> None:
+    """Raises `ConfigError` if the held-out problems have changed, or code that the user does not name again."""
+    record = TrialRecord(row.path)
+    if not record.environment().keys() & {INPUTS, CODE}:
+        return
+    task = configure(size.overrides, record, (), allowed_code).task
+    changed = changed_grading(record, task)
+    if data := [place for place in changed if is_data(place, task)]:
+        raise ConfigError(
+            f"{' and '.join(data)} changed after {row.name} was trained, and with it the held-out problems: restore "
+            "the old version, or give the new one another path and name that"
+        )
+    if not changed or named_modules(size.overrides):
+        return
+    again = f"task.reward={task.reward}" if task.reward else f"task.name={task.name}"
+    remedy = f", or add {shlex.quote(again)} to grade with the new version" if ":" in again else ""
+    raise ConfigError(f"{' and '.join(changed)} changed after {row.name} was trained: restore the old version{remedy}")
+
+
+def _run(
+    jobs: Sequence[Job],
+    rows: Sequence[TrialRow],
+    concurrency: int | None,
+    address: str | None,
+    stop: StopRequest,
+    console: Console,
+) -> int:
+    """Evaluates the trials, and returns how many failed. Each failure is printed with its reason."""
+    import ray  # only here, because an evaluated sweep should not wait for Ray
+
+    from minrl.sweeps.ray_tune.connection import connected  # as above
+
+    configs = [TrialRecord(job.path).config() for job in jobs]
+    errors, begun = 0, time.monotonic()
+    with connected(address, stop, configs, concurrency), console.status("starting Ray") as shown:
+        evaluate = ray.remote(max_retries=1)(evaluate_job)
+        waiting = list(zip(jobs, rows, configs, strict=True))
+        running: dict[ray.ObjectRef, TrialRow] = {}
+        done = 0
+        while waiting or running:
+            while waiting and len(running) < (concurrency or len(jobs)):
+                job, row, config = waiting.pop(0)
+                running[evaluate.options(**_resources(config)).remote(job)] = row
+            ended, _ = ray.wait(list(running), timeout=WAIT_S)
+            for each in ended:
+                row, done = running.pop(each), done + 1
+                errors += _report(row, each, console)
+            left = (time.monotonic() - begun) / done * (len(jobs) - done) if done else None
+            told = "" if left is None else f", about {duration(left)} left"
+            shown.update(f"{done} of {len(jobs)} trials evaluated{told}")
+    console.print(f"{len(jobs) - errors} trials evaluated in {duration(time.monotonic() - begun)}", soft_wrap=True)
+    return errors
+
+
+def _report(row: TrialRow, result: object, console: Console) -> int:
+    """Prints the warnings or the error of a trial's process. Returns 1 for an error."""
+    import ray  # as above
+
+    try:
+        warnings = ray.get(result)
+    except ray.exceptions.RayError as error:
+        cause = getattr(error, "cause", None) or error
+        reason = str(cause).strip().splitlines() or [type(cause).__name__]
+        console.print(f"{row.name} was not evaluated: {reason[0]}", soft_wrap=True)
+        return 1
+    for line in warnings:
+        console.print(f"warning: {line}", soft_wrap=True)
+    return 0
+
+
+def _resources(config: TrialConfig) -> dict[str, float]:
+    """The resources of one process, because an evaluation uses a single one, even if the trial had several ranks."""
+    return {"num_cpus": config.resources.cpus, "num_gpus": config.resources.gpus}
+
+
+def evaluate_job(job: Job) -> list[str]:
+    """Evaluates one trial in a Ray process, stores the result in its folder, and returns warnings."""
+    from minrl.trainer.custom_code import hide_no_package, look_beside
+    from minrl.trainer.evaluation.policy import evaluate_policy  # only here, because the driver needs no PyTorch
+
+    hide_no_package()
+    if job.beside is not None:
+        look_beside(job.beside)
+    with nullcontext() if job.storage is None else policy_of(job.path, job.storage):
+        return evaluate_policy(job.path, job.size, job.runs_dir, job.allowed_code)
+
+
+@contextmanager
+def policy_of(trial: Path, storage: Storage) -> Iterator[None]:
+    """Fetches the trial's models while the block runs, and then sends the evaluation to `storage`."""
+    name = f"{trial.parent.name}/{trial.name}"
+    absent = [folder for folder in ("policy", AVERAGED_POLICY) if not (trial / folder).exists()]
+    try:
+        for folder in absent:
+            Copy(storage, f"{name}/{folder}", trial / folder).pull()
+        yield
+        for file in (trial / FILE, *TrialRecord(trial).final_files()):
+            storage.send(file, f"{name}/{file.relative_to(trial).as_posix()}")
+    finally:
+        for folder in absent:
+            shutil.rmtree(trial / folder, ignore_errors=True)

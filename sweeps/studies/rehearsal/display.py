@@ -1,0 +1,90 @@
+"""Prints the measurements and the conclusion of a rehearsal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.durations import duration
+from minrl.core.values import plural
+from minrl.sweeps.file.values import Price
+from minrl.sweeps.planning.estimate.needs import warn
+from minrl.sweeps.planning.estimate.totals import Totals
+from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
+from minrl.trainer.display.tables import size
+
+
+def print_first_step(trial: RehearsedTrial, console: Console) -> None:
+    """Comes before the other checks, so that the user can stop early if the sweep is too slow or too hard."""
+    if not trial.is_shrunk:
+        _print_rows(_first_step(trial.measured), console)
+
+
+def print_measured(trial: RehearsedTrial, console: Console) -> None:
+    _print_rows(_rows(trial), console)
+
+
+def _print_rows(rows: Iterator[tuple[str, str]], console: Console) -> None:
+    for name, text in rows:
+        console.print(f"  {name + ':':19}{text}", soft_wrap=True)
+
+
+def _first_step(measured: Mapping[str, float]) -> Iterator[tuple[str, str]]:
+    if "response_tokens" in measured:
+        yield "response length", f"{measured['response_tokens']:,.0f} tokens, {measured['cut_off_share']:.0%} cut off"
+    if "all_wrong_share" in measured:
+        yield "all-wrong groups", f"{measured['all_wrong_share']:.0%}, at an accuracy of {measured['accuracy']:.0%}"
+    yield "first step", f"{measured['step_s']:,.1f} s, of which sampling takes {measured['sample_s']:,.1f} s"
+
+
+def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
+    measured = trial.measured
+    memory = f"{size(measured['host_memory_bytes'])} on the host"
+    if "gpu_memory_bytes" in measured:
+        memory = f"{size(measured['gpu_memory_bytes'])} on the first GPU, {memory}"
+    yield "peak memory", f"{memory}, with the stand-in" if trial.is_shrunk else memory
+    trained, sampled = measured["longest_trained_tokens"], measured["longest_sampled_tokens"]
+    yield "longest sequence", f"{trained:,.0f} tokens in an update, {sampled:,.0f} in the sampler"
+    if "float32_logprob_difference" in measured:
+        difference = f"{measured['float32_logprob_difference']:.1g} nats a token"
+        if "float32_gradient_difference" in measured:
+            difference += f", and by {measured['float32_gradient_difference']:.1g} of the gradient's norm"
+        yield "plain float32", f"differs by {difference}"
+    if trial.is_shrunk:
+        yield "responses", "their length, and the shares of cut-off ones and all-wrong groups, need the real model"
+        return
+    yield "files", f"{size(measured['checkpoint_bytes'])} a checkpoint, {size(measured['policy_bytes'])} a model"
+
+
+def print_totals(totals: Totals, trials: int, is_measured: bool, price: Price | None, console: Console) -> None:
+    needs = []
+    if totals.seconds is not None:
+        needs.append(f"about {duration(totals.seconds)} on {totals.machine}")
+    if totals.gpu_hours:
+        needs.append(f"{totals.gpu_hours:,.0f} GPU-hours")
+        if price is not None:
+            needs.append(price.of(totals.gpu_hours))
+    needs.append(f"{size(totals.disk_bytes)} of disk space")
+    console.print(f"{plural(trials, 'trial')} to run: {'; '.join(needs)}", soft_wrap=True)
+    if is_measured:
+        console.print(
+            "This follows from the first step. If responses grow in training, it takes longer.", soft_wrap=True
+        )
+    else:
+        console.print("This is an estimate from published figures of the GPU, not a measurement.", soft_wrap=True)
+
+
+def print_conclusion(rehearsal: Rehearsal, log: Path, seconds: float, console: Console) -> None:
+    for warning in rehearsal.warnings:
+        warn(warning, console)
+    console.print("not checked:")
+    for line in rehearsal.not_checked:
+        console.print(f"  - {line}", soft_wrap=True)
+    console.print(f"log: {log}\nreport to send, without secrets: {rehearsal.report}", soft_wrap=True)
+    for failure in rehearsal.failures:
+        console.print(f"failed: {failure}", style="red", soft_wrap=True)
+    if rehearsal.passed:
+        again = ". Repeat it on the machine with the GPUs" if any(it.is_shrunk for it in rehearsal.trials) else ""
+        console.print(f"the rehearsal passed in {duration(seconds)}{again}", style="green", soft_wrap=True)

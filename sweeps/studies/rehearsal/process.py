@@ -1,0 +1,152 @@
+"""Runs the stages of a trial's rehearsal in processes of their own, and follows their events and their memory."""
+
+from __future__ import annotations
+
+import json
+import os
+import pickle
+import signal
+import subprocess
+import sys
+import time
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, TextIO
+
+import psutil
+from rich.console import Console
+
+from minrl.core.durations import duration
+from minrl.sweeps.studies.rehearsal.display import print_first_step
+from minrl.sweeps.studies.rehearsal.results import Failure, RehearsedTrial
+from minrl.trainer.rehearsal.job import RehearsalJob
+
+STAGES = ("start", "resume", "reload")
+POLL_S, REMINDER_S = 0.25, 60.0
+# Available memory includes the code of running programs. Once the system drops that, the machine stalls, and this
+# process with it. So a stage is stopped well before memory is used up.
+LEAST_FREE_BYTES, LEAST_FREE_SHARE = 2**30, 0.05
+
+
+def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
+    """Prints each check when it has passed. The output of the processes is added to `log`."""
+    result = RehearsedTrial(list(job.variants), job.is_shrunk)
+    job.folder.mkdir()
+    for stage in STAGES:
+        _Stage(stage, result, console).run(job, log)
+        if result.failure is None:
+            if stage == "start":
+                print_first_step(result, console)
+            continue
+        if stage == "reload" and result.failure.out_of_memory:  # no trial loads the plain model
+            result.failure = None
+            result.not_checked.append("the comparison with plain float32, which needs more memory")
+        break
+    return result
+
+
+class _Stage:
+    """One process, whose events fill in `result`."""
+
+    def __init__(self, name: str, result: RehearsedTrial, console: Console) -> None:
+        self._name, self._result, self._console = name, result, console
+        self._check, self._doing = name, ""
+        self._begun = self._printed = time.monotonic()
+        self._has_ended = False
+
+    def run(self, job: RehearsalJob, log: Path) -> None:
+        events_file = job.folder / f"{self._name}.jsonl"
+        events_file.touch()
+        arguments = [self._name, str(events_file), str(os.getpid())]
+        with open(log, "ab") as output, open(events_file) as events:
+            logged_before = output.tell()
+            process = subprocess.Popen(
+                [sys.executable, "-P", "-m", "minrl.trainer.rehearsal.stages", *arguments],
+                stdin=subprocess.PIPE,  # for the job: the address of MLflow may hold a password
+                stdout=output,
+                stderr=output,
+                env={**os.environ, "WANDB_MODE": "offline", "PYTHONUNBUFFERED": "1"},
+                start_new_session=True,
+            )
+            try:
+                assert process.stdin is not None
+                with suppress(BrokenPipeError), process.stdin:  # its exit code then tells what happened
+                    process.stdin.write(pickle.dumps(job))
+                self._follow(process, events)
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+        if not self._has_ended:
+            self._result.failure = self._died(process.returncode)
+        failure = self._result.failure
+        if failure is not None and b"out of memory" in log.read_bytes()[logged_before:]:  # perhaps on another rank
+            self._result.failure = replace(failure, out_of_memory=True)
+
+    def _follow(self, process: subprocess.Popen[bytes], events: TextIO) -> None:
+        unfinished = ""
+        while not self._has_ended:
+            is_gone = process.poll() is not None
+            *lines, unfinished = (unfinished + events.read()).split("\n")
+            for line in lines:
+                self._take(**json.loads(line))
+            if is_gone or _is_memory_short():
+                return
+            if self._name != "reload":  # no trial loads the plain model
+                self._take("measured", {"host_memory_bytes": _memory_of(process.pid)})
+            if time.monotonic() - self._printed > REMINDER_S:
+                self._print(f"  ...     {self._doing or self._check}")
+            time.sleep(POLL_S)
+
+    def _take(self, kind: str, value: Any) -> None:
+        result = self._result
+        match kind:
+            case "begin":
+                self._check, self._doing = value, ""
+            case "doing":
+                self._doing = value
+            case "passed":
+                result.checks[value] = time.monotonic() - self._begun
+                self._begun = time.monotonic()
+                self._print(f"  ok      {value} ({duration(result.checks[value])})")
+            case "measured":
+                for name, number in value.items():
+                    is_peak = name.endswith("_bytes")
+                    result.measured[name] = max(number, result.measured.get(name, 0)) if is_peak else number
+            case "warning":
+                result.warnings.append(value)
+            case "not_checked":
+                result.not_checked.append(value)
+            case "error":
+                message, places = value["message"], tuple(value["places"])
+                result.failure = Failure(self._check, self._doing, message, places, value["out_of_memory"])
+            case "end":
+                self._has_ended = True
+
+    def _died(self, code: int) -> Failure:
+        if code == -signal.SIGKILL:
+            message = "the process was killed, most likely because the machine ran out of memory"
+            return Failure(self._check, self._doing, message, out_of_memory=True)
+        how = f"by signal {-code}" if code < 0 else f"with exit code {code}"
+        return Failure(self._check, self._doing, f"the process ended {how}")
+
+    def _print(self, line: str) -> None:
+        self._printed = time.monotonic()
+        self._console.print(line, soft_wrap=True)
+
+
+def _is_memory_short() -> bool:
+    memory = psutil.virtual_memory()
+    return bool(memory.available < min(LEAST_FREE_BYTES, LEAST_FREE_SHARE * memory.total))
+
+
+def _memory_of(pid: int) -> int:
+    """The resident bytes of a process and all its descendants, without mapped files, which the system can drop."""
+    total = 0
+    with suppress(psutil.Error):  # one has just ended; the next reading is complete again
+        process = psutil.Process(pid)
+        for each in (process, *process.children(recursive=True)):
+            memory = each.memory_info()
+            total += memory.rss - memory.shared
+    return total

@@ -1,0 +1,238 @@
+"""Rehearses a sweep: one short trial for each path that its variants take through the trainer."""
+
+from __future__ import annotations
+
+import shutil
+import time
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.errors import ConfigError
+from minrl.core.locks import locked
+from minrl.core.values import plural, written
+from minrl.sweeps.planning.estimate.needs import print_cautions
+from minrl.sweeps.planning.estimate.pace import at_once
+from minrl.sweeps.planning.estimate.totals import Totals, forecast_totals
+from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.running.preparation import Submission, check_all_data, check_machine
+from minrl.sweeps.studies.rehearsal.display import print_conclusion, print_measured, print_totals
+from minrl.sweeps.studies.rehearsal.less_memory import smaller_settings
+from minrl.sweeps.studies.rehearsal.plan import Shortener, by_path, lacks_gpus, pause_of
+from minrl.sweeps.studies.rehearsal.process import rehearse_trial
+from minrl.sweeps.studies.rehearsal.report import write_report
+from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
+from minrl.sweeps.studies.rehearsal.totals import measured_totals
+from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.machine import total_memory
+from minrl.trainer.display.tables import size
+from minrl.trainer.forecast.estimate import estimate
+from minrl.trainer.forecast.fitting import with_settings
+from minrl.trainer.record.directory import REHEARSALS, TrialIdentity
+from minrl.trainer.rehearsal.job import RehearsalJob
+from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.trial.preflight import check_task, checks
+
+NEVER_CHECKED = "Ray, other machines, evaluations at their full size, and whether the model learns"
+RAY_KILLS_AT = 0.95  # share of the host's memory
+SWEEP_BYTES = 2**30  # of Ray's processes and the sweep's own
+MOSTLY_CUT_OFF, MOSTLY_WRONG = 0.5, 0.95  # shares from which the first step gets a warning
+
+
+def rehearse(submission: Submission, console: Console) -> Rehearsal:
+    """Prints what it finds, and writes a report and a log. Of its trials, nothing stays.
+
+    Raises `ConfigError` for what would keep the sweep from starting, except for missing GPUs.
+    """
+    spec, begun = submission.spec, time.monotonic()
+    if spec.program is not None:
+        raise ConfigError(f"{spec.source} runs a custom trainer, which minrl cannot shorten: try it with --seeds 0")
+    trials = submission.trials(missing=[])
+    groups = by_path(trials)
+    configs = [next(iter(group.values())) for group in groups]
+    check_machine(submission, [trial for trial in trials if not lacks_gpus(trial.config)])
+    for config in configs:
+        check_task(config)
+    console.print(f"{spec.name}: {plural(len(groups), 'short trial')} for {plural(sum(map(len, groups)), 'variant')}")
+    if any(map(lacks_gpus, configs)):
+        console.print(
+            "this machine lacks the GPUs, so it uses a small stand-in for the model, and small batches", soft_wrap=True
+        )
+    print_cautions(trials, console)
+    log = submission.runs_dir / "reports" / f"{spec.name}-rehearsal.log"
+    with _scratch_folder(submission) as folder:
+        shortener = Shortener(folder)
+        jobs = [_job(submission, group, shortener, folder) for group in groups]
+        check_all_data(submission, [Trial(job.identity, job.config, base="") for job in jobs], console)
+        if submission.uri is not None:
+            prepare_store(submission.uri)
+        log.parent.mkdir(exist_ok=True)
+        log.write_text("")
+        rehearsed = [_rehearse_path(job, log, console) for job in jobs]
+    console.print()
+    rehearsal = _concluded(submission, trials, rehearsed, shortener.not_checked, log.with_suffix(".json"), console)
+    write_report(rehearsal, configs, submission.uri)
+    print_conclusion(rehearsal, log, time.monotonic() - begun, console)
+    return rehearsal
+
+
+@contextmanager
+def _scratch_folder(submission: Submission) -> Iterator[Path]:
+    """A folder on the disk of the runs, where no command looks for trials."""
+    folder = submission.runs_dir / REHEARSALS / submission.spec.name
+    with locked(folder.with_name(f"{folder.name}.lock")):
+        shutil.rmtree(folder, ignore_errors=True)  # of a rehearsal that was killed
+        folder.mkdir(parents=True)
+        try:
+            yield folder
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+def _job(
+    submission: Submission, variants: Mapping[str, TrialConfig], shortener: Shortener, folder: Path
+) -> RehearsalJob:
+    label, real = next(iter(variants.items()))
+    config = shortener.short(real)
+    for check in checks(submission.runs_dir):
+        check(config)
+    return RehearsalJob(
+        config=config,
+        identity=TrialIdentity(REHEARSALS, label, real.seed, uuid.uuid4().hex[:16]),
+        pause=pause_of(config),
+        real_steps=max(real.trainer.steps, config.trainer.steps),
+        variants=variants,
+        is_shrunk=lacks_gpus(real),
+        folder=folder / "work",
+        runs_dir=submission.runs_dir,
+        tracking=None if submission.uri is None else Tracking(submission.uri),
+    )
+
+
+def _rehearse_path(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
+    """If memory runs out, it tries again with smaller settings, so that those that it names are known to fit."""
+    console.print(f"\n{', '.join(job.variants)}", style="bold", soft_wrap=True)
+    result = _attempt(job, log, console)
+    if job.is_shrunk:  # the forecast is all that is known about the real model's memory
+        result.warnings += estimate(next(iter(job.variants.values()))).warnings
+        return result
+    failure = result.failure
+    for settings in smaller_settings(job.config):
+        if failure is None or not failure.out_of_memory:
+            break
+        text = " ".join(f"{key}={written(value)}" for key, value in settings.items())
+        console.print(f"trying again with {text}", soft_wrap=True)
+        failure = _attempt(replace(job, config=with_settings(job.config, settings)), log, console).failure
+        if failure is None:
+            result.fits_with = text
+    return result
+
+
+def _attempt(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
+    warnings: list[str | None] = []
+    try:
+        result = rehearse_trial(job, log, console)
+        if result.failure is None and job.tracking is not None:
+            warnings.append(mlflow_warning(job, job.tracking))
+            console.print(f"  warning {warnings[0]}" if warnings[0] else "  ok      MLflow has all metrics and files")
+    finally:
+        if job.tracking is not None:
+            warnings.append(delete_run(job, job.tracking))
+        shutil.rmtree(job.folder, ignore_errors=True)
+    result.warnings += [warning for warning in warnings if warning is not None]
+    if result.failure is None:
+        print_measured(result, console)
+    else:
+        console.print(f"  FAILED  {result.failure}", style="red", soft_wrap=True)
+    return result
+
+
+def _concluded(
+    submission: Submission,
+    trials: Sequence[Trial],
+    rehearsed: list[RehearsedTrial],
+    not_checked: Sequence[str],
+    report: Path,
+    console: Console,
+) -> Rehearsal:
+    """Adds up the sweep's needs, prints them, and compares them with this machine."""
+    failures = [_describe_failure(each) for each in rehearsed if each.failure is not None]
+    warnings = [line for each in rehearsed for line in (*each.warnings, *_weak_signal(each))]
+    unchecked = [*not_checked, *(line for each in rehearsed for line in each.not_checked), NEVER_CHECKED]
+    if submission.uri is None:
+        unchecked.append("MLflow, because of --offline")
+    if submission.storage is not None:
+        unchecked.append("the object storage")
+    if failures:
+        unchecked.append("all that comes after a failed check")
+    to_run = [trial for trial, row in zip(trials, submission.rows(trials), strict=True) if submission.has_to_run(row)]
+    is_measured, totals = not any(each.is_shrunk for each in rehearsed), None
+    if to_run and not failures:
+        if is_measured:
+            together = min(
+                len(to_run), at_once(to_run[0].config, submission.concurrency or submission.spec.concurrency)
+            )
+            totals = measured_totals(to_run, rehearsed, together)
+            failures += _lack_of_disk(totals, submission.runs_dir)
+            failures += _lack_of_memory(rehearsed, together)
+        else:
+            totals = forecast_totals(to_run)
+            warnings += _lack_of_disk(totals, submission.runs_dir)
+        print_totals(totals, len(to_run), is_measured, submission.spec.price, console)
+    return Rehearsal(
+        trials=rehearsed,
+        failures=failures,
+        warnings=list(dict.fromkeys(warnings)),
+        not_checked=list(dict.fromkeys(unchecked)),
+        is_measured=is_measured,
+        seconds=None if totals is None else totals.seconds,
+        gpu_hours=None if totals is None else totals.gpu_hours,
+        disk_bytes=None if totals is None else totals.disk_bytes,
+        report=report,
+    )
+
+
+def _describe_failure(trial: RehearsedTrial) -> str:
+    assert trial.failure is not None
+    if not trial.failure.out_of_memory:
+        return f"{', '.join(trial.variants)}: {trial.failure}"
+    remedy = "Try model.lora_rank=32, a lower rollout.max_response_length, or a larger machine"
+    if trial.fits_with is not None:
+        remedy = f"It passes with {trial.fits_with}: add these to the overrides"
+    return f"{', '.join(trial.variants)}: {trial.failure.check}: out of memory. {remedy}"
+
+
+def _weak_signal(trial: RehearsedTrial) -> Iterator[str]:
+    cut_off, all_wrong = trial.measured.get("cut_off_share"), trial.measured.get("all_wrong_share")
+    if cut_off is not None and cut_off >= MOSTLY_CUT_OFF:
+        yield f"{cut_off:.0%} of the responses are cut off: raise rollout.max_response_length"
+    if all_wrong is not None and all_wrong >= MOSTLY_WRONG:
+        yield f"{all_wrong:.0%} of the groups are all wrong, so most methods have little to learn from"
+
+
+def _lack_of_disk(totals: Totals, runs_dir: Path) -> Iterator[str]:
+    free = shutil.disk_usage(runs_dir).free
+    if totals.disk_bytes > free:
+        yield (
+            f"the sweep needs {size(totals.disk_bytes)}, and the disk of {runs_dir} has {size(free)} left: choose "
+            "another with --runs-dir, or keep less (trainer.keep_state, trainer.keep_policy_every, model.lora_merge)"
+        )
+
+
+def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], together: int) -> Iterator[str]:
+    each = max(trial.measured["host_memory_bytes"] for trial in rehearsed)
+    usable = RAY_KILLS_AT * total_memory() - SWEEP_BYTES
+    if together * each <= usable:
+        return
+    remedy = "lower rollout.max_tokens_in_flight and engine.micro_batch_tokens, or use a larger machine"
+    if each <= usable:
+        remedy = f"add --concurrency {int(usable // each)}"
+    yield (
+        f"with {plural(together, 'trial')} at a time, the sweep needs {size(together * each)} of memory, and Ray "
+        f"leaves {size(usable)} on this machine: {remedy}"
+    )

@@ -1,0 +1,103 @@
+"""The values that `minrl tune` tries, and the best of them. Pure.
+
+Each variant is trained at each value, so all have equally many trials. A Bayesian search, such as Optuna's, would try
+other values for each variant, and saves trials only if there are many settings.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from minrl.core.errors import ConfigError
+from minrl.core.values import scalar
+from minrl.sweeps.file.spec import Scalar
+
+MOST_ADDED = 2  # values beyond each end of the given ones
+
+Point = tuple[Scalar, ...]  # one value of each tuned setting
+
+
+@dataclass(frozen=True)
+class Values:
+    """The values of one setting: those that the user has given, and all that are tried. Numbers are sorted."""
+
+    given: tuple[Scalar, ...]
+    tried: tuple[Scalar, ...]
+
+    def distance(self, value: Scalar) -> float:
+        """The number of steps from `value` to the middle of the given values."""
+        return abs(self.tried.index(value) - (self.tried.index(self.given[0]) + self.tried.index(self.given[-1])) / 2)
+
+    def is_end(self, value: Scalar) -> bool:
+        """Whether no value was tried on one side of this number."""
+        return len(_numbers(self.tried)) > 1 and value in (self.tried[0], self.tried[-1])
+
+    def widened(self, chosen: Collection[Scalar]) -> Values:
+        """Adds the next value at each end that is in `chosen`, in equal ratios, up to `MOST_ADDED` at each end.
+
+        Only numbers above 0 have a next value.
+        """
+        tried = _numbers(self.tried)
+        if len(tried) < 2:
+            return self
+        before, after = self.tried.index(self.given[0]), len(tried) - 1 - self.tried.index(self.given[-1])
+        low = _next(tried[1], tried[0]) if tried[0] in chosen and before < MOST_ADDED else []
+        high = _next(tried[-2], tried[-1]) if tried[-1] in chosen and after < MOST_ADDED else []
+        return replace(self, tried=(*low, *tried, *high))
+
+
+Grid = Mapping[str, Values]
+
+
+def grid_of(over: Mapping[str, Sequence[Scalar]], earlier: Mapping[str, Sequence[Scalar]]) -> Grid:
+    """The values `over` each setting, with those that an interrupted search of the same settings has added."""
+    found = {}
+    for key, values in over.items():
+        given = tuple(_numbers(values) or values)
+        both = (*given, *(earlier.get(key, ()) if earlier.keys() == over.keys() else ()))
+        found[key] = Values(given, tuple(dict.fromkeys(_numbers(both) or both)))
+    return found
+
+
+def best(means: Mapping[Point, float], grid: Grid) -> Point:
+    """The point with the highest mean. Of equal ones, it is the closest to the middle of the given values."""
+
+    def order(point: Point) -> tuple[float, float]:
+        steps = (values.distance(value) for values, value in zip(grid.values(), point, strict=True))
+        return round(means[point], 9), -sum(steps)
+
+    return max(means, key=order)
+
+
+def widened(grid: Grid, chosen: Collection[Point]) -> Grid:
+    """The grid with the next value at each end that is in one of the points `chosen`."""
+    columns = zip(*chosen, strict=True)
+    return {key: values.widened(column) for (key, values), column in zip(grid.items(), columns, strict=True)}
+
+
+def read_over(given: Sequence[str]) -> dict[str, tuple[Scalar, ...]]:
+    """Converts ``["optim.lr=1e-4,3e-4"]`` to ``{"optim.lr": (1e-4, 3e-4)}``. Raises `ConfigError` for anything else."""
+    found: dict[str, tuple[Scalar, ...]] = {}
+    for each in given:
+        key, _, listed = each.partition("=")
+        values = tuple(map(scalar, filter(None, map(str.strip, listed.split(",")))))
+        if not key or key in found or len(set(values)) < 2 or len(set(values)) < len(values):
+            raise ConfigError(f"--over {each!r}: write each setting once, with different values: optim.lr=1e-4,3e-4")
+        found[key] = values
+    return found
+
+
+def _numbers(values: Sequence[Scalar]) -> list[int | float]:
+    """The values in order if all are finite numbers above 0, otherwise nothing."""
+    found = [value for value in values if isinstance(value, int | float) and not isinstance(value, bool) and value > 0]
+    return sorted(found) if len(found) == len(values) and all(map(math.isfinite, found)) else []
+
+
+def _next(inner: float, outer: float) -> list[int | float]:
+    """The number after `outer` in the same ratio, with three digits; nothing if a whole number would get a fraction."""
+    value = float(f"{outer * outer / inner:.3g}")
+    if isinstance(inner, int) and isinstance(outer, int):
+        return [int(value)] if value.is_integer() else []
+    return [value]

@@ -1,0 +1,192 @@
+"""Trains all variants of a sweep over a grid, widens it where the best value is at an end, and writes the tuned sweep.
+
+The trials are an ordinary sweep, NAME_tuning. Its seeds and evaluated problems are its own, because the highest of
+several noisy accuracies is too high: only the tuned sweep measures how good the chosen settings are.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from rich.console import Console
+from rich.text import Text
+
+from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.endpoints import KEY_PATTERNS, endpoint_of
+from minrl.analysis.measures.ends import STEADY, Ends
+from minrl.analysis.measures.headlines import headlines, more_is_better
+from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.spent import by_step
+from minrl.analysis.runs import ALL_KEYS, Runs, is_custom
+from minrl.analysis.runs.source import open_source
+from minrl.core import keys
+from minrl.core.commands import command
+from minrl.core.durations import duration
+from minrl.core.errors import ConfigError
+from minrl.core.text_table import TextTable
+from minrl.core.values import plural, written
+from minrl.sweeps.file.command import setting
+from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
+from minrl.sweeps.file.values import Tuned
+from minrl.sweeps.planning.ledger import FINISHED
+from minrl.sweeps.planning.trials import as_override, expand, read_plan
+from minrl.sweeps.ray_tune.submission import submit
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.studies.tuning.file import write_tuned
+from minrl.sweeps.studies.tuning.grid import Grid, Point, grid_of, widened
+from minrl.sweeps.studies.tuning.stages import best_with, next_stage, parents_of
+
+LEARNING_RATE: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
+SEEDS = (1000, 1001)
+
+
+def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec:
+    """The sweep that trains each variant at each point of the grid. Trunks and teachers are at its middle.
+
+    Raises `ConfigError` for a sweep that cannot be tuned over these settings with these seeds.
+    """
+    if spec.program is not None and spec.folder == SPECS_DIR:
+        raise ConfigError(f"{spec.source} is built in: copy it and its script into a folder, and tune the copy")
+    if spec.program is not None and grid.keys() == LEARNING_RATE.keys():
+        raise ConfigError(
+            f"{spec.source} runs a custom trainer: name a value of its command, as in --over lr=1e-6,3e-6"
+        )
+    if spec.tuned is not None:
+        raise ConfigError(f"{spec.source} is tuned already: tune the original file, with --over for each setting")
+    if others := spec.axes.keys() - grid.keys():
+        raise ConfigError(
+            f"{spec.source}: write the values of the axis {min(others)} as variants, each of which is tuned"
+        )
+    if used := set(spec.seeds) & set(seeds):
+        raise ConfigError(f"{spec.source} has seed {min(used)}: tune with other seeds, e.g. --seeds 1000-1001")
+    middle = {key: min(values.tried, key=values.distance) for key, values in grid.items()}
+    return replace(
+        spec,
+        held=dict.fromkeys(spec.variants, middle),
+        name=f"{spec.name}_tuning",
+        overrides=(*spec.overrides, *["evaluation.tuning=true"] * (spec.program is None)),
+        is_tuning=spec.program is not None,
+        axes={key: values.tried for key, values in grid.items()},
+        seeds=tuple(seeds),
+    )
+
+
+def first_grid(submission: Submission, over: Mapping[str, Sequence[Scalar]]) -> Grid:
+    """The values `over` each setting, and those that an interrupted search has added."""
+    plan = read_plan(submission.runs_dir / f"{submission.spec.name}_tuning")
+    return grid_of(over, (plan or {}).get("axes", {}))
+
+
+def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, console: Console) -> int:
+    """Searches the best settings of each variant, and writes the tuned sweep to `file`. Returns the exit code.
+
+    Run it again after an interrupt: finished trials are not repeated.
+    """
+    spec = submission.spec
+    parents = parents_of(tuning_sweep(spec, grid, seeds), submission.runs_dir)
+    chosen: dict[str, Point] = {}
+    while len(chosen) < len(spec.variants):
+        tuning = replace(submission, spec=next_stage(tuning_sweep(spec, grid, seeds), parents, chosen))
+        if chosen:
+            later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
+            console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
+        code = submit(tuning, console)
+        if code or any(row.standing not in FINISHED for row in tuning.rows(tuning.trials())):
+            return code
+        runs = open_source(
+            tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS
+        )
+        means = mean_accuracies(runs, grid)
+        chosen = {label: best_with(parents[label], chosen, means[label], grid) for label in tuning.spec.variants}
+        wider = widened(grid, list(chosen.values()))
+        if wider == grid or not _is_valid(tuning_sweep(spec, wider, seeds)):
+            continue
+        for key, values in wider.items():
+            if added := [written(value) for value in values.tried if value not in grid[key].tried]:
+                told = f"\na best value is at an end of the grid: all variants are also trained at {key}="
+                console.print(told + ", ".join(added), soft_wrap=True)
+        grid, chosen = wider, {}  # a trunk or teacher may have another best value now
+    settings = {variant: dict(zip(grid, point, strict=True)) for variant, point in chosen.items()}
+    written_as = as_override if spec.program is None else setting
+    overrides = {label: [written_as(key, value) for key, value in of.items()] for label, of in settings.items()}
+    tuned = Tuned({key: values.tried for key, values in grid.items()}, tuple(seeds), cost(runs))
+    write_tuned(spec, file, overrides, tuned)
+    _print_chosen(grid, chosen, means, console)
+    _print_cost(tuned, command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console)
+    return 0
+
+
+def _is_valid(spec: SweepSpec) -> bool:
+    """Whether all trials have valid settings: a clip range of 0.9 has no next value."""
+    try:
+        expand(spec)
+    except ConfigError:
+        return False
+    return True
+
+
+def _print_chosen(
+    grid: Grid, chosen: Mapping[str, Point], means: Mapping[str, Mapping[Point, float]], console: Console
+) -> None:
+    rows = [(variant, *map(written, point), f"{means[variant][point]:.3f}") for variant, point in chosen.items()]
+    console.print()
+    console.print(TextTable(["variant", *(f"best {key}" for key in grid), "accuracy"], rows, "lr"))
+    for place, (key, values) in enumerate(grid.items()):
+        if ends := [variant for variant, point in chosen.items() if values.is_end(point[place])]:
+            told = f"{key} of {', '.join(ends)} is still at an end of the grid: a better value may be beyond it"
+            console.print(told, soft_wrap=True)
+
+
+def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
+    tokens, seconds = tuned.cost.get("generated_tokens"), tuned.cost.get("training_seconds")
+    spent = [plural(int(tuned.cost["trials"]), "trial")]
+    spent += [f"{tokens:,} generated tokens"] if tokens is not None else []
+    spent += [f"{duration(seconds)} of training"] if seconds is not None else []
+    console.print(f"\ntuning has cost {', '.join(spent)}", soft_wrap=True)
+    console.print("to train and compare the tuned variants with new seeds:", soft_wrap=True)
+    console.print(Text.assemble("  ", (next_command, "bold")), soft_wrap=True)
+
+
+# --- measured ---------------------------------------------------------------------------------------------------------
+# Reads the results of a tuning sweep: the mean accuracy at each point of the grid, and the cost of all trials.
+
+
+COSTS = {"generated_tokens": keys.PERF_GENERATED_TOKENS, "training_seconds": keys.PERF_WALL_TIME}
+METRICS = (*KEY_PATTERNS, *COSTS.values())
+
+
+def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
+    """The mean held-out accuracy at the end, over seeds, for each variant and point. After it diverged, a run has 0.
+
+    Raises `ConfigError` if a run was not evaluated.
+    """
+    histories, table = Histories(runs, after_stop="zero"), runs.runs
+    measured = histories.measure(endpoint_of(Ends(histories).endpoint(_main(runs), list(table["run_id"]))))
+    has_failed = measured.isna() & histories.ended_early & is_custom(runs)
+    values = measured.mask(has_failed, min(0.0, measured.min())).to_numpy()
+    if (missing := table[values != values]).size:
+        first = missing.iloc[0]
+        raise ConfigError(f"{first['point']} with seed {first['seed']} was not evaluated at its end")
+    tried = {key: {written(value): value for value in values.tried} for key, values in grid.items()}
+    found: dict[str, dict[Point, list[float]]] = {}
+    for row, value in zip(table.to_dict("records"), values, strict=True):
+        point = tuple(by_text[written(row[key])] for key, by_text in tried.items())
+        found.setdefault(str(row["variant"]), {}).setdefault(point, []).append(float(value))
+    return {variant: {point: sum(of) / len(of) for point, of in points.items()} for variant, points in found.items()}
+
+
+def _main(runs: Runs) -> str:
+    """A custom trainer may have logged only a reward. Raises `ConfigError` if it has no clear main result."""
+    found = headlines(runs) if is_custom(runs) else [STEADY]
+    if len(found) != 1 or found == [MEAN] or not more_is_better(endpoint_of(found[0])):
+        raise ConfigError(f"{runs.sweep} has no single accuracy or reward to choose by: log one, such as eval_accuracy")
+    return found[0]
+
+
+def cost(runs: Runs) -> dict[str, int]:
+    """The number of trials, and what they have spent together, as far as it was logged."""
+    spent = {name: by_step(runs, key).max().sum() for name, key in COSTS.items() if key in runs.logged}
+    return {"trials": len(runs.runs), **{name: round(float(total)) for name, total in spent.items()}}

@@ -1,0 +1,38 @@
+"""The order of a search: a trunk or teacher is tuned before the variants that use it, and then held fixed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import expand, inherited_axes
+from minrl.sweeps.studies.tuning.grid import Grid, Point, best
+from minrl.trainer.config.schema import references
+
+Parents = Mapping[str, list[str]]  # the variants that one names, each with the tuned settings that both must share
+
+
+def parents_of(search: SweepSpec, runs_dir: Path) -> dict[str, Parents]:
+    """For each variant of a tuning sweep. Raises `ConfigError` like `expand`."""
+    found: dict[str, Parents] = {}
+    for trial in expand(search, search.seeds[:1], missing=[], runs_dir=runs_dir):
+        labels = [label for label, _ in references(trial.config).values()]
+        found[trial.identity.variant] = {label: inherited_axes(trial.config, label, search.axes) for label in labels}
+    return found
+
+
+def next_stage(search: SweepSpec, parents: Mapping[str, Parents], chosen: Mapping[str, Point]) -> SweepSpec:
+    """The tuning sweep with only those variants whose parents have `chosen` values."""
+    variants = {label: own for label, own in search.variants.items() if parents[label].keys() <= chosen.keys()}
+    held = {label: dict(zip(search.axes, point, strict=True)) for label, point in chosen.items()}
+    return replace(search, variants=variants, held=held)
+
+
+def best_with(parents: Parents, chosen: Mapping[str, Point], means: Mapping[Point, float], grid: Grid) -> Point:
+    """A variant's best point among those that it can have with its parents at their `chosen` ones."""
+    for label, shared in parents.items():
+        for place in map(list(grid).index, shared):
+            means = {point: mean for point, mean in means.items() if point[place] == chosen[label][place]}
+    return best(means, grid)

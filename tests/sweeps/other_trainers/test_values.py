@@ -1,0 +1,159 @@
+"""Values of a sweep file on their way to a custom trainer, to the ids of trials, and to the analysis."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from minrl.analysis.runs.planned import Planned, planned_runs
+from minrl.analysis.runs.settings import switches
+from minrl.analysis.runs.slices import at, read_values
+from minrl.analysis.runs.source import open_source
+from minrl.core.errors import ConfigError
+from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
+from minrl.sweeps.other_trainers.consent import check_consent
+from minrl.sweeps.planning.trials import Trial, differences, expand
+from minrl.trainer.record.contents import hashes
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.record.identity import digest
+from tests.in_process import run_minrl
+from tests.trainer.config.test_program import odd_values
+
+COMMAND = "train {seed} {x}"
+WAYS = ("variants: {a: {x: VALUE}}", "variants: {a: }\noverrides: {x: VALUE}", "variants: {a: }\naxes: {x: [VALUE]}")
+TRAINER = """
+import json, pathlib, sys
+pathlib.Path(sys.argv[2], "got").write_text(json.dumps(sys.argv[3:]))
+pathlib.Path(sys.argv[2], "log.jsonl").write_text('{"step": 1, "accuracy": 0.5}')
+"""
+
+
+def spec(folder: Path, settings: str, command: str = COMMAND) -> SweepSpec:
+    file = folder / "s.yaml"
+    file.write_text(f"name: s\nseeds: [0]\nmetrics: jsonl\ncommand: {json.dumps(command)}\n{settings}")
+    return load_spec(file)
+
+
+def only_trial(folder: Path, value: str, way: str = WAYS[0], command: str = COMMAND) -> Trial:
+    (trial,) = expand(spec(folder, way.replace("VALUE", value), command))
+    return trial
+
+
+def earlier_id(value: str, command: str = COMMAND) -> str:
+    """The id that release 0.2.0 gave a trial with this value."""
+    return digest({"command": command, "files": {}, "values": {"x": value}, "seed": 0})
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("quote", ["", '"', "'"])
+def test_a_value_stays_as_it_is_written(tmp_path: Path, way: str, quote: str) -> None:
+    for text in ("1.10", "0042", "12e4567", "True", "yes", "1e-6", "1.0", "0x1F", "null", "a b", "-1"):
+        assert only_trial(tmp_path, f"{quote}{text}{quote}", way).config.program.values == {"x": text}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_the_spelling_of_a_number_keeps_the_id(tmp_path: Path, way: str) -> None:
+    passed = {"1e-6": "1e-06", "1.0": "1", "0.50": "0.5", "0.00001": "1e-05", "True": "true", "4": "4", "'1.1'": "1.1"}
+    for text, earlier in passed.items():
+        trial = only_trial(tmp_path, text, way)
+        assert trial.identity.trial_id == earlier_id(earlier)
+        assert trial.directory.startswith(f"a-x={earlier}-seed0" if "axes" in way else "a-seed0")
+    assert only_trial(tmp_path, "1e-6", "variants: {a: [x=VALUE]}").identity.trial_id == earlier_id("1e-6")
+
+
+def test_a_trial_that_got_another_value_is_not_done(tmp_path: Path) -> None:
+    for text, earlier in {"1.10": "1.1", "0042": "42", "12e4567": "inf", "'True'": "true", "'1.0'": "1"}.items():
+        assert only_trial(tmp_path, text).identity.trial_id != earlier_id(earlier)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "place", ["{x}", "'{x}'", '"{x}"', "$NOTHING{x}", "\\{x}", 'sh -c "SHOW {x}"', "sh -c 'SHOW {x}'"]
+)
+def test_an_id_changes_only_if_the_earlier_quoting_changed_the_value(tmp_path: Path, place: str) -> None:
+    command = ": {seed}; " + (place if "SHOW" in place else f"SHOW {place}").replace("SHOW", "printf %s.")
+    for value in ("a", "a b", "[1,2]", "\u00e9", "it's", "$HOME"):
+        line = command.format(seed=0, x=shlex.quote(value))
+        arrived = subprocess.run(["sh", "-c", line], cwd=tmp_path, capture_output=True, text=True).stdout == f"{value}."
+        same = only_trial(tmp_path, json.dumps(value), command=command).identity.trial_id == earlier_id(value, command)
+        assert same == arrived, line
+
+
+def test_built_in_sweeps_pass_what_they_passed_before() -> None:
+    trials = expand(load_spec(SPECS_DIR / "verl_advantages.yaml"))
+    values = {"estimator": "grpo", "normalize": "true", "average": "token-mean", "divisor": "null"}
+    assert trials[0].config.program.values == values
+    command, files = trials[0].config.program.command, hashes({"verl_main.py": SPECS_DIR / "verl_main.py"})
+    assert trials[0].identity.trial_id == digest({"command": command, "files": files, "values": values, "seed": 0})
+
+
+@pytest.mark.parametrize(
+    "values", ["'1.10', '1.1'", "1.10, 1.1", "1.0, 1", "'True', true", "0042, 42", "'1.10', \"'1.10'\""]
+)
+def test_values_that_differ_as_written_are_different_points(tmp_path: Path, values: str) -> None:
+    trials = expand(spec(tmp_path, f"variants: {{a: }}\naxes: {{x: [{values}]}}"))
+    planned = [Planned(t.identity.trial_id, "a", 0, t.identity.axes, t.config) for t in trials]
+    runs = planned_runs("s", {}, planned)
+    assert len(runs.points) == len(differences(trials)) == 2
+    first = trials[0]
+    chosen = at(runs, read_values([f"x={first.config.program.values['x']}"]))
+    assert list(chosen.runs["trial_id"]) == [first.identity.trial_id]
+
+
+def test_variants_that_differ_in_spelling_alone_are_rejected(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="same trial"):
+        expand(spec(tmp_path, "variants: {a: {x: 1.0}, b: {x: 1}}"))
+
+
+def test_a_folder_that_a_second_shell_would_split_is_rejected_before_any_trial(tmp_path: Path) -> None:
+    remote = spec(tmp_path, "variants: {a: }", "ssh node train {seed} {dir}")
+    assert expand(remote, runs_dir=Path("/runs"))
+    with pytest.raises(ConfigError, match="dir="):
+        expand(remote, runs_dir=Path("/my runs"))
+
+
+@pytest.mark.parametrize(
+    ("command", "asks"),
+    [(COMMAND, False), ("{x} {seed}", True), ("python {x} {seed}", True), ("eval {x} {seed}", True)],
+)
+def test_a_value_that_chooses_code_needs_consent(tmp_path: Path, command: str, asks: bool) -> None:
+    check_consent(spec(tmp_path, "variants: {a: {x: train}}", command), tmp_path, allowed=True)
+    check_consent(spec(tmp_path, "variants: {a: {x: train}}", command), tmp_path, allowed=False)
+    other = spec(tmp_path, "variants: {a: {x: other}}", command)
+    if asks:
+        with pytest.raises(ConfigError, match="x=other"):
+            check_consent(other, tmp_path, allowed=False)
+    else:
+        check_consent(other, tmp_path, allowed=False)
+
+
+@pytest.mark.long
+def test_odd_values_reach_a_trainer_and_its_records(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    values = {f"v{place}": value for place, value in enumerate([*odd_values(10), "???", "1.10", "\\${a}"])}
+    words = " ".join(f"{{{name}}} '{{{name}}}' \"{{{name}}}\"" for name in values)
+    (tmp_path / "train.py").write_text(TRAINER)
+    settings = f"variants: {json.dumps({'a': values, 'b': values | {'v0': '1.1'}, 'c': values | {'v0': '1.10'}})}"
+    spec(tmp_path, settings, f"python train.py {{seed}} \"{{dir}}\" '{{variant}}' {words}")
+    runs_dir = tmp_path / "it's $(my) runs"
+    monkeypatch.setenv("MINRL_RUNS_DIR", str(runs_dir))
+    done = run_minrl(["work", "s.yaml", "--allow-command"], tmp_path, dict(os.environ))
+    assert done.returncode == 0, done.stdout + done.stderr
+    (folder,) = (runs_dir / "s").glob("a-seed0-*")
+    assert json.loads((folder / "output" / "got").read_text()) == ["a", *(v for v in values.values() for _ in range(3))]
+    assert TrialRecord(folder).config().program.values == values
+    assert not (tmp_path / "marker").exists()
+    found = switches(open_source("s", runs_dir, None))
+    assert {"b", "c"} in [{each.of, each.against} for each in found], "1.1 and 1.10 are different settings"
+
+
+@pytest.mark.long
+def test_the_command_of_a_dry_run_can_be_copied(tmp_path: Path) -> None:
+    value = "it's $(touch marker) " + "long " * 60
+    spec(tmp_path, f"variants: {{a: {{x: {json.dumps(value)}}}}}", 'printf %s. {seed} "{x}"')
+    line = run_minrl(["sweep", "s.yaml", "--dry-run"], tmp_path, dict(os.environ)).stdout.splitlines()[-1]
+    assert subprocess.run(["sh", "-c", line], cwd=tmp_path, capture_output=True, text=True).stdout == f"0.{value}."

@@ -1,0 +1,150 @@
+"""What a dry run tells of memory, time and of what this machine lacks; what a GPU scale does without a GPU."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from io import StringIO
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import torch
+from rich.console import Console
+
+from minrl.core.errors import ConfigError, MissingError
+from minrl.sweeps.file.spec import Price, load_spec
+from minrl.sweeps.planning.estimate.needs import gpu_hours, group_by_need, print_cautions, print_disk
+from minrl.sweeps.planning.trials import expand
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.machine import check_gpus, slow_arithmetic
+from minrl.trainer.display.tables import size
+
+WriteSpec = Callable[..., Path]
+Minrl = Callable[..., tuple[int, str]]
+
+without_gpu = pytest.mark.skipif(torch.cuda.is_available(), reason="there is a GPU here")
+
+
+def test_variants_that_need_the_same_are_told_once(write_spec: WriteSpec) -> None:
+    trials = expand(load_spec(write_spec(seeds=[0, 1], axes={"rollout.n": [4, 8]})))
+    needs = group_by_need(trials)
+    assert sorted(needs.values()) == [
+        ["grpo-n=4", "raft-n=4"],
+        ["grpo-n=8", "raft-n=8"],
+    ]
+    assert [found.work.responses for found in needs] == [32, 64]
+
+
+def test_gpu_hours_are_those_of_all_ranks_of_all_trials(write_spec: WriteSpec, tmp_path: Path) -> None:
+    """By the estimate, where no trial has ended here."""
+    engine = ["engine=deepspeed", "engine.ranks=2", "resources.gpus=1", "resources.accelerator=a10g-24gb"]
+    common = ["trainer.steps=100", *engine]
+    trials = expand(load_spec(write_spec(seeds=[0, 1], scale="tiny", overrides=common)), missing=[])
+    assert len(trials) == 4
+    ((found, _),) = group_by_need(trials).items()
+    assert found.seconds is not None
+    assert gpu_hours(trials, tmp_path) == pytest.approx(4 * 2 * found.seconds.trial / 3600)
+    assert gpu_hours(expand(load_spec(write_spec())), tmp_path) is None
+    assert Price(2.5, "EUR").of(3) == "7.50 EUR"
+    assert Price(2.5, "EUR").of(1000) == "2,500 EUR"
+
+
+def test_a_sweep_s_disk_space_is_added_up_and_compared_with_what_is_free(
+    write_spec: WriteSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trials = expand(load_spec(write_spec(seeds=[0, 1], overrides=["trainer.steps=10", "trainer.checkpoint_every=2"])))
+    needs = group_by_need(trials)
+    [disk] = {found.disk for found in needs}
+    most = len(trials) * disk.after + 2 * disk.state  # two run, with a second checkpoint each
+
+    def printed(free: float) -> str:
+        monkeypatch.setattr("shutil.disk_usage", lambda folder: SimpleNamespace(free=free))
+        console = Console(file=StringIO(), width=200)
+        print_disk(trials, needs, 2, tmp_path / "runs", console)
+        return console.file.getvalue()  # type: ignore[attr-defined]
+
+    enough = printed(most + 1)
+    assert enough == f"they write {size(len(trials) * disk.after)} in all, and up to {size(most)} while they run\n"
+    few = printed(1024)
+    assert "has 0.0 MiB left: choose another with --runs-dir" in few
+    stateless = len(trials) * (disk.after - disk.state) + 2 * disk.checkpoints
+    assert f", or set trainer.keep_state=false ({size(stateless)})" in few
+
+
+@without_gpu
+def test_a_gpu_scale_is_refused_on_a_machine_without_one_and_nothing_is_written(
+    minrl: Minrl, write_spec: WriteSpec, tmp_path: Path
+) -> None:
+    spec = write_spec(scale="small", overrides=[])
+    before = set(tmp_path.rglob("*"))
+    for command in (("sweep", str(spec)), ("train", "scale=small")):
+        code, output = minrl(*command)
+        assert code == 2
+        assert output.splitlines() == [
+            "error: the trial needs resources.gpus=1, and this machine has none: use a machine with enough GPUs, or "
+            "set resources.gpus=0 to train on the CPU"
+        ]
+    assert set(tmp_path.rglob("*")) == before
+
+
+@without_gpu
+def test_a_dry_run_of_a_gpu_scale_says_what_it_needs_and_what_this_machine_lacks(
+    minrl: Minrl, write_spec: WriteSpec, tmp_path: Path
+) -> None:
+    overrides = ["model=qwen2_5_math_1_5b", "model.path=nobody/has-this-model", "resources.accelerator=a10g-24gb"]
+    spec = write_spec(scale="small", overrides=overrides)
+    before = set(tmp_path.rglob("*"))
+    code, output = minrl("sweep", str(spec), "--dry-run")
+    assert code == 0, output
+    assert "1.544 G" in output  # parameters, counted on the meta device
+    assert "of one a10g-24gb" in output
+    assert "does not fit: a trial needs " in output
+    assert "GiB, and one a10g-24gb has 22 GiB. It fits with engine." in output
+    assert "a trial takes about " in output
+    assert "not on this machine: model.path='nobody/has-this-model' is not a folder here" in output
+    assert "not on this machine: the trial needs resources.gpus=1" in output
+    assert "nothing was written" in output
+    assert set(tmp_path.rglob("*")) == before
+
+
+@without_gpu
+def test_a_run_of_several_ranks_needs_a_gpu_for_each(write_spec: WriteSpec) -> None:
+    overrides = ["resources.gpus=1", "engine=deepspeed", "engine.ranks=4"]
+    config = expand(load_spec(write_spec(overrides=overrides)))[0].config
+    with pytest.raises(MissingError, match=r"resources\.gpus=1 on each of engine\.ranks=4, and this machine has none"):
+        check_gpus(config)
+
+
+def test_what_is_missing_is_refused_unless_it_is_asked_for(write_spec: WriteSpec) -> None:
+    spec = load_spec(write_spec(overrides=["model.path=nobody/has-this-model"]))
+    with pytest.raises(ConfigError, match="is not a folder here, and the Hugging Face Hub"):
+        expand(spec)
+    missing: list[str] = []
+    assert len(expand(spec, missing=missing)) == 2
+    assert len(missing) == 1  # once, though two variants lack it
+    with pytest.raises(ConfigError, match="unknown task"):
+        expand(load_spec(write_spec(overrides=["task.name=nowhere"])), missing=missing)
+
+
+def test_bfloat16_on_a_processor_without_it_is_told_once_and_not_refused(
+    write_spec: WriteSpec, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trials = expand(load_spec(write_spec(overrides=["engine.dtype=bfloat16"], seeds=[0, 1])))
+    for can, count in ((False, 1), (True, 0)):
+        monkeypatch.setattr("minrl.trainer.config.machine.multiplies_bfloat16", lambda can=can: can)
+        console = Console(file=StringIO(), width=200)
+        print_cautions(trials, console)
+        assert console.file.getvalue().count("warning: engine.dtype=bfloat16 takes about ten times as long") == count
+    monkeypatch.setattr("minrl.trainer.config.machine.multiplies_bfloat16", lambda: False)
+    assert slow_arithmetic(compose(["scale=smollm2_135m"])) is None
+    assert slow_arithmetic(compose(["engine.dtype=bfloat16", "resources.gpus=1"])) is None
+
+
+@pytest.mark.parametrize(("overrides", "warned"), [([], True), (["evaluation.temperature=1"], False)])
+def test_evaluations_at_different_temperatures_get_a_warning(
+    write_spec: WriteSpec, overrides: list[str], warned: bool
+) -> None:
+    spec = load_spec(write_spec(overrides=overrides, axes={"rollout.temperature": [0.6, 1.0]}))
+    printed = StringIO()
+    print_cautions(expand(spec), Console(file=printed))
+    assert ("set evaluation.temperature" in printed.getvalue()) == warned

@@ -1,0 +1,93 @@
+"""`minrl init`, and the same changes on the command line of `minrl sweep`."""
+
+from dataclasses import replace
+
+import pytest
+
+import minrl as library
+from minrl.sweeps.file.changes import Changes, changed
+from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
+from minrl.sweeps.file.writing import commented_text, write_new
+from minrl.sweeps.planning.trials import read_plan
+
+
+@pytest.fixture(autouse=True)
+def without_the_hub(monkeypatch):
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
+
+
+@pytest.mark.parametrize("name", shipped_specs())
+def test_each_built_in_sweep_is_written_as_it_is(name, tmp_path):
+    original = load_spec(find_spec(name))
+    spec, notes = changed(original, Changes(seeds="3-4"))
+    write_new(tmp_path / "copy.yaml", commented_text(original, spec, notes), original)
+    copy = load_spec(tmp_path / "copy.yaml")
+    assert replace(copy, source="", program=None) == replace(original, seeds=(3, 4), source="", program=None)
+    if original.program is not None:
+        assert copy.program.command == original.program.command
+    assert any(tmp_path.glob("*.py")) == (original.program is not None or name in ("gallery", "remedies"))
+
+
+def test_the_paper_on_gpus_has_three_seeds_a_cost_and_overwrites_nothing(minrl, tmp_path):
+    code, printed = minrl("init", "paper", "--scale", "paper_24gb")
+    assert code == 0, printed
+    assert "GPU-hours" in printed
+    assert "minrl data prepare paper.yaml" in printed
+    spec = load_spec(tmp_path / "paper.yaml")
+    assert (spec.scale, spec.seeds) == ("paper_24gb", (0, 1, 2))
+    ablations = [load_spec(find_spec(name)) for name in ("paper_ablation", "positive_only", "normalization")]
+    assert spec.variants == {label: own for each in ablations for label, own in each.variants.items()}
+    assert minrl("init", "paper", "--seeds", "0")[0] == 2
+    assert load_spec(tmp_path / "paper.yaml") == spec
+
+
+def test_the_sweep_paper_has_the_runs_for_all_of_its_claims(minrl):
+    code, printed = minrl("claims", "--check", "paper")
+    assert code == 0, printed
+    assert "110 different trials" in printed
+
+
+def test_what_does_not_fit_another_scale_is_left_out_and_named():
+    spec, notes = changed(load_spec(find_spec("table1")), Changes(scale="paper_qwen_7b"))
+    assert {"ppo", "dpo"}.isdisjoint(spec.variants)
+    assert len(notes) == 2
+    spec, notes = changed(load_spec(find_spec("demo")), Changes(settings=("scale=one_gpu",)))
+    assert spec.overrides == ("task=paper_math",)
+    assert "optim.lr" in notes[0]
+
+
+def test_a_setting_keeps_its_backslashes_and_line_ends(tmp_path):
+    setting = "task.params.instruction='\nPut it in \\boxed{}: # now, \"é\"'"
+    file = library.init("paper", setting, scale="one_gpu", variants="grpo", out=tmp_path / "mine.yaml")
+    spec = load_spec(file)
+    assert (spec.name, spec.overrides[-1], list(spec.variants)) == ("mine", setting, ["grpo"])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "cause"),
+    [
+        (["papr"], "'paper'"),
+        (["paper", "--scale", "paper_qwen_7"], "paper_qwen_7b"),
+        (["paper", "--variants", "grpo,rafft"], "'raft'"),
+        (["paper", "--seeds", "three"], "three"),
+        (["paper", "seed=1"], "--seeds"),
+        (["paper", "trainer.step=1"], "trainer.steps"),
+        (["paper", "--out", "paper.txt"], ".yaml"),
+        (["trl_normalization", "--scale", "one_gpu"], "custom trainer"),
+    ],
+)
+def test_a_mistake_writes_nothing(minrl, tmp_path, arguments, cause):
+    code, printed = minrl("init", *arguments)
+    assert code == 2
+    assert cause in printed
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_sweep_that_the_command_line_has_changed_can_be_named_later(minrl, write_spec, recorded_here, tmp_path):
+    changes = [str(write_spec()), "trainer.steps=2", "--seeds", "4,5", "--variants", "raft", "--offline"]
+    assert minrl("sweep", *changes, "--dry-run")[0] == 0
+    assert [file.name for file in tmp_path.iterdir()] == ["small.yaml"]
+    assert minrl("sweep", *changes)[0] == 0
+    plan = read_plan(recorded_here / "small")
+    assert [(it["variant"], it["seed"], it["steps"]) for it in plan["trials"]] == [("raft", 4, 2), ("raft", 5, 2)]
+    assert "0 to run" in minrl("sweep", plan["file"], "--dry-run")[1]

@@ -1,0 +1,156 @@
+"""`minrl sweep --address` on a real Ray cluster of two nodes: what cannot run is said before anything is written."""
+
+from __future__ import annotations
+
+import math
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.ray_tune.clusters import checks as cluster
+from minrl.sweeps.ray_tune.clusters.checks import Node, _check_room, _fault
+from tests.sweeps.object_store import BUCKET, object_store
+from tests.sweeps.ray_nodes import SIGNED, head, node
+
+Minrl = Callable[..., tuple[int, str]]
+
+WAIT = """
+import sys, time, ray
+ray.init(sys.argv[1])
+while sum(node["Alive"] for node in ray.nodes()) != 2:
+    time.sleep(0.1)
+"""
+
+
+@pytest.fixture(scope="module")
+def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """A cluster of one node, which asks for a token."""
+    with head(tmp_path_factory.mktemp("head"), "--include-dashboard=false") as address:
+        yield address
+
+
+def refused(minrl: Minrl, folder: Path, *arguments: str) -> str:
+    """The one line that is said; nothing may have been written."""
+    before = sorted(folder.rglob("*"))
+    code, printed = minrl("sweep", str(folder / "small.yaml"), *arguments)
+    assert code == 2, printed
+    assert sorted(folder.rglob("*")) == before
+    (line,) = printed.strip().splitlines()
+    return line
+
+
+def test_where_nobody_answers_ray_is_not_asked(
+    minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It would try for two minutes."""
+    monkeypatch.delattr(cluster, "_ask")
+    write_spec()
+    with socket.socket() as taken:  # and does not listen
+        taken.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        assert f"no cluster answers at --address {address}" in refused(minrl, tmp_path, "--address", address)
+
+
+@pytest.mark.thorough
+@pytest.mark.long
+def test_a_port_of_something_else_is_no_cluster(
+    minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cluster, "CONNECT_S", math.inf)  # Ray's first complaint ends it, not the time
+    write_spec()
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        address = f"127.0.0.1:{other.getsockname()[1]}"
+        assert f"no Ray cluster answers at --address {address}, though" in refused(
+            minrl, tmp_path, "--address", address
+        )
+
+
+@pytest.mark.thorough
+@pytest.mark.long
+def test_another_token_is_named_as_the_cause(
+    minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cluster, "CONNECT_S", math.inf)
+    write_spec()
+    monkeypatch.setenv("RAY_AUTH_MODE", "token")
+    monkeypatch.setenv("RAY_AUTH_TOKEN", SIGNED["RAY_AUTH_TOKEN"][::-1])
+    assert "rejects this machine's token: set RAY_AUTH_MODE" in refused(minrl, tmp_path, "--address", address)
+
+
+@pytest.mark.thorough
+@pytest.mark.long
+def test_a_node_without_keys_to_the_storage_is_named(
+    minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_spec()
+    with object_store() as store:
+        for name, value in {**SIGNED, **store.surroundings}.items():
+            monkeypatch.setenv(name, value)
+        line = refused(minrl, tmp_path, "--address", address, "--storage", f"{BUCKET}/x")
+        assert f"cannot read --storage {BUCKET}/x" in line
+        assert store.names() == [], "nothing is left there either"
+
+
+@pytest.mark.thorough
+@pytest.mark.long
+def test_a_node_with_other_code_is_named(
+    minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in SIGNED.items():
+        monkeypatch.setenv(name, value)
+    write_spec()
+    other = tmp_path / "other" / "minrl"
+    other.mkdir(parents=True)
+    (other / "__init__.py").touch()
+    with node(tmp_path, f"--address={address}", PYTHONPATH=str(other.parent), PYTHONDONTWRITEBYTECODE="1"):
+        subprocess.run([sys.executable, "-c", WAIT, address], check=True, capture_output=True)
+        assert "cannot import minrl (it lacks minrl.trainer)" in refused(minrl, tmp_path, "--address", address)
+
+
+HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu", "transformers": "5.23.0"}}
+
+
+@pytest.mark.parametrize(
+    ("changed", "fault"),
+    [
+        ({}, None),
+        ({"versions": {"torch": "2.13.0+cu130", "transformers": "5.23.0"}}, None),  # another build of the same
+        ({"python": "3.12.1"}, "runs Python 3.12.1, this machine 3.11.7"),
+        ({"versions": {"torch": "2.12.0", "transformers": "5.23.0"}}, "has torch 2.12.0, this machine 2.13.0"),
+        ({"versions": {"torch": "2.13.0"}}, "has transformers none, this machine 5.23.0"),
+        ({"code_hash": "b"}, "has another version of minrl"),
+        ({"sees": False}, "does not see the runs folder /shared/runs"),
+    ],
+)
+def test_what_keeps_a_node_from_running_a_trial(changed: Mapping[str, Any], fault: str | None) -> None:
+    told = _fault({**HERE, "sees": True, **changed}, HERE, "/shared/runs", stored=False)
+    assert told is None if fault is None else fault in str(told)
+
+
+@pytest.mark.parametrize(
+    ("ranks", "nodes", "fits"),
+    [
+        (1, [(2, 0), (8, 1)], True),
+        (2, [(8, 1), (8, 1)], True),
+        (2, [(8, 1), (1, 1)], False),  # the second node's GPU without cores for a rank
+        (1, [(2, 0.5), (2, 0.5)], False),  # a GPU of two halves is none
+    ],
+)
+def test_a_rank_needs_one_node_that_has_all_of_its_resources(
+    write_spec: Callable[..., Path], ranks: int, nodes: Sequence[tuple[float, float]], fits: bool
+) -> None:
+    engine = [f"engine.ranks={ranks}", "engine=deepspeed"] if ranks > 1 else []
+    spec = load_spec(write_spec(resources={"cpus": 2, "gpus": 1}, variants={"grpo": ["algorithm=grpo", *engine]}))
+    with ExitStack() as stack:
+        if not fits:
+            stack.enter_context(pytest.raises(ConfigError, match="its nodes are"))
+        _check_room([Node(f"10.0.0.{number}", *has) for number, has in enumerate(nodes)], expand(spec, (0,), []))

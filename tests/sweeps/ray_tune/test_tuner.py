@@ -1,0 +1,145 @@
+"""Ray starts, and ends with everything that it has started, also where a container gives it little."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+import pytest
+
+from minrl.sweeps.ray_tune.connection import _wait_for
+from minrl.trainer.record.owner import is_alive
+
+pytestmark = pytest.mark.long
+
+# The sweep's parent takes in what the sweep leaves behind, as a container's first process does, and reaps the sweep
+# alone. 36 is PR_SET_CHILD_SUBREAPER.
+FIRST_PROCESS = """
+import ctypes, subprocess, sys
+assert ctypes.CDLL(None).prctl(36, 1, 0, 0, 0) == 0
+sys.exit(subprocess.run([sys.executable, "-c", sys.argv[1]]).returncode)
+"""
+RAY = """
+import ipaddress, psutil, time
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.sweeps.ray_tune.connection import connected
+from minrl.trainer.record.owner import is_alive
+from pathlib import Path
+with connected(None, StopRequest(Path("stop"), None), [], None):
+    started = psutil.Process().children(recursive=True)
+    sockets = [each for process in (psutil.Process(), *started) for each in process.net_connections()]
+    hosts = {each.laddr.ip.removeprefix("::ffff:") for each in sockets if each.status == "LISTEN"}
+    begun = time.monotonic()
+assert hosts and all(ipaddress.ip_address(host).is_loopback for host in hosts), hosts
+assert started and not [process for process in started if is_alive(process.pid)]
+print("ended in", time.monotonic() - begun)
+"""
+
+
+@pytest.fixture
+def zombie() -> Iterator[int]:
+    process = subprocess.Popen([sys.executable, "-c", ""])
+    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+    yield process.pid
+    process.wait()
+
+
+def test_who_has_ended_does_not_run(zombie: int) -> None:
+    assert psutil.pid_exists(zombie)
+    assert not is_alive(zombie)
+    assert is_alive(os.getpid())
+    gone = subprocess.Popen([sys.executable, "-c", ""])
+    gone.wait()
+    assert not is_alive(gone.pid)
+
+
+def test_waiting_ends_with_the_processes_or_with_the_patience(zombie: int) -> None:
+    sleeper = subprocess.Popen(["sleep", "60"])
+    both = [psutil.Process(zombie), psutil.Process(sleeper.pid)]
+    assert _wait_for(both[:1], math.inf) == []  # or pytest ends it
+    assert _wait_for(both, 0.1) == both[1:]
+    sleeper.kill()
+    assert _wait_for(both, math.inf) == []
+    sleeper.wait()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only there can a process take in orphans")
+@pytest.mark.timeout(300)
+def test_ray_starts_and_ends_in_a_bare_container() -> None:
+    """Where nobody reaps what it leaves, and the home cannot be written to. It listens only on loopback."""
+    bare = {name: value for name, value in os.environ.items() if name != "RAY_AUTH_TOKEN"} | {"HOME": "/proc/none"}
+    done = subprocess.run(
+        [sys.executable, "-c", FIRST_PROCESS, RAY], env=bare, capture_output=True, text=True, timeout=240
+    )
+    assert done.returncode == 0, done.stderr
+    assert float(done.stdout.split()[-1]) < 60
+
+
+@pytest.mark.thorough
+def test_ray_starts_after_one_that_had_another_token() -> None:
+    """As in a notebook that has used Ray before."""
+    earlier = """
+import os, ray
+ray.init(address="local", num_cpus=1, include_dashboard=False)
+ray.shutdown()
+del os.environ["RAY_AUTH_TOKEN"]
+"""
+    done = subprocess.run(
+        [sys.executable, "-c", earlier + RAY],
+        env={**os.environ, "RAY_AUTH_TOKEN": "a" * 64, "RAY_gcs_server_port_wait_time_s": "20"},
+        capture_output=True,
+        text=True,
+        timeout=240,
+    )
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.thorough
+def test_ray_starts_again_if_its_agent_was_too_slow(tmp_path: Path, environment: dict[str, str]) -> None:
+    """The first agent never reports its ports. Nothing of the first attempt may stay."""
+    (tmp_path / "sitecustomize.py").write_text(f"""
+import os, sys
+if any(each.endswith("dashboard/agent.py") for each in sys.orig_argv) and not os.path.exists("{tmp_path}/slow"):
+    open("{tmp_path}/slow", "w").close()
+    os._exit(1)
+""")
+    path = os.pathsep.join([environment["PYTHONPATH"], str(tmp_path)])
+    script = RAY + "assert [process.name() for process in psutil.Process().children() if is_alive(process.pid)] == []"
+    variables = {**environment, "PYTHONPATH": path, "RAY_raylet_start_wait_time_s": "15"}
+    done = subprocess.run([sys.executable, "-c", script], env=variables, capture_output=True, text=True, timeout=240)
+    assert done.returncode == 0, done.stderr
+    assert (tmp_path / "slow").exists()
+
+
+def test_a_trial_replaces_no_attribute_of_tune() -> None:
+    """Its first attempt would fail, and the second one, which retries allow, would hide that."""
+    from ray.tune import Trainable  # here, because the fast tests collect this file, too
+
+    from minrl.sweeps.ray_tune.trial import SweepTrial
+
+    of_tune = set(re.findall(r"self\.(\w+)", inspect.getsource(Trainable)))
+    assert "_storage" in of_tune
+    assert SweepTrial.__annotations__.keys() & of_tune == set()
+
+
+def test_tune_takes_a_kill_for_lack_of_memory_as_the_death_of_one_process(monkeypatch):
+    from ray.air.execution import FixedResourceManager
+    from ray.air.execution._internal.actor_manager import RayActorManager, TrackedActor, TrackedActorTask
+    from ray.exceptions import OutOfMemoryError, RayActorError
+
+    from minrl.sweeps.ray_tune.tuner import _memory_kills_as_deaths
+
+    errors = []
+    actor = TrackedActor(0, on_error=lambda actor, error: errors.append(type(error)))
+    manager = RayActorManager(FixedResourceManager({"CPU": 1}))
+    monkeypatch.setattr(manager, "_cleanup_actor", lambda tracked_actor: None)  # the actor was never started
+    with _memory_kills_as_deaths():
+        manager._actor_task_failed(tracked_actor_task=TrackedActorTask(actor), exception=OutOfMemoryError("killed"))
+    assert errors == [RayActorError]

@@ -1,0 +1,68 @@
+"""`minrl doctor` names whatever is wrong in a runs folder; what it says would help does."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
+from minrl.trainer.bases.kept import ANSWERS
+from minrl.trainer.record.directory import TrialRecord
+
+Minrl = Callable[..., tuple[int, str]]
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("trained_here")
+def test_what_is_damaged_is_named_and_mended_by_the_command_that_is_told(
+    tmp_path: Path, write_spec: Callable[..., Path], minrl: Minrl
+) -> None:
+    spec = str(write_spec(seeds=[0, 1]))
+    code, printed = minrl("sweep", spec, "--offline")
+    assert code == 0, printed
+    assert minrl("doctor") == (0, "nothing is wrong\n")
+
+    sweep = tmp_path / "runs" / "small"
+    first, second, third, fourth = (row.path for row in read_ledger(sweep))
+    before = {trial: TrialRecord(trial).metric_lines() for trial in (first, second, third, fourth)}
+    bases = tmp_path / "runs" / ".bases"
+    (base,) = (folder.parent for folder in bases.glob("*/report.json"))
+    answers = sorted((bases / ANSWERS).glob("*/*.parquet"))
+    assert len(answers) == 2, "one a seed"
+    weights = first / "policy" / "model.safetensors"
+    whole = weights.read_bytes()
+    harmed = [
+        weights,
+        second / "status.json",
+        third / "metrics.jsonl",
+        fourth / "environment.json",
+        sweep / "plan.json",
+        base / "config.json",
+        answers[0],
+    ]
+    for file in harmed:
+        content = file.read_bytes()
+        file.write_bytes(content[: len(content) // 2])
+    unfinished = second / ".status.json.999999999.tmp"
+    unfinished.touch()
+
+    code, printed = minrl("status", "small")
+    assert code == 0, printed
+    assert "1 done, 3 failed" in printed
+    code, printed = minrl("doctor")
+    assert code == 1
+    assert all(str(file.relative_to(tmp_path)) in printed for file in [*harmed, unfinished]), printed
+    assert f"{len(harmed) + 1} problems" in printed
+    code, printed = minrl("doctor", "--fix")
+    assert code == 0, printed
+    assert minrl("doctor") == (0, "nothing is wrong\n")
+
+    code, printed = minrl("sweep", spec, "--offline")
+    assert code == 0, printed
+    assert [row.standing for row in read_ledger(sweep)] == [TrialState.done] * 4
+    assert minrl("doctor") == (0, "nothing is wrong\n")
+    assert weights.read_bytes() == whole
+    for trial in (first, second):
+        assert TrialRecord(trial).metric_lines() == before[trial]

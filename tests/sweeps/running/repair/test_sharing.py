@@ -1,0 +1,41 @@
+"""What a sweep takes over from another is in MLflow while the rest of it runs."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+from mlflow import MlflowClient
+
+from minrl.core import keys
+from minrl.sweeps.storage.sharing import sent_in_background
+from minrl.trainer.config.compose import compose
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import trial_id
+from minrl.trainer.tracking.store import Tracking
+
+
+def _done(path: Path, seed: int) -> Path:
+    config, record = compose(["algorithm=grpo", f"seed={seed}"]), TrialRecord(path)
+    record.create(config, TrialIdentity(path.parent.name, "grpo", seed, trial_id(config)), {"code_hash": "c0de"})
+    for step in range(2):
+        record.append_metrics(step, {keys.REWARD_ACCURACY: 0.5})
+    record.write_status(Status(State.done, 1, 1, 1000.0, 2000.0, 0, "here"))
+    return path
+
+
+def _sent(uri: str) -> set[str]:
+    """State and seed of each run."""
+    client = MlflowClient(uri)
+    experiment = client.get_experiment_by_name(keys.EXPERIMENT)
+    runs = [] if experiment is None else client.search_runs([experiment.experiment_id])
+    return {run.data.tags.get(keys.TAG_STATE, "") + run.data.params.get("seed", "") for run in runs}
+
+
+@pytest.mark.long
+def test_what_was_taken_over_can_be_compared_with_from_the_start(tmp_path: Path, store_uri: str) -> None:
+    taken = [_done(tmp_path / "small" / f"grpo-seed{seed}", seed) for seed in range(2)]
+    with sent_in_background(taken, Tracking(store_uri)):
+        while _sent(store_uri) != {"done0", "done1"}:  # or pytest ends it
+            time.sleep(0.1)

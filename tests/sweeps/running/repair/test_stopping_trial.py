@@ -1,0 +1,80 @@
+"""One trial is stopped for good, whether it runs, waits or has failed, and may be taken up again."""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from pathlib import Path
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
+from minrl.sweeps.planning.trials import describe, expand, write_plan
+from minrl.sweeps.progress.table import count_states, details
+from minrl.sweeps.running.repair.stopping_trial import find_trial, resume_trial, stop_trial
+from minrl.trainer.record.directory import State, Status, TrialRecord
+from minrl.trainer.record.results import code_hash
+
+SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
+
+
+@pytest.fixture
+def sweep(tmp_path: Path) -> Path:
+    """grpo-seed0 runs, in this process, grpo-seed1 has failed, and grpo-seed2 is planned."""
+    trials = expand(SPEC)
+    write_plan(tmp_path / "small", describe(SPEC, trials, code_hash()))
+    for trial, state in zip(trials[:2], (State.running, State.failed), strict=True):
+        record = TrialRecord(tmp_path / "small" / trial.directory)
+        record.create(trial.config, trial.identity, {"code_hash": code_hash()})
+        for step in range(4):
+            record.append_metrics(step, {})
+        record.write_status(Status(state, 3, 50, time.time(), time.time(), os.getpid(), socket.gethostname()))
+    return tmp_path / "small"
+
+
+def trial(sweep: Path, name: str) -> TrialRow:
+    return find_trial(read_ledger(sweep), name)
+
+
+def test_a_trial_that_does_not_run_is_stopped_at_once(sweep: Path) -> None:
+    for name in ("grpo-seed1", "grpo, seed 2"):
+        assert "is stopped: it will not start again" in stop_trial(trial(sweep, name), "empty answers")
+    rows = read_ledger(sweep)
+    assert count_states(rows) == "1 running, 2 stopped"
+    assert [line.plain for line in details(rows)][1:] == [
+        "stopped: grpo, seed 1: step 3/50, empty answers",
+        "stopped: grpo, seed 2: step 0/50, empty answers",
+    ]
+    with pytest.raises(ConfigError, match="grpo, seed 1 has ended already: it is stopped"):
+        stop_trial(trial(sweep, "grpo-seed1"), "again")
+
+
+def test_a_running_trial_is_asked_to_stop(sweep: Path) -> None:
+    row = trial(sweep, "grpo-seed0")
+    assert stop_trial(row, "empty answers") == "grpo, seed 0 stops after its current step"
+    assert trial(sweep, "grpo-seed0").standing is TrialState.running
+    record = TrialRecord(row.path)
+    status = record.status()
+    assert status is not None
+    record.write_status(Status(**{**vars(status), "pid": 2**22 + 1}))  # killed before it could write that down
+    row = trial(sweep, "grpo-seed0")
+    assert (row.standing, row.reason) == (TrialState.stopped, "empty answers")
+
+
+def test_a_stopped_trial_can_continue(sweep: Path) -> None:
+    before = [row.standing for row in read_ledger(sweep)]
+    for name in ("grpo-seed0", "grpo-seed1", "grpo-seed2"):
+        stop_trial(trial(sweep, name), "a mistake")
+        resume_trial(trial(sweep, name))
+    assert [row.standing for row in read_ledger(sweep)] == [before[0], TrialState.interrupted, TrialState.planned]
+    assert not trial(sweep, "grpo-seed2").path.exists()
+    with pytest.raises(ConfigError, match="grpo, seed 2 was not stopped by `minrl stop`: it is planned"):
+        resume_trial(trial(sweep, "grpo-seed2"))
+
+
+def test_an_unknown_trial_is_named_with_the_nearest(sweep: Path) -> None:
+    with pytest.raises(ConfigError, match=r"no trial 'gropo-seed1' \(did you mean 'grpo-seed1'\?\)"):
+        trial(sweep, "gropo-seed1")

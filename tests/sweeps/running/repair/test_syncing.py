@@ -1,0 +1,191 @@
+"""`minrl sync`, and `minrl doctor` on the store: what it lacks is told and sent; what it has stays as it is."""
+
+from __future__ import annotations
+
+import io
+import shutil
+import socket
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from mlflow import MlflowClient
+from rich.console import Console
+
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import describe, expand, write_plan
+from minrl.sweeps.running.repair.doctor import repair
+from minrl.sweeps.running.repair.leftovers import locked
+from minrl.sweeps.running.repair.store_faults import examine_store
+from minrl.sweeps.running.repair.syncing import sync
+from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.record.results import code_hash
+
+SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
+STEPS = 5
+
+Synced = Callable[..., tuple[int, list[str]]]
+
+
+def _end(record: TrialRecord, state: State = State.done) -> None:
+    for step in range(STEPS):
+        record.append_metrics(step, {keys.REWARD_MEAN: step / 3, keys.ROLLOUT_ENTROPY: 1 / (step + 1)})
+    record.write_status(Status(state, STEPS - 1, STEPS - 1, 1000.0, 2000.0, 2**22 + 1, socket.gethostname()))
+
+
+@pytest.fixture
+def trials(tmp_path: Path) -> list[TrialRecord]:
+    """Of three planned trials of the sweep `small` two have ended; beside it lies one of `minrl train`."""
+    planned = expand(SPEC)
+    write_plan(tmp_path / "small", describe(SPEC, planned, code_hash()))
+    records = []
+    for trial in planned[:2]:
+        records.append(TrialRecord(tmp_path / "small" / trial.directory))
+        records[-1].create(trial.config, trial.identity, {"code_hash": code_hash()})
+        _end(records[-1])
+    alone = TrialRecord(tmp_path / "single" / "grpo-seed0")
+    identity = TrialIdentity("single", "grpo", 0, planned[0].identity.trial_id)
+    alone.create(planned[0].config, identity, {"code_hash": code_hash()})
+    _end(alone, State.interrupted)
+    return records
+
+
+@pytest.fixture
+def synced(tmp_path: Path, store_uri: str) -> Synced:
+    """The exit code and the lines of `minrl sync NAMES`."""
+
+    def call(*names: str) -> tuple[int, list[str]]:
+        said = io.StringIO()
+        code = sync(names, tmp_path, store_uri, Console(file=said, width=200))
+        return code, said.getvalue().splitlines()
+
+    return call
+
+
+@pytest.mark.usefixtures("trials")
+def test_policies_are_asked_for_by_a_variant_that_is_there(tmp_path: Path, store_uri: str) -> None:
+    with pytest.raises(ConfigError, match=r"no trial is of a variant 'grp' \(did you mean 'grpo'"):
+        sync((), tmp_path, store_uri, Console(quiet=True), ["grp"])
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("trials")
+def test_what_the_store_lacks_is_sent_and_counted(synced: Synced, store_uri: str, tmp_path: Path) -> None:
+    assert synced() == (
+        0,
+        [
+            "small: 20 points and 4 files of 2 trials sent; 0 were whole",
+            "single: 10 points and 2 files of 1 trial sent; 0 were whole",
+        ],
+    )
+    assert synced("small") == (0, ["small: 2 trials compared, nothing was missing"])
+    client = MlflowClient(store_uri)
+    runs = client.search_runs([client.get_experiment_by_name(keys.EXPERIMENT).experiment_id])
+    (lost, *_) = [run for run in runs if run.data.tags[keys.TAG_KIND] == "trial" and keys.TAG_PARENT in run.data.tags]
+    shutil.rmtree(tmp_path / "mlartifacts" / lost.info.run_id)
+    assert synced("small") == (0, ["small: 2 files of 1 trial sent; 1 were whole"])
+    client.set_tag(lost.info.run_id, keys.TAG_MODEL, "another")
+    assert synced("small") == (0, ["small: settings of 1 trial sent; 1 were whole"])
+    (parent,) = [run for run in runs if run.data.tags[keys.TAG_KIND] == "sweep"]
+    assert client.get_run(parent.info.run_id).info.status == "KILLED"  # one of its trials has not begun
+
+
+@pytest.mark.usefixtures("trials")
+def test_a_sweep_that_is_being_run_is_left_to_its_process(synced: Synced, tmp_path: Path) -> None:
+    with locked(tmp_path / "small"):
+        code, lines = synced()
+    assert code == 1
+    assert "is being run by another `minrl sweep`" in lines[0]
+    assert lines[1].startswith("single: 10 points")
+
+
+@pytest.mark.usefixtures("trials")
+def test_a_name_that_is_none_and_a_store_that_is_away_are_refused(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"no sweep 'smal' .*did you mean 'small'"):
+        sync(["smal"], tmp_path, default_uri(tmp_path), Console())
+    with pytest.raises(ConfigError, match="does not answer"):
+        sync([], tmp_path, "http://127.0.0.1:9", Console())
+    with pytest.raises(ConfigError, match="minrl sweep demo"):
+        sync([], tmp_path / "nothing", default_uri(tmp_path), Console())
+    assert not (tmp_path / "mlflow.db").exists()
+
+
+# --- minrl doctor -----------------------------------------------------------------------------------------------------
+
+
+def _faults(runs_dir: Path) -> dict[str, str]:
+    return {fault.path.name: fault.what for fault in examine_store(runs_dir, None)}
+
+
+def _mend(runs_dir: Path) -> None:
+    assert [repair(fault) for fault in examine_store(runs_dir, None)].count(None) > 0
+
+
+def test_no_store_is_no_fault(tmp_path: Path, trials: list[TrialRecord]) -> None:
+    assert _faults(tmp_path) == {}
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("trials")
+def test_a_store_that_is_gone_is_told_and_filled_anew(tmp_path: Path, synced: Synced) -> None:
+    assert synced()[0] == 0
+    (tmp_path / "mlflow.db").unlink()
+    assert _faults(tmp_path) == {"mlflow.db": "is gone, though trials were sent to it"}
+    _mend(tmp_path)
+    assert _faults(tmp_path) == {}
+    assert synced()[1][0].endswith("nothing was missing")
+
+
+@pytest.mark.long
+def test_what_the_store_lacks_is_told_trial_by_trial_and_sent(
+    tmp_path: Path, trials: list[TrialRecord], synced: Synced
+) -> None:
+    assert synced("single")[0] == 0
+    first, second = (record.path.name for record in trials)
+    assert set(_faults(tmp_path)) == {first, second}
+    assert _faults(tmp_path)[first].startswith("MLflow lacks 10 points and ")
+    _mend(tmp_path)
+    assert _faults(tmp_path) == {}
+    shutil.rmtree(tmp_path / "mlartifacts")
+    assert all("files" in what for what in _faults(tmp_path).values())
+    assert len(_faults(tmp_path)) == 3
+    _mend(tmp_path)
+    assert _faults(tmp_path) == {}
+
+
+@pytest.mark.usefixtures("trials")
+def test_a_store_elsewhere_that_is_gone_is_not_taken_for_the_one_that_belongs_here(
+    tmp_path: Path, initialised_database: Path
+) -> None:
+    elsewhere = tmp_path / "elsewhere"
+    elsewhere.mkdir()
+    shutil.copy(initialised_database, elsewhere / "mlflow.db")
+    assert sync((), tmp_path, default_uri(elsewhere), Console(quiet=True)) == 0
+    (elsewhere / "mlflow.db").unlink()
+    assert _faults(tmp_path) == {}
+
+
+@pytest.mark.long
+def test_a_broken_store_is_found_where_no_trial_was_recorded_yet(tmp_path: Path) -> None:
+    (tmp_path / "mlflow.db").write_bytes(b"no database")
+    assert _faults(tmp_path) == {"mlflow.db": "is damaged, incomplete, or from an earlier MLflow"}
+    _mend(tmp_path)
+    assert _faults(tmp_path) == {}
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("trials")
+def test_a_broken_store_is_filled_anew(tmp_path: Path, synced: Synced) -> None:
+    assert synced()[0] == 0
+    file = tmp_path / "mlflow.db"
+    assert str(file) in default_uri(tmp_path)
+    intact = file.read_bytes()
+    for damaged in (b"", b"no database", intact[: len(intact) // 2]):
+        file.write_bytes(damaged)
+        assert _faults(tmp_path) == {"mlflow.db": "is damaged, incomplete, or from an earlier MLflow"}
+    _mend(tmp_path)
+    assert _faults(tmp_path) == {}
+    assert synced()[1][0].endswith("nothing was missing")

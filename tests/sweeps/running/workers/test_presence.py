@@ -1,0 +1,107 @@
+"""Whether a worker is there, on this machine and on another one, whose clock may be wrong."""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from collections.abc import Callable
+from pathlib import Path
+from threading import Event
+
+import pytest
+
+from minrl.core.files import write_json
+from minrl.sweeps.storage import presence
+from minrl.sweeps.storage.presence import PROCESS, Life, Others, Presence, stop_workers, workers
+from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
+from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
+from minrl.trainer.record.owner import REMOTE_SILENCE_S
+
+FAR = "far.away-1-00000000"
+
+
+def beats(sweep: Path, at: float) -> None:
+    """A heartbeat of a worker on another machine, in seconds since the epoch."""
+    folder = sweep / WORKERS / FAR
+    folder.mkdir(parents=True, exist_ok=True)
+    write_json(folder / PROCESS, {"host": "far.away", "pid": 1, "since": at})
+    os.utime(folder / PROCESS, (at, at))
+
+
+def test_a_worker_of_this_machine_is_there_until_it_ends(tmp_path: Path) -> None:
+    shared = SharedFolder(tmp_path)
+    with Presence(shared) as me, Presence(shared) as other:
+        assert sorted(workers(shared)) == sorted([me.name, other.name])
+        assert Others(shared).life(other.name) is Life.alive
+        assert stop_workers(shared) == 2
+        assert stop_requested(other.folder / STOP_FILE)
+    assert workers(shared) == []
+    assert Others(shared).life(other.name) is Life.gone
+
+
+def test_a_killed_worker_of_this_machine_is_gone_at_once(tmp_path: Path) -> None:
+    shared = SharedFolder(tmp_path)
+    with Presence(shared) as me:
+        process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time() - 1e6}  # before this process
+        write_json(me.folder / PROCESS, process)
+        assert Others(shared).life(me.name) is Life.gone
+        assert workers(shared) == []
+
+
+def test_a_worker_notices_that_others_do_not_hear_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(presence, "HEARTBEAT_S", 0.005)
+    monkeypatch.setattr(presence, "UNHEARD_S", 0.01)
+    shared, answers = SharedFolder(tmp_path), Event()
+
+    def touch(name: str) -> None:
+        if not answers.is_set():
+            raise OSError("the storage does not answer")
+
+    monkeypatch.setattr(shared, "touch", touch)
+    with Presence(shared) as me:
+        wait_until(me.unheard)
+        answers.set()
+        wait_until(lambda: not me.unheard())
+        assert not me.dismissed()
+
+
+def wait_until(reached: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 10
+    while not reached():
+        assert time.monotonic() < deadline
+        time.sleep(0.001)
+
+
+def test_nobody_is_gone_because_the_storage_was_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    now = [1000.0]
+    monkeypatch.setattr("minrl.sweeps.storage.presence.time.monotonic", lambda: now[0])
+    others = Others(SharedFolder(tmp_path))
+    beats(tmp_path, 1.0)
+    found = []
+    for seconds in (0, 30, REMOTE_SILENCE_S, 100, 100):  # between two looks
+        now[0] += seconds
+        found.append(others.life(FAR))
+    assert found == [Life.silent] * 4 + [Life.gone]
+
+
+@pytest.mark.parametrize("ahead", [-3600.0, 0.0, 3600.0])
+def test_a_worker_elsewhere_is_gone_after_minutes_of_silence(
+    ahead: float, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now = [1000.0]
+    monkeypatch.setattr("minrl.sweeps.storage.presence.time.monotonic", lambda: now[0])
+    others, begun = Others(SharedFolder(tmp_path)), time.time() + ahead
+    beats(tmp_path, begun)
+    assert others.life(FAR) is Life.silent  # it may have died hours ago
+    now[0] += 30
+    beats(tmp_path, begun + 30)
+    assert others.life(FAR) is Life.alive
+    now[0] += 60
+    assert others.life(FAR) is Life.alive
+    now[0] += 60
+    assert others.life(FAR) is Life.silent
+    now[0] += REMOTE_SILENCE_S - 120
+    assert others.life(FAR) is Life.gone
+    others.dismiss(FAR)
+    assert Others(SharedFolder(tmp_path)).life(FAR) is Life.gone

@@ -1,0 +1,72 @@
+"""The process of a worker's trials, killed at the moments when it has no trial."""
+
+from __future__ import annotations
+
+import multiprocessing
+import threading
+import time
+from dataclasses import replace
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+
+import pytest
+
+from minrl.sweeps.planning.commands import configs
+from minrl.sweeps.running.job import Job
+from minrl.sweeps.running.workers.process import DIED, ProcessEnd, TrialProcess
+from minrl.trainer.config import ProgramConfig
+from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.record.inputs import inputs
+
+pytestmark = pytest.mark.long
+
+COMMAND = """echo '{{"step": 1, "loss": {seed}}}' > {dir}/log.jsonl"""
+
+
+def job(folder: Path, seed: int) -> Job:
+    config = configs(ProgramConfig(COMMAND, None, "jsonl:", str(folder)), [], {}, [], [seed])[seed]
+    identity = TrialIdentity("mine", "a", seed, str(seed) * 16)
+    return Job(config, identity, "", folder / str(seed), folder, None, folder / "stop", inputs=inputs(config))
+
+
+def new_child(before: list[BaseProcess]) -> BaseProcess:
+    while not (new := [each for each in multiprocessing.active_children() if each not in before]):
+        time.sleep(0.001)
+    return new[0]
+
+
+def assert_trains(process: TrialProcess, given: Job) -> None:
+    process.begin(given)
+    assert process.wait(120) == ProcessEnd()
+    status = TrialRecord(given.path).status()
+    assert status is not None
+    assert status.state is State.done
+
+
+def test_a_process_that_dies_before_it_reads_its_job_is_tried_again(tmp_path: Path) -> None:
+    before = multiprocessing.active_children()
+    with TrialProcess() as process:
+        process.begin(job(tmp_path, 0))
+        new_child(before).kill()
+        assert process.wait(120) == ProcessEnd(DIED, again=True)
+        assert_trains(process, job(tmp_path, 0))
+
+
+def test_a_process_that_dies_while_its_job_is_sent_is_tried_again(tmp_path: Path) -> None:
+    before = multiprocessing.active_children()
+    large = replace(job(tmp_path, 0), base="x" * 10_000_000)  # more than a socket holds, so sending waits
+    killer = threading.Thread(target=lambda: new_child(before).kill(), daemon=True)
+    with TrialProcess() as process:
+        killer.start()
+        process.begin(large)
+        assert process.wait(120) == ProcessEnd(DIED, again=True)
+
+
+def test_an_idle_process_that_died_is_replaced(tmp_path: Path) -> None:
+    before = multiprocessing.active_children()
+    with TrialProcess() as process:
+        assert_trains(process, job(tmp_path, 0))
+        idle = new_child(before)
+        idle.kill()
+        idle.join()
+        assert_trains(process, job(tmp_path, 1))

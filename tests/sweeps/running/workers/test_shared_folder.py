@@ -1,0 +1,110 @@
+"""Workers whose machines share only storage: here a folder stands for it, and each machine has its own copy."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.sweeps.running.workers.leases import Leases
+from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.sweeps.storage.presence import Life, Others, Presence, stop_workers, workers
+from minrl.sweeps.storage.shared_folder import StoredFolder
+from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
+from tests.sweeps.running.workers.test_leases import trial
+
+Minrl = Callable[..., tuple[int, str]]
+
+
+@pytest.fixture
+def on(tmp_path: Path) -> Callable[[str], StoredFolder]:
+    """The sweep's folder as a machine sees it."""
+    return lambda machine: StoredFolder(tmp_path / machine / "small", Storage(f"file://{tmp_path}/storage"))
+
+
+def test_workers_see_and_stop_each_other(on: Callable[[str], StoredFolder]) -> None:
+    here, there = on("a"), on("b")
+    with Presence(here) as me:
+        assert workers(there) == [me.name]
+        assert Others(there).life(me.name) is Life.alive
+        assert stop_workers(there) == 1
+        assert not stop_requested(me.folder / STOP_FILE)
+        here.refresh()
+        assert stop_requested(me.folder / STOP_FILE)
+        assert not me.dismissed()
+        there.remove(f".workers/{me.name}")
+        assert workers(here) == []
+    assert Others(there).life(me.name) is Life.gone
+
+
+def test_one_worker_gets_a_trial(on: Callable[[str], StoredFolder]) -> None:
+    here, there = on("a"), on("b")
+    with Presence(here) as me, Presence(there) as other:
+        mine, others = (Leases(shared, worker.name, []) for shared, worker in ((here, me), (there, other)))
+        row = trial(here.path)
+        lease = mine.take(row, None)
+        assert lease is not None
+        assert others.take(row, None) is None
+        assert others.newest() == {row.path.name: lease}
+        mine.give_back(lease)
+        again = others.take(row, others.newest()[row.path.name])
+        assert again is not None
+        assert (again.worker, again.number) == (other.name, 2)
+
+
+def test_a_change_reaches_other_machines_without_models(on: Callable[[str], StoredFolder], tmp_path: Path) -> None:
+    here, there = on("a"), on("b")
+    path, model = here.path / "grpo-seed0-11111111", Path("policy") / "model.safetensors"
+    with here.changing(path):
+        (path / "policy").mkdir(parents=True)
+        (path / model).write_text("weights")
+        (path / "status.json").write_text("1")
+    there.refresh()
+    copy = there.path / path.name
+    assert [file.name for file in copy.iterdir()] == ["status.json"]
+    with there.changing(copy, whole=True):
+        assert (copy / model).read_text() == "weights"
+        copy.rename(tmp_path / "aside")
+    assert (tmp_path / "aside" / model).exists()
+    here.refresh()
+    assert not (path / "status.json").exists()
+
+
+def test_a_trial_that_has_continued_here_alone_is_not_overwritten(on: Callable[[str], StoredFolder]) -> None:
+    here = on("a")
+    path = here.path / "grpo-seed0-11111111"
+    with here.changing(path):
+        path.mkdir(parents=True)
+        (path / "status.json").write_text("1")
+    on("a").fetch()
+    later = time.time() + 60
+    os.utime(path / "status.json", (later, later))
+    with pytest.raises(ConfigError, match=r"grpo-seed0-11111111 is newer than in file://.*: choose another --runs-dir"):
+        on("a").fetch()
+
+
+def test_a_sweep_is_shown_and_stopped_from_any_machine(
+    tmp_path: Path, minrl: Minrl, write_spec: Callable[..., Path], recorded_here: Path
+) -> None:
+    storage = ("--storage", f"file://{tmp_path}/storage")
+    elsewhere = (*storage, "--runs-dir", "elsewhere")
+    code, printed = minrl("sweep", str(write_spec()), "--offline")
+    assert code == 0, printed
+    Copy(Storage(storage[1]), "small", recorded_here / "small").push()
+    for watch in ((), ("--watch",)):
+        code, printed = minrl("status", "small", *watch, *elsewhere)
+        assert (code, "small: 2 done" in printed) == (0, True), printed
+    with Presence(StoredFolder(recorded_here / "small", Storage(storage[1]))):
+        code, printed = minrl("sweep", str(write_spec()), "--offline", *elsewhere)
+        assert (code, "small is being run by `minrl work`" in printed) == (2, True), printed
+        assert minrl("stop", "small", *elsewhere) == (
+            0,
+            "1 worker ends after its current step: run `minrl work` again to resume\n",
+        )
+    for command in ("status", "stop"):
+        code, printed = minrl(command, "smal", *elsewhere)
+        assert (code, "no sweep 'smal' in file://" in printed) == (2, True), printed

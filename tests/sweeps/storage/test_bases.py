@@ -1,0 +1,78 @@
+"""Bases whose seed follows the trials': how many there are, who shares them, and that they are trained in turn."""
+
+from __future__ import annotations
+
+import multiprocessing
+import time
+from collections.abc import Callable
+from multiprocessing.connection import Connection
+from pathlib import Path
+
+import pytest
+
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.trials import Trial, bases_of, expand
+from minrl.sweeps.storage import bases
+from minrl.sweeps.storage.bases import BaseTraining, describe_bases
+from minrl.trainer.config import TrialConfig
+
+WriteSpec = Callable[..., Path]
+
+
+@pytest.fixture
+def own_bases(write_spec: WriteSpec, second_long: list[str]) -> list[Trial]:
+    """Two variants with three seeds, of which each has a base of its own."""
+    spec = load_spec(write_spec(overrides=[*second_long, "model.base_seed=null"], seeds=[0, 1, 5]))
+    return expand(spec)
+
+
+def test_each_seed_has_a_base_that_its_variants_share(own_bases: list[Trial], tmp_path: Path) -> None:
+    configs = [trial.config for trial in own_bases]
+    assert [(config.seed, config.model.base_seed) for config in configs] == [(s, s) for s in (0, 0, 1, 1, 5, 5)]
+    assert [config.seed for config in bases_of(own_bases).values()] == [0, 1, 5]
+    assert describe_bases(bases_of(own_bases), tmp_path) == "3 base models, 3 of them to train"
+    (tmp_path / own_bases[2].base).mkdir()
+    assert describe_bases(bases_of(own_bases), tmp_path) == "3 base models, 2 of them to train"
+
+
+def test_another_sweep_that_names_the_number_has_the_same_base(
+    own_bases: list[Trial], write_spec: WriteSpec, second_long: list[str]
+) -> None:
+    named = load_spec(write_spec(overrides=[*second_long, "model.base_seed=5"], variants={"ppo": ["algorithm=ppo"]}))
+    assert set(bases_of(expand(named))) == {own_bases[-1].base}
+
+
+def test_given_models_need_no_base(write_spec: WriteSpec, tmp_path: Path) -> None:
+    given = load_spec(write_spec(overrides=["model=smollm2_135m", "model.base_seed=null"], seeds=[0, 1]))
+    trials = expand(given, missing=[])
+    assert {trial.config.model.base_seed for trial in trials} == {0}, "it is one model, whatever the seed"
+    assert describe_bases(bases_of(trials), tmp_path) is None
+
+
+def make_when_told(name: str, config: TrialConfig, bases_dir: Path, answer: Connection) -> None:
+    """In the place of training: makes a base's folder once there is a file `go`."""
+    (bases_dir / f"{name}.begun").touch()
+    while not (bases_dir / "go").exists():
+        time.sleep(0.01)
+    (bases_dir / name).mkdir()
+    answer.send(None)
+
+
+@pytest.mark.long
+def test_bases_are_made_in_turn_where_there_is_one_core(
+    own_bases: list[Trial], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bases, "available_cores", lambda: 1)
+    monkeypatch.setattr(bases, "_train_base", make_when_told)
+    first, second = bases_of(own_bases[:4])
+    with BaseTraining(bases_of(own_bases[:4]), tmp_path) as training:
+        while not (tmp_path / f"{first}.begun").exists():  # or pytest ends it
+            assert training.progress() == 0
+            time.sleep(0.01)
+        assert training.progress() == 0
+        assert len(multiprocessing.active_children()) == 1, "the second waits for the first"
+        (tmp_path / "go").touch()
+        while training.progress() is not None:
+            time.sleep(0.01)
+    assert (tmp_path / first).is_dir()
+    assert (tmp_path / second).is_dir()

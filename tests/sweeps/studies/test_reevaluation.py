@@ -1,0 +1,100 @@
+"""`minrl reevaluate`: saved policies are evaluated again, under Ray, and every command reads the result."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from minrl.sweeps.storage.objects import Storage
+from minrl.sweeps.studies.reevaluation import policy_of
+
+WriteSpec = Callable[..., Path]
+Minrl = Callable[..., tuple[int, str]]
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("store_of_runs")
+def test_finished_trials_are_evaluated_again_and_compared(
+    minrl_process: Minrl, minrl: Minrl, write_spec: WriteSpec, trained_here: Path
+) -> None:
+    code, output = minrl("sweep", str(write_spec()))
+    assert code == 0, output
+    trials = sorted((trained_here / "small").glob("*-seed*"))
+    trained = {file: file.read_bytes() for trial in trials for file in (trial / "metrics.jsonl", trial / "SHA256SUMS")}
+    code, output = minrl_process("reevaluate", "small", "--k", "8", "--concurrency", "1")
+    assert code == 0, output
+    assert "small: 2 trials are done, 2 to evaluate" in output
+    for trial in trials:
+        metrics = json.loads((trial / "evaluation.json").read_text())["metrics"]
+        assert metrics["final/all/problems"] == 32
+        assert 0 <= metrics["final/all/average_at_8"] <= metrics["final/all/pass_at_8"] <= 1
+    assert {file: file.read_bytes() for file in trained} == trained
+    code, output = minrl("reevaluate", "small", "--k", "8")  # without Ray
+    assert (code, "2 trials are done, 0 to evaluate" in output) == (0, True), output
+    code, output = minrl("compare", "small", "--of", "raft", "--against", "grpo", "--details")
+    row = next(line for line in output.splitlines() if line.startswith("final held-out accuracy"))
+    assert row.split()[-1] == "1"
+
+
+@pytest.mark.usefixtures("recorded_here", "store_of_runs")
+def test_what_cannot_be_evaluated_ends_in_one_line(minrl: Minrl, write_spec: WriteSpec) -> None:
+    code, output = minrl("reevaluate", "small")
+    assert (code, output.startswith("error: no sweep in")) == (2, True), output
+    assert minrl("sweep", str(write_spec()), "--offline")[0] == 0
+    code, output = minrl("reevaluate", "small", "task.params.nope=1")
+    assert (code, output.splitlines()[-1]) == (2, "error: unknown key 'task.params.nope' for task arithmetic")
+
+
+def test_a_policy_in_object_storage_is_here_only_while_it_is_evaluated(tmp_path: Path) -> None:
+    trial, there = tmp_path / "runs" / "small" / "grpo-seed0", tmp_path / "bucket"
+    (there / "small" / "grpo-seed0" / "policy").mkdir(parents=True)
+    (there / "small" / "grpo-seed0" / "policy" / "config.json").write_text("{}")
+    (trial / "final").mkdir(parents=True)
+    with policy_of(trial, Storage(there.as_uri())):
+        assert (trial / "policy" / "config.json").read_text() == "{}"
+        (trial / "evaluation.json").write_text("[1]")
+        (trial / "final" / "step_3.parquet").write_text("2")
+    assert not (trial / "policy").exists()
+    sent = {file.name: file.read_text() for file in there.rglob("*") if file.is_file()}
+    assert sent == {"config.json": "{}", "evaluation.json": "[1]", "step_3.parquet": "2"}
+
+
+def test_averaged_weights_in_object_storage_are_fetched_and_their_results_sent(tmp_path: Path) -> None:
+    trial, there = tmp_path / "runs" / "small" / "grpo-seed0", tmp_path / "bucket" / "small" / "grpo-seed0"
+    for folder in (there / "policies" / "averaged", trial / "policy", trial / "averaged"):
+        folder.mkdir(parents=True)
+    (there / "policies" / "averaged" / "config.json").write_text("{}")
+    with policy_of(trial, Storage((tmp_path / "bucket").as_uri())):
+        assert (trial / "policies" / "averaged" / "config.json").read_text() == "{}"
+        (trial / "evaluation.json").write_text("[1]")
+        (trial / "averaged" / "step_3.parquet").write_text("2")
+    assert ((trial / "policy").exists(), (trial / "policies" / "averaged").exists()) == (True, False)
+    assert (there / "averaged" / "step_3.parquet").read_text() == "2"
+
+
+@pytest.mark.thorough
+@pytest.mark.long
+@pytest.mark.usefixtures("store_of_runs")
+def test_a_reward_is_found_where_the_sweep_found_it_and_must_not_have_changed(
+    minrl_process: Minrl, write_spec: WriteSpec, second_long: list[str], runs_dir: Path, tmp_path: Path
+) -> None:
+    """Each advice is followed."""
+    spec = write_spec(overrides=[*second_long, "task.reward=graded.py:f"], variants={"grpo": ["algorithm=grpo"]})
+    (tmp_path / "configs").mkdir()
+    (reward := tmp_path / "configs" / "graded.py").write_text("def f(response):\n    return 1\n")
+    code, output = minrl_process("work", str(spec.rename(reward.with_name(spec.name))), "--offline")
+    assert code == 0, output
+    again = ["reevaluate", "small", "--k", "2", "--offline"]
+    code, output = minrl_process(*again)
+    assert (code, "--allow-code graded.py" in output) == (2, True), output
+    reward.write_text("def f(response):\n    return 0\n")
+    code, output = minrl_process(*again, "--allow-code", "graded.py")
+    assert (code, "graded.py changed" in output, "add task.reward=graded.py:f" in output) == (2, True, True), output
+    assert not [*runs_dir.glob("small/*/evaluation.json")]
+    code, output = minrl_process(*again, "--allow-code", "graded.py", "task.reward=graded.py:f")
+    assert code == 0, output
+    [file] = runs_dir.glob("small/*/evaluation.json")
+    assert json.loads(file.read_text())["metrics"]["final/all/average_at_2"] == 0

@@ -1,0 +1,82 @@
+"""Finds tricks that save a line and cost the reader a second look. `make lint` runs it.
+
+python -m tools.plain_python [FOLDER_OR_FILE ...]
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).parents[1]
+FOLDERS = ("minrl/api", "minrl/cli", "minrl/core", "trainer", "sweeps", "analysis", "dashboards", "benchmarks", "tools")
+FROZEN = ROOT / "sweeps" / "specs"  # the code of these files is part of the ids of trials
+_TRUTH_NAME = re.compile(r"_?(is|are|has|have|was|with|needs|may|can|does|uses)(_\w+)?")
+_TRUTH_CALLS = {"all", "any", "bool", "isinstance", "startswith", "endswith", "exists"}
+
+
+def findings(tree: ast.AST) -> Iterator[tuple[int, str]]:
+    """The line and the advice for each trick."""
+    for node in ast.walk(tree):
+        if _is_product_with_truth(node):
+            yield node.lineno, "a product with a truth value: write an if statement"
+        if isinstance(node, ast.IfExp) and any(isinstance(part, ast.IfExp) for part in (node.body, node.orelse)):
+            yield node.lineno, "a nested conditional expression: write if statements"
+        if isinstance(node, ast.Starred) and isinstance(node.value, ast.Tuple) and isinstance(node.ctx, ast.Load):
+            yield node.lineno, "a starred tuple: write its items"
+        if isinstance(node, ast.For | ast.comprehension) and _is_empty_on_a_condition(node.iter):
+            yield node.iter.lineno, "a loop that stands for an if statement"
+
+
+def _is_product_with_truth(node: ast.AST) -> bool:
+    if not isinstance(node, ast.BinOp) or not isinstance(node.op, ast.Mult):
+        return False
+    return (_is_sequence(node.left) and _is_truth(node.right)) or (_is_truth(node.left) and _is_sequence(node.right))
+
+
+def _is_sequence(node: ast.expr) -> bool:
+    if isinstance(node, ast.Constant):
+        return isinstance(node.value, str | bytes)
+    return isinstance(node, ast.JoinedStr | ast.List | ast.Tuple | ast.ListComp)
+
+
+def _is_truth(node: ast.expr) -> bool:
+    """By its form or its name."""
+    if isinstance(node, ast.Compare | ast.BoolOp):
+        return True
+    if isinstance(node, ast.UnaryOp):
+        return isinstance(node.op, ast.Not)
+    if isinstance(node, ast.Call):
+        return _name(node.func) in _TRUTH_CALLS or _is_truth(node.func)
+    return _TRUTH_NAME.fullmatch(_name(node)) is not None
+
+
+def _name(node: ast.expr) -> str:
+    if isinstance(node, ast.Attribute):
+        return node.attr
+    return node.id if isinstance(node, ast.Name) else ""
+
+
+def _is_empty_on_a_condition(items: ast.expr) -> bool:
+    if not isinstance(items, ast.IfExp):
+        return False
+    return any(isinstance(part, ast.Tuple | ast.List) and not part.elts for part in (items.body, items.orelse))
+
+
+def main() -> None:
+    places = [Path(name).absolute() for name in sys.argv[1:]] or [ROOT / name for name in FOLDERS]
+    files = [file for place in places for file in (sorted(place.rglob("*.py")) if place.is_dir() else [place])]
+    lines = [
+        f"{file.relative_to(ROOT)}:{line}: {advice}"
+        for file in files
+        if file.parent != FROZEN
+        for line, advice in sorted(set(findings(ast.parse(file.read_text()))))
+    ]
+    sys.exit("\n".join(lines) or None)
+
+
+if __name__ == "__main__":
+    main()

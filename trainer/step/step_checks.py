@@ -1,0 +1,262 @@
+"""Records what the calls of a custom step read, and checks the values that it sets as settings are checked.
+
+The results go to the trial's `Effects`. The built-in step has no audit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from statistics import fmean
+from typing import Any
+
+import torch
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.algorithm.custom_check import dependence_of
+from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.config.choices import Baseline, Normalize, Objective, Ratio, Rejected, Sign
+from minrl.trainer.config.validate import GROUP_BASELINES
+from minrl.trainer.effects import Action, calling_line
+from minrl.trainer.parts import Parts
+from minrl.trainer.record.code_analysis import names_in_code
+from minrl.trainer.rollout import Problem
+from minrl.trainer.step.response import Response
+from minrl.trainer.step.watched import REFERENCE, WatchedResponse, writes_of, written
+
+Groups = Sequence[Sequence[Response]]
+
+_GRADE = ("reward", "verdict", "score", "parts")  # code that sets one of them may keep the others consistent
+_SCORES = ("logprobs", "ref_logprobs", "entropies")  # a schedule of settings may come to read them
+_FILTERS = ("keep_all_correct", "keep_all_wrong")
+# Settings that only `assign` applies. Custom advantages replace baseline and normalization on purpose.
+_NEED_ASSIGN = ("kl_reward_coef", "advantage", "zero_variance_weight", "random_removal", "sign", *_FILTERS)
+_ASSIGN = Action("", "assign")
+
+
+class Audit:
+    """Follows one step. Values that the function has read count as used once it makes a choice for training."""
+
+    def __init__(self, parts: Parts, number: int) -> None:
+        self._parts, self._effects, self._number = parts, parts.effects, number
+        self._sampled: list[list[Response]] = []
+        self._lists: dict[Action, tuple[list[Problem], list[Problem]]] = {}
+        self._configs: list[TrialConfig] = []
+        self._has_trained = self._has_chosen = False
+
+    # --- what the function gets ---------------------------------------------------------------------------------------
+
+    def watch(self, response: Response) -> Response:
+        watched = WatchedResponse.of(response, self._effects)
+        if "parts" not in watched.writes:
+            watched.parts = dict(response.parts)  # metrics read the original
+        return watched
+
+    def sampled(self, groups: Groups, is_greedy: bool) -> list[list[Response]]:
+        if self._sampled:
+            self.chose()
+        if is_greedy and any(len(group) > 1 for group in groups):
+            self._effects.warn(f"{calling_line()}: temperature=0 gives the same response each time. Use n=1")
+        self._sampled = [[self.watch(each) for each in group] for group in groups]
+        return [list(group) for group in self._sampled]
+
+    def gave_problems(self, name: str, problems: list[Problem]) -> None:
+        self._lists[Action(calling_line(), name)] = problems, list(problems)
+
+    def gave_config(self, config: TrialConfig) -> None:
+        self._configs.append(config)
+
+    # --- what it calls ------------------------------------------------------------------------------------------------
+
+    def chose(self) -> None:
+        """A call has got arguments that may depend on anything that the function has read."""
+        self._has_chosen = True
+        self._effects.use(self._effects.seen)
+
+    def scored_with(self, model: str) -> None:
+        self._effects.use([Action("", model)])
+
+    def moved_reference(self) -> None:
+        self._effects.expect(
+            REFERENCE,
+            f"{calling_line()} resets the reference, but nothing has used it. Set algorithm.kl_loss_coef above 0",
+        )
+
+    def before_assign(self, groups: Groups, algorithm: AlgorithmConfig, settings: Mapping[str, Any]) -> None:
+        self._called(groups, bool(settings))
+        call, names = Action(calling_line(), "assign"), _read_by_assign(algorithm)
+        self._effects.use([_ASSIGN])
+        if "ref_logprobs" in names:
+            self._effects.use([REFERENCE])
+        for response in _flat(groups):
+            _check_finite(response, names)
+            read = written(response, names)
+            if any(action.what in _GRADE for action in read):
+                read += written(response, _GRADE)
+            self._effects.feed(read, call)
+            for action in written(response, ["advantage"]):
+                self._effects.miss(action, is_certain=action not in self._effects.seen)
+        if algorithm.baseline is Baseline.critic:  # it learns from the returns, whatever becomes of the advantages
+            self._effects.use([call])
+        self._check_sizes(groups, algorithm, call.place)
+
+    def after_assign(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
+        call = Action(calling_line(), "assign")
+        for response in _flat(groups):
+            writes_of(response)["advantage"] = call
+        for group in groups:
+            for text in _reward_faults([each for each in group if each.advantage is not None], algorithm):
+                self._effects.warn(text)
+
+    def updating(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
+        """For `update` and `gradient`."""
+        self._called(groups, has_arguments=algorithm is not self._parts.config.algorithm)
+        effects, names = self._effects, _read_by_update(algorithm)
+        if "ref_logprobs" in names:
+            effects.use([REFERENCE])
+        for response in _flat(groups):
+            effects.use(written(response, names))
+            if response.advantage is None:
+                continue
+            self._has_trained = True
+            if algorithm.loss is None:
+                _check_finite(response, names)
+            for name, action in writes_of(response).items():
+                may_decide = action in effects.seen and name != "reward"
+                is_scheduled = name in _SCORES and self._has_chosen
+                effects.miss(action, is_certain=not (may_decide or is_scheduled))
+        is_other_loss = algorithm.loss_params is not self._parts.config.algorithm.loss_params
+        if is_other_loss and (fault := dependence_of(algorithm)):
+            effects.warn(f"with the loss_params of {calling_line()}, {fault}")
+
+    def planned(self, lr_scale: float, is_usual: bool) -> None:
+        if not is_usual:
+            self.chose()
+        self._expect(
+            Action("", "lr_scale"), lr_scale > 0, f"{calling_line()} has trained only with lr_scale=0. Raise it"
+        )
+
+    def _called(self, groups: Groups, has_arguments: bool) -> None:
+        self._effects.catch_up()
+        self._effects.has_state |= bool(self._parts.state)
+        if has_arguments or groups != self._sampled:
+            self.chose()
+
+    def _expect(self, action: Action, has_effect: bool, text: str) -> None:
+        self._effects.expect(action, text)
+        if has_effect:
+            self._effects.use([action])
+
+    def _check_sizes(self, groups: Groups, algorithm: AlgorithmConfig, place: str) -> None:
+        is_dpo = algorithm.objective is Objective.dpo
+        if not groups or algorithm.zero_variance_weight or not (is_dpo or algorithm.baseline in GROUP_BASELINES):
+            return
+        action = Action(place, "groups")
+        self._expect(
+            action,
+            any(len(group) > 1 for group in groups),
+            f"{place} gives step.assign only groups of one response, which have nothing to compare with. Use larger "
+            "groups, or algorithm=reinforce",
+        )
+        self._effects.miss(action, is_certain=groups == self._sampled)
+
+    # --- the end of the step ------------------------------------------------------------------------------------------
+
+    def end(self) -> None:
+        config, effects = self._parts.config, self._effects
+        effects.catch_up()
+        for action, (given, original) in self._lists.items():
+            if given != original:
+                text = f"{action.place} gets a copy of step.{action.what}. Pass the changed list to step.sample"
+                self._expect(action, self._has_chosen or bool(self._parts.state), text)
+        if any(each != config for each in self._configs):
+            effects.warn(
+                f"{config.algorithm.step} changes step.config, which has no effect. Give the setting to a call, as in "
+                "step.update(groups, lr_scale=0.5)"
+            )
+        for name in _needing_assign(config):
+            action = Action("", f"algorithm.{name}")
+            effects.expect(
+                action, f"algorithm.{name} has had no effect, because only step.assign applies it. Call that"
+            )
+            effects.feed([action], _ASSIGN)
+        for name in config.model.others:
+            text = f"model.others.{name} has not been used. Call step.logprobs(responses, {name!r}), or remove it"
+            effects.expect(Action("", name), text)
+        effects.has_state |= bool(self._parts.state)
+        if effects.has_state or not self._has_trained:
+            self.chose()
+        effects.end_step(self._number, self._has_trained)
+
+
+def _flat(groups: Groups) -> Iterator[Response]:
+    return (response for group in groups for response in group)
+
+
+def _read_by_assign(algorithm: AlgorithmConfig) -> list[str]:
+    if algorithm.objective is Objective.dpo:
+        return ["is_graded", "verdict"]
+    names = ["is_graded", "reward"]
+    keeps_all = algorithm.keep_all_correct and algorithm.keep_all_wrong and algorithm.sign is Sign.both
+    if algorithm.random_removal or not keeps_all:
+        names.append("verdict")
+    if algorithm.advantage is not None:
+        names += _GRADE
+    if algorithm.kl_reward_coef:
+        names += ["logprobs", "ref_logprobs"]
+    if algorithm.zero_variance_weight is not None:
+        names.append("entropies")
+    return names
+
+
+def _read_by_update(algorithm: AlgorithmConfig) -> list[str]:
+    names = ["advantage"]
+    if algorithm.ratio is not Ratio.none or algorithm.tis_clip is not None:
+        names.append("logprobs")
+    if algorithm.kl_loss_coef or algorithm.objective is Objective.dpo or algorithm.loss is not None:
+        names.append("ref_logprobs")
+    return names
+
+
+def _needing_assign(config: TrialConfig) -> Iterable[str]:
+    """The trial's settings that need `assign`, except those that the code may apply itself."""
+    algorithm = config.algorithm
+    names = [name for name in _NEED_ASSIGN if getattr(algorithm, name) != getattr(AlgorithmConfig, name)]
+    if algorithm.rejected is Rejected.resample:  # `sample` applies the filters
+        names = [name for name in names if name not in _FILTERS]
+    if not names:
+        return []
+    in_code = names_in_code(config)
+    return [name for name in names if not {"config", "algorithm", name} <= in_code]
+
+
+def _check_finite(response: Response, names: Collection[str]) -> None:
+    for place, name in written(response, _SCORES):
+        if name in names and not torch.as_tensor(getattr(response, name)).isfinite().all():
+            raise ConfigError(f"{place} sets response.{name} to NaN or infinity: check for a logarithm of zero")
+
+
+def _reward_faults(kept: Sequence[Response], algorithm: AlgorithmConfig) -> Iterator[str]:
+    """Changed grades of one group that break what `algorithm_errors` ensures for the built-in rewards."""
+    changed = [each for each in kept if written(each, ["reward", "verdict"])]
+    if not changed or algorithm.advantage is not None:
+        return
+    direction = {Sign.positive: 1, Sign.negative: -1, Sign.both: 0}[algorithm.sign]
+    for response in changed:
+        first, *others = written(response, ["reward", "verdict"])
+        if direction and not others and direction * response.advantage < 0 and direction * response.reward < 0:
+            yield (
+                f"{first.place} reverses the gradient of a response that algorithm.sign={algorithm.sign} selects. "
+                "Set response.correct and response.reward together"
+            )
+    place, rewards = written(changed[0], ["reward", "verdict"])[0].place, [float(each.reward) for each in kept]
+    if algorithm.normalize is Normalize.group_mean and any(rewards) and fmean(rewards) <= 0:
+        yield (
+            f"{place} gives a group a mean reward of 0 or less, by which algorithm.normalize=group_mean divides. "
+            "Use rewards that are not negative"
+        )
+    divides_by_spread = algorithm.normalize is Normalize.group_std and algorithm.baseline not in GROUP_BASELINES
+    if divides_by_spread and algorithm.sign is Sign.both and min(rewards) == max(rewards) and kept[0].advantage:
+        yield (
+            f"{place} gives a group equal rewards, so algorithm.normalize=group_std divides by zero. "
+            "Set algorithm.baseline=group_mean"
+        )
