@@ -172,7 +172,8 @@ def import_name(module: str, file: Path) -> str:
     if not is_file_name(module):
         return module
     is_package = file.name == "__init__.py"
-    parts, folder = [] if is_package else [file.stem.replace(".", "_")], file.parent
+    parts = [] if is_package else [file.stem.replace(".", "_")]
+    folder = file.parent
     if is_package or _RELATIVE_IMPORT.search(file.read_bytes()):
         while (folder / "__init__.py").is_file() and folder.name:
             parts, folder = [folder.name, *parts], folder.parent
@@ -181,7 +182,10 @@ def import_name(module: str, file: Path) -> str:
 
 def import_root(module: str, file: Path) -> Path:
     """The folder from which Python imports the module of this name, and the modules next to it."""
-    return file.resolve().parents[module.count(".") + (file.name == "__init__.py")]
+    depth = module.count(".")
+    if file.name == "__init__.py":
+        depth += 1
+    return file.resolve().parents[depth]
 
 
 def searched_folders() -> list[Path]:

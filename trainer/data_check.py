@@ -104,7 +104,8 @@ def _check_prompts(
         return fit_prompts(None, prompt_room(config.rollout, config.model.max_positions, TOY), training, evaluated)
     from minrl.trainer.policy.model import load_shape, load_tokenizer  # only here, because it brings torch
 
-    shape, tokenizer = load_shape(files), load_tokenizer(files, config.model.chat_template_kwargs)
+    shape = load_shape(files)
+    tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
     room = prompt_room(config.rollout, positions_of(shape), "the model" if is_given(config.model) else TOY)
     prompts = fit_prompts(tokenizer, room, training, evaluated)
     _refuse_unknown_tokens(tokenizer, shape.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated])

@@ -177,10 +177,13 @@ class _Trial:
     ) -> None:
         self._config, self._record = config, record
         self._bases_dir, self._base_id = bases_dir, base
-        self._launcher, self._on_phase, self._on_parts = launcher, on_phase, on_parts
+        self._launcher = launcher
+        self._on_phase = on_phase
+        self._on_parts = on_parts
         self._lines = {line.step: line for line in record.repair_metrics()}
         self._mirror = background_mirror(tracking, record)
-        self._progress, self._average = TrialProgress(), WeightAverage(average_power(config.evaluation))
+        self._progress = TrialProgress()
+        self._average = WeightAverage(average_power(config.evaluation))
         self._started_at = before.started_at if before else time.time()
         self._reached = before.step if before else 0  # shown until a resumed trial has come as far again
         self._shown = dict(before.metrics) if before else {}
@@ -324,7 +327,9 @@ class _Trial:
 
     def _take_twice(self, parts: Parts) -> None:
         """Takes a step twice and undoes it: for `trainer.deterministic`, and once to test a step function."""
-        config, environment, step = self._config, self._record.environment(), self._progress.step + 1
+        config = self._config
+        environment = self._record.environment()
+        step = self._progress.step + 1
         is_new = config.algorithm.step is not None and _REHEARSAL not in environment and step <= config.trainer.steps
         environment["deterministic"] = NOT_CHECKED
         if not (config.trainer.deterministic or is_new):
@@ -347,7 +352,8 @@ class _Trial:
         """Records state of custom code that no checkpoint has. differs: what two equal steps have not agreed in."""
         if self._watch is None:
             return
-        environment, written = self._record.environment(), self._watch.written_files()
+        environment = self._record.environment()
+        written = self._watch.written_files()
         others = {*environment.get(CODE_WARNINGS, ())} - {*self._without_effect}
         if (lines := self._watch.warnings(differs)) and (written or not others):
             environment[CODE_WARNINGS] = [*dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *lines])]
@@ -422,7 +428,8 @@ class _Trial:
             metrics={key: value for key, value in self._shown.items() if math.isfinite(value)},
         )
         if kept:
-            self._record.write_status(replace(status, step=max(status.step, self._reached * (state is State.running))))
+            reached = self._reached if state is State.running else 0
+            self._record.write_status(replace(status, step=max(status.step, reached)))
         return status
 
     # --- ending -------------------------------------------------------------------------------------------------------

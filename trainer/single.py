@@ -139,7 +139,11 @@ def _train(
     warned: set[str] = set()
     with shown_progress(open_console()) as show:
         run = run_owned(
-            *(config, identity, record.path, runs_dir / ".bases", tracking),
+            config,
+            identity,
+            record.path,
+            runs_dir / ".bases",
+            tracking,
             on_phase=show.doing,
             given=given,
             base=base,

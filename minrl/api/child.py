@@ -60,7 +60,9 @@ def _pickled(value: Any) -> bytes:
 
 def _run(folder: str, path: Sequence[Path]) -> int:
     is_checkout = (OWN.parent / "pyproject.toml").is_file()  # which may not be installed
-    folders = [*map(str, [OWN.parent] * is_checkout), os.environ.get("PYTHONPATH", ""), *map(str, path)]
+    folders = [os.environ.get("PYTHONPATH", ""), *map(str, path)]
+    if is_checkout:
+        folders.insert(0, str(OWN.parent))
     more = {"PYTHONPATH": os.pathsep.join(filter(None, folders)), "PYTHONUTF8": "1", "PYTHONUNBUFFERED": "1"}
     environment = {**os.environ, **more}
     streams = sys.stdout, sys.stderr

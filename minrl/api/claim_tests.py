@@ -141,7 +141,8 @@ def _test(
 
     if not isinstance(claims, Catalogue):
         claims = load_claims(find_claims(claims, [source.sweep for source in study._sources]))
-    catalogue, confirmed = claims.at_budget(budget_named(budget)), None if confirm is None else tuple(confirm)
+    catalogue = claims.at_budget(budget_named(budget))
+    confirmed = None if confirm is None else tuple(confirm)
     arguments = catalogue, accept_differences, scope_named(about), confirmed, unpaired, is_thorough
     if study._last_verdicts is None or study._last_verdicts[0] != arguments:
         study._last_verdicts = arguments, verdicts_on(study._sources, *arguments)

@@ -95,7 +95,8 @@ class CompareRequest(SelectedRuns):
         """The baseline is by default that of a study file. A baseline file becomes a source, and its stem the name."""
         against = self.against
         if not against and self.save_baseline is None and (self.of or self.require or self.csv):
-            against = [*filter(None, [stated_baseline(self.runs.names)])]
+            stated = stated_baseline(self.runs.names)
+            against = [stated] if stated else []
         files = [name for name in against if is_baseline_file(name)]
         runs = replace(self.runs, names=[*self.runs.names, *files])
         return replace(self, runs=runs, against=[Path(name).stem if name in files else name for name in against])
@@ -163,7 +164,10 @@ def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResu
     study = _read_for_compare(request, notes)
     if request.view is not None:
         return "\n\n".join(str(study.view(request.view, name, at)) for name in request.metric or [""])
-    of, against, accept, budget = request.of, request.against, request.accept_differences, request.budget
+    of = request.of
+    against = request.against
+    accept = request.accept_differences
+    budget = request.budget
     if request.save_baseline is not None:
         return "\n".join(study.save_baseline(request.save_baseline, of, request.metric, at, accept, budget))
     if not request.require:
@@ -251,7 +255,8 @@ def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list
     # The default file depends on the sweep's name, which an archive or a sweep file contains. So it is read later.
     catalogue = None if request.claims is None else load_claims(find_claims(request.claims))
     confirmed = None if request.confirm is None else claim_ids(request.confirm, "--confirm")
-    metric_keys = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *(catalogue.metrics if catalogue else ()))
+    claimed_metrics = catalogue.metrics if catalogue else ()
+    metric_keys = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *claimed_metrics)
     study = read_study(request.runs.find(notes), notes, metric_keys, announces_draft=False)
     results = request.select(study).test_claims(
         catalogue,
@@ -286,7 +291,8 @@ class FiguresRequest:
 
     @property
     def picture_formats(self) -> list[str]:
-        return [*(["png"] if self.png else []), *map(str, self.formats)]
+        formats = [str(name) for name in self.formats]
+        return ["png", *formats] if self.png else formats
 
     @property
     def size(self) -> int | str | None:

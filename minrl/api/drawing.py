@@ -77,13 +77,16 @@ def figure(
     labels = find_variants(study._sources, variants)
     study._pooled.check([label for label in labels or () if not is_built_in(label)])
     slices.check_settings(study._pooled, [key for key in at or () if key not in defaults()])
+    if labels and against:
+        labels = [*labels, against]
     try:
-        runs = narrowed(study._pooled, labels and [*labels, *([against] if against else [])], at or {})
+        runs = narrowed(study._pooled, labels, at or {})
     except ConfigError as error:
         return NoFigure(escape(f"No {name}: {error}.", quote=False))
     if name not in known:
         return metric_panels(runs, axis, [name]).figure
-    drawing = chosen(runs, axis) if isinstance(chosen := known[name], Figure) else chosen(runs)
+    chosen = known[name]
+    drawing = chosen(runs, axis) if isinstance(chosen, Figure) else chosen(runs)
     if drawing is None:
         return NoFigure(escape(f"No {name}: {known[name].missing(runs)}.", quote=False))
     return drawing.figure
@@ -105,7 +108,8 @@ def figures(
     The other arguments are as in `figure` and `compare`.
     Raises `ConfigError` for an unknown name, and for runs that differ in more than their variants.
     """
-    runs, chosen = pool_runs(study._sources, accept_differences), None if variants is None else several(variants)
+    runs = pool_runs(study._sources, accept_differences)
+    chosen = None if variants is None else several(variants)
     drawn = draw(runs, chosen, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
     if drawn.left_out:
         study._notes.add(f"no {', '.join(drawn.left_out)}: figure(NAME) gives the reason")
@@ -136,7 +140,8 @@ def save_figures(
     Returns for each folder: sweep, page, figures, findings, pictures (the formats written), files, notes,
     left_out.
     """
-    formats, chosen = several(formats), None if variants is None else several(variants)
+    formats = several(formats)
+    chosen = None if variants is None else several(variants)
     check_width(width)
     if isinstance(width, str):
         settled(study._sources, "a figure for a paper")

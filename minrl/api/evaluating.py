@@ -32,9 +32,10 @@ def request_of(
     top_p: float | None,
 ) -> EvaluationRequest:
     """The options of `minrl evaluate`, with the default of `k`, and with the trials' custom tasks that may run."""
-    trials = [TrialRecord(Path(each).expanduser()) for each in (model, against) if each is not None]
+    trials = [TrialRecord(Path(name).expanduser()) for name in (model, against) if name is not None]
     allowed = allow_recorded(allow_code, trials, runs_dir)
-    k = (1 if temperature == 0 else 4) if k is None else k
+    if k is None:
+        k = 1 if temperature == 0 else 4
     return EvaluationRequest(
         model, overrides, data, against, k, problems, seed, max_response_length, runs_dir, allowed, temperature, top_p
     )

@@ -35,13 +35,18 @@ def explain(
     Print the result for a summary; its `table` has all estimates. Raises `ConfigError` for a mistake.
     """
     require_full("minrl.explain")
-    found: Explanation = call_in_child(
+    explanation: Explanation = call_in_child(
         f"{__name__}:explained",
-        *(os.fspath(sweep), runs_folder(runs_dir), against, model and os.fspath(model), seed, responses),
+        os.fspath(sweep),
+        runs_folder(runs_dir),
+        against,
+        model and os.fspath(model),
+        seed,
+        responses,
         None if out is None else output_path(os.fspath(out)),
         [allow_code] if isinstance(allow_code, str) else [*allow_code],
     )
-    return found
+    return explanation
 
 
 def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:

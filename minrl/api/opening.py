@@ -76,7 +76,8 @@ def open_study(
     with _as_arguments(sweeps) as given:
         folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
         if runs_dir is None and not os.environ.get("MINRL_RUNS_DIR") and (project := _project_above(given)):
-            folder, given = project / "runs", [_in_project(name, project) for name in given]
+            folder = project / "runs"
+            given = [_in_project(name, project) for name in given]
         sources = RunsRequest(PYTHON, given, folder, uri, options).find(notes)
     sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
     study = read_study(sources, notes, environments=True)
@@ -126,11 +127,9 @@ def import_runs(
     """
     from minrl.analysis.imports.writing import check_name, write  # only here, because they need the readers
 
-    folder, options = (
-        runs_folder(runs_dir),
-        ReadOptions(
-            variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, (), accept_draft
-        ),
+    folder = runs_folder(runs_dir)
+    options = ReadOptions(
+        variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, (), accept_draft
     )
     with _as_arguments(sources) as given:
         name = name or study_name(given, options)
@@ -206,12 +205,15 @@ def _written(frame: pd.DataFrame, file: Path) -> str:
     """Writes a data frame as Parquet, which keeps its types. A column that it cannot hold becomes text."""
     if frame.columns.name is not None and frame.columns.is_unique and None not in frame.index.names:
         frame = pd.DataFrame({"value": frame.stack()}).dropna()  # undoes a pivot, which says what its columns are
-    names = ["/".join(filter(None, map(str, it))) if isinstance(it, tuple) else str(it) for it in frame.columns]
+    names = ["/".join(filter(None, map(str, key))) if isinstance(key, tuple) else str(key) for key in frame.columns]
     frame = frame.set_axis(names, axis="columns")
     levels = [name for name in frame.index.names if name is not None and str(name) not in names]
     if not levels and frame.index.name is None and pd.api.types.is_string_dtype(frame.index):
-        frame, levels = frame.rename_axis("name"), ["name"] * ("name" not in names)
-    frame = frame.reset_index(levels) if levels else frame
+        frame = frame.rename_axis("name")
+        if "name" not in names:
+            levels = ["name"]
+    if levels:
+        frame = frame.reset_index(levels)
     if frame.columns.has_duplicates:
         raise ConfigError(
             f"the data frame has two columns {frame.columns[frame.columns.duplicated()][0]!r}: rename one"

@@ -100,8 +100,10 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
     It loads the models in this process. A toy base model is trained first, and kept in the runs folder.
     Modules that the settings name are reloaded if you have edited them. Raises `ConfigError` for a mistake.
     """
-    config, folder = compose([_IN_A_NOTEBOOK, *as_overrides(settings)]), runs_folder(runs_dir)
-    for setting in references(config):
+    config = compose([_IN_A_NOTEBOOK, *as_overrides(settings)])
+    folder = runs_folder(runs_dir)
+    setting = next(iter(references(config)), None)
+    if setting is not None:
         raise ConfigError(f"{setting} names another trial, which only training can use: give the folder of its policy")
     reload_edited(config)
     for check in checks_here(folder):

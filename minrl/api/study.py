@@ -61,7 +61,8 @@ class Study(StudyRuns):
     save_figures = drawing.save_figures
 
     def __repr__(self) -> str:
-        runs, names = self.runs, ", ".join(source.sweep for source in self._sources)
+        runs = self.runs
+        names = ", ".join(source.sweep for source in self._sources)
         return f"<Study {names}: {plural(len(runs), 'run')} of {few(list(dict.fromkeys(runs['variant'])), 8)}>"
 
     @property

@@ -33,7 +33,9 @@ class StudyRuns:
 
         seeds: those that the user has selected, if `named` has more.
         """
-        self._sources, self.reading, self.warnings = tuple(sources), tuple(reading), tuple(warnings)
+        self._sources = tuple(sources)
+        self.reading = tuple(reading)
+        self.warnings = tuple(warnings)
         self._named = named or Sources((), runs_folder(None), baselines=self._sources)
         self._notes, self._seeds = notes or Notes(), seeds
         self._last_verdicts: tuple[tuple[Any, ...], list[ClaimVerdict]] | None = None  # with their arguments

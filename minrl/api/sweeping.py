@@ -151,6 +151,7 @@ def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | Non
 
     submission, chosen = request.submission(), parse_seeds(seeds)
     grid = first_grid(submission, over or LEARNING_RATE)
-    search, file = tuning_sweep(submission.spec, grid, chosen), place(submission.spec)
+    search = tuning_sweep(submission.spec, grid, chosen)
+    file = place(submission.spec)
     request.check_consent(search)
     return search.name, file, tune(submission, grid, chosen, file, open_console())

@@ -87,7 +87,8 @@ class Evaluation:
         return float(self.summary["models"][0]["measures"]["all"]["all"]["average"])
 
     def __repr__(self) -> str:
-        problems, k = self.summary["problems"]["evaluated"], self.summary["k"]
+        problems = self.summary["problems"]["evaluated"]
+        k = self.summary["k"]
         return f"<Evaluation: accuracy {self.accuracy:.3f}, {problems} problems, {k} responses each>"
 
 
@@ -281,7 +282,8 @@ def as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path
     name = str(content.get("name"))
     file = local_path(f"{name[:80] if LABEL.fullmatch(name) else 'sweep'}{FROM_PYTHON}", "name")
     text = yaml.safe_dump(_with_lists(content), sort_keys=False, allow_unicode=True, width=10_000)
-    path, before = _folders(text.splitlines()), file.read_bytes() if file.is_file() else None
+    path = _folders(text.splitlines())
+    before = file.read_bytes() if file.is_file() else None
     write_atomically(file, text)
     try:
         yield str(file), path
@@ -373,7 +375,8 @@ def _folders(lines: Iterable[str]) -> list[Path]:
             raise ConfigError(f"trials run in other processes and cannot import {module}: move the code to a file")
         if is_file_name(module):
             script = Path(sys.path[0] or ".")
-            found += [script] if module_file(module, Path()) is None and module_file(module, script) else []
+            if module_file(module, Path()) is None and module_file(module, script):
+                found.append(script)
         elif is_module_name(module) and own_module(module) is None and module_file(module, Path()) is None:
             spec = package_spec(module.partition(".")[0])
             place = spec and next(iter(spec.submodule_search_locations or ()), spec.origin)

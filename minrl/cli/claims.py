@@ -98,7 +98,8 @@ def claims_command(
     if check is not None:
         check_claims(check, request)
         return
-    is_brief, console = not (as_json or details), open_console()
+    is_brief = not (as_json or details)
+    console = open_console()
     with PrintedNotes(are_held=is_brief, to_stderr=as_json) as notes:
         results, incomplete_lines = run_claims(request, notes)
         verdicts = _with_location(results.verdicts, location)
@@ -110,7 +111,8 @@ def claims_command(
             console.print(overview(verdicts, console.width), soft_wrap=True)
         for line in incomplete_lines:
             notes.add(line)
-    if not as_json and (last := closing(verdicts, "More: --details" * is_brief)):
+    more = "More: --details" if is_brief else ""
+    if not as_json and (last := closing(verdicts, more)):
         console.print(last, soft_wrap=True)
     paths = results.save(out)
     if not is_brief or out is not None:

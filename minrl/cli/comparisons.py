@@ -31,7 +31,8 @@ def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
     print_text(brief.answer, style="bold")
     print_text("\n".join(["", *brief.table, "", *brief.caveats]))
     print_notes()
-    print_text(f"Next: {brief.next_step} " * bool(brief.next_step) + "More: --details")
+    next_step = f"Next: {brief.next_step} " if brief.next_step else ""
+    print_text(f"{next_step}More: --details")
 
 
 def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
@@ -74,7 +75,8 @@ def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     from minrl.core.terminal import open_console
 
     differences = [each.difference for each in columns[0].ranked]
-    against, is_plain = differences[0].against, all(len(side) == 1 for each in differences for side in each.sides)
+    against = differences[0].against
+    is_plain = all(len(side) == 1 for each in differences for side in each.sides)
     names = {name: name for name in (against, *comparisons.variants, *(each.of for each in differences))}
     console = open_console()
     width = WIDEST if markdown or not console.is_terminal else console.width
@@ -82,7 +84,8 @@ def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     is_first = columns[0].endpoint == MEAN
     if has_benchmarks and is_first:
         _print_benchmarks(comparisons, against, markdown, columns)
-    for table in beside_tables(columns, names, len(columns)) if markdown else _fitting(columns, names, width):
+    tables = beside_tables(columns, names, len(columns)) if markdown else _fitting(columns, names, width)
+    for table in tables:
         _print(table, markdown)
         console.print()
     _print_lines("\n".join(findings(columns, names)), markdown, "bold")
@@ -94,7 +97,9 @@ def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
         markdown,
     )
     _print_lines(f"\n{note(columns)}", markdown, "dim")
-    shown = [*(column.endpoint for column in columns), *(comparisons.benchmarks.values() if has_benchmarks else ())]
+    shown = [column.endpoint for column in columns]
+    if has_benchmarks:
+        shown.extend(comparisons.benchmarks.values())
     _print_not_shown(comparisons, shown, markdown)
     console.print()
     if has_benchmarks and not is_first:
@@ -115,12 +120,18 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
     )
     from minrl.core.terminal import open_console
 
-    runs, differences = comparisons.runs, benchmark_differences(comparisons, against)
+    runs = comparisons.runs
+    differences = benchmark_differences(comparisons, against)
     text = as_text(
         benchmark_table(comparisons), runs, differences, {point: point for point in runs.points}, intervals=False
     )
     console = open_console()
-    width = console.width - 1 if console.is_terminal and not markdown else 100 * WIDEST if markdown else WIDEST
+    if markdown:
+        width = 100 * WIDEST
+    elif console.is_terminal:
+        width = console.width - 1
+    else:
+        width = WIDEST
     for part in _parts([text.head, *text.rows], width):
         head, *rows = ([line[at] for at in (0, *part)] for line in (text.head, *text.rows))
         _print(TextTable(head, rows, "lr"), markdown)
@@ -192,7 +203,8 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     if not has_endpoints(comparisons.runs):
         print_all(comparisons, columns, markdown, False)
         return
-    of, against = columns[0].ranked[0].difference.of, columns[0].ranked[0].difference.against
+    of = columns[0].ranked[0].difference.of
+    against = columns[0].ranked[0].difference.against
     by_endpoint = contrast(comparisons, of, against)
     keys = differing(studied_settings(comparisons.runs), of, against)
     console = open_console()

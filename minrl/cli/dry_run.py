@@ -73,7 +73,8 @@ def _print_prompt(trial: Trial, console: Console) -> None:
 
 def _print_command(trial: Trial, submission: Submission, console: Console) -> None:
     """Prints the command of one trial as the shell gets it, without line breaks that would spoil a copy."""
-    identity, path = trial.identity, (submission.sweep_dir / trial.directory).resolve()
+    identity = trial.identity
+    path = (submission.sweep_dir / trial.directory).resolve()
     console.out(f"{identity.run_name} runs in {trial.config.program.folder}:", style="italic")
     console.out(command_of(trial.config, identity.variant, path))
 
@@ -107,7 +108,8 @@ def _print_time_here(to_run: Sequence[Trial], submission: Submission, console: C
     seconds = submission.seconds(to_run)
     unknown = f"no estimate of the time yet: it needs a finished trial of scale {submission.spec.scale}"
     console.print(unknown if seconds is None else submission.describe_time(to_run, seconds))
-    hours, price = gpu_hours(to_run, submission.runs_dir), submission.spec.price
+    hours = gpu_hours(to_run, submission.runs_dir)
+    price = submission.spec.price
     if hours is not None:
         cost = f", {price.of(hours)}" if price else ""
         console.print(f"about {hours:,.{0 if hours >= 10 else 1}f} GPU-hours{cost}")

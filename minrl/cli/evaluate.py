@@ -91,8 +91,18 @@ def evaluate_command(
         from minrl.api.evaluating import request_of
 
         asked = request_of(
-            *(model, overrides or [], data or [], against, k, problems, seed, max_response_length, runs_dir),
-            *(allow_code or [], temperature, top_p),
+            model,
+            overrides or [],
+            data or [],
+            against,
+            k,
+            problems,
+            seed,
+            max_response_length,
+            runs_dir,
+            allow_code or [],
+            temperature,
+            top_p,
         )
         _evaluate(asked, show, out, as_json)
     except KeyboardInterrupt:

@@ -22,7 +22,9 @@ import typer
 
 from minrl.cli.help import HELP_FLAGS, Command, Group, application
 
-_FIRST, _RESULTS, _SWEEPS = "Start here", "More on results", "Manage sweeps"
+_FIRST = "Start here"
+_RESULTS = "More on results"
+_SWEEPS = "Manage sweeps"
 # command: its module and function, its panel, and its line in `minrl --help`
 COMMANDS = {
     "init": ("init:init_command", _FIRST, "Write a sweep file from a built-in sweep."),

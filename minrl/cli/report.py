@@ -42,7 +42,9 @@ def report_command(
 
     if log:
         require_full("minrl report --log")
-    runs_dir, tracking_uri, metrics = location.runs_dir, location.tracking_uri, main_result.metric or ()
+    runs_dir = location.runs_dir
+    tracking_uri = location.tracking_uri
+    metrics = main_result.metric or ()
     sources = found_sources("report", sweeps, reading.options(metrics), runs_dir, tracking_uri)
     shown = Session(sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics)
     if log and len(shown.stored) < len(sweeps):

@@ -22,7 +22,8 @@ def show_responses(console: Console, plan: EvaluationPlan, found: EvaluationResu
         # The named parts of the score, if the task returns any.
         parts = {id(r): named for group in groups for r, named in zip(group.rollouts, group.parts, strict=False)}
         for rollout, verdict in chosen(groups, count):
-            problem, ended = rollout.problem, "" if rollout.finish_reason == "stop" else ", cut off"
+            problem = rollout.problem
+            ended = "" if rollout.finish_reason == "stop" else ", cut off"
             head = Text(f"\n{subject.name}  {problem.id} [{rollout.sample_index}]  ")
             head.append(str(verdict), COLOURS.get(verdict, "yellow"))
             for name, value in parts.get(id(rollout), {}).items():

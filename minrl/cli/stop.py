@@ -64,7 +64,9 @@ def stop_command(
 
         client = connect(address)
         if trial is not None:
-            options = ["--trial", trial, "--reason", reason, *(["--undo"] if undo else [])]
+            options = ["--trial", trial, "--reason", reason]
+            if undo:
+                options.append("--undo")
             raise typer.Exit(run_there(client, "stop", sweep, options, console))
         stop_job(client, job_of(client, sweep).submission_id, console)
         console.print(f"{sweep} is stopped: the same `minrl submit` continues it")

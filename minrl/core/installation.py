@@ -115,19 +115,21 @@ def _direct_url(found: Distribution) -> dict[str, Any]:
     return dict(json.loads(found.read_text("direct_url.json") or "{}"))
 
 
-def _extras(found: Distribution | None) -> Iterator[tuple[str, str]]:
+def _extras(installed: Distribution | None) -> Iterator[tuple[str, str]]:
     """Each package that only an extra installs, as (extra, requirement)."""
-    for each in (found.requires or ()) if found else ():
-        requirement, _, marker = each.partition(";")
+    if not installed:
+        return
+    for line in installed.requires or ():
+        requirement, _, marker = line.partition(";")
         if extra := re.search(r"extra == .([\w-]+)", marker):
             yield extra[1], requirement.strip()
 
 
-def _same_source(found: Distribution | None, extra: str) -> list[str]:
+def _same_source(installed: Distribution | None, extra: str) -> list[str]:
     """pip's arguments for minrl's own source with an extra. Empty if that source no longer exists."""
-    if found is None:
+    if installed is None:
         return ["-e", f"{CHECKOUT}[{extra}]"] if (CHECKOUT / "pyproject.toml").is_file() else []
-    origin = _direct_url(found)
+    origin = _direct_url(installed)
     url = str(origin.get("url", ""))
     if "vcs_info" in origin:
         version = origin["vcs_info"]
@@ -135,11 +137,13 @@ def _same_source(found: Distribution | None, extra: str) -> list[str]:
     if "subdirectory" in origin:
         url += f"#subdirectory={origin['subdirectory']}"
     if "subdirectory" in origin or not url.startswith("file:"):
-        return [f"{found.name}[{extra}] @ {url}"] if url else []
+        return [f"{installed.name}[{extra}] @ {url}"] if url else []
     path = Path(url2pathname(urlsplit(url).path))
     if not path.exists():
         return []
-    return [*(["-e"] if origin.get("dir_info", {}).get("editable") else []), f"{path}[{extra}]"]
+    if origin.get("dir_info", {}).get("editable"):
+        return ["-e", f"{path}[{extra}]"]
+    return [f"{path}[{extra}]"]
 
 
 def _command(*arguments: str) -> str:

@@ -72,7 +72,9 @@ class _Shared(ModuleType):
 
     def __init__(self, theirs: ModuleSpec) -> None:
         super().__init__(theirs.name)
-        self.__spec__, self.__file__, self.__package__ = theirs, theirs.origin, theirs.name
+        self.__spec__ = theirs
+        self.__file__ = theirs.origin
+        self.__package__ = theirs.name
         self.__path__ = list(theirs.submodule_search_locations or ())
         self._waiting = theirs.loader if theirs.origin else None
 

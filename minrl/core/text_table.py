@@ -77,7 +77,7 @@ class TextTable:
         lines = [[*map(_for_markdown, line)] for line in self._lines()]
         widths = [max(map(len, column)) if padded else 0 for column in zip(*lines, strict=True)]
         columns = [*zip(widths, self._right(), strict=True)]
-        rule = "|".join("-" * (width + 2 - is_right if padded else 3) + ":" * is_right for width, is_right in columns)
+        rule = "|".join(_markdown_rule(width, is_right, padded) for width, is_right in columns)
         head, *rows = (
             " | ".join(
                 cell.rjust(width) if is_right else cell.ljust(width)
@@ -158,6 +158,13 @@ def _for_markdown(cell: Cell) -> str:
     return "".join(map(_markdown_part, _parts(cell))).strip()
 
 
+def _markdown_rule(width: int, is_right: bool, padded: bool) -> str:
+    """The dashes below the head of one column. A colon at their end aligns the column to the right."""
+    colon = ":" if is_right else ""
+    dashes = width + 2 - len(colon) if padded else 3
+    return "-" * dashes + colon
+
+
 def _markdown_part(part: Styled) -> str:
     if part == BREAK:
         return "<br>"
@@ -167,7 +174,8 @@ def _markdown_part(part: Styled) -> str:
     if not (words := text.strip()):
         return text
     if part.style == "code":
-        fence, space = "`" * (1 + max(map(len, re.findall("`*", words)))), " " * ("`" in words)
+        fence = "`" * (1 + max(map(len, re.findall("`*", words))))
+        space = " " if "`" in words else ""
         return fence + space + escape_controls(words).replace("|", r"\|") + space + fence
     if part.style == "bold":
         return text.replace(words, f"**{for_markdown(words)}**")

@@ -192,7 +192,8 @@ class _Loader(yaml.SafeLoader):
         if isinstance(node, yaml.CollectionNode) and id(node) not in self._sizes:
             inside = chain.from_iterable(node.value) if isinstance(node, yaml.MappingNode) else node.value
             sizes = [self._sizes.get(id(each), (0, 1)) for each in inside]
-            levels, values = 1 + max((each for each, _ in sizes), default=0), 1 + sum(each for _, each in sizes)
+            levels = 1 + max((each for each, _ in sizes), default=0)
+            values = 1 + sum(each for _, each in sizes)
             if is_alias or levels > NESTING:  # an alias of an unfinished node is inside of itself
                 raise LimitError(f"line {line}: {too_deep()}")
             check_values(values, self._length)

@@ -89,8 +89,13 @@ RESERVED = ("single", "models", "mlflow.db", "mlartifacts", "claims", "compare",
 ENDINGS = (".zip", ".yaml", ".yml")  # commands recognise archives and sweep files by these endings
 # Settings that may name custom code.
 NAME_CODE = (
-    *("task.name", "task.reward", "task.correct_by"),
-    *("algorithm.step", "algorithm.advantage", "algorithm.loss", "optim.optimizer"),
+    "task.name",
+    "task.reward",
+    "task.correct_by",
+    "algorithm.step",
+    "algorithm.advantage",
+    "algorithm.loss",
+    "optim.optimizer",
 )
 
 Scalar = str | int | float | bool | None

@@ -28,7 +28,10 @@ def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     program = spec.program
     assert program is not None
     code = _values_that_run(spec)
-    mark = f"command {digest([program_code(program), program.resume, *code, *filter(None, [program.evaluate])])}"
+    agreed_to: list[object] = [program_code(program), program.resume, *code]
+    if program.evaluate:
+        agreed_to.append(program.evaluate)
+    mark = f"command {digest(agreed_to)}"
     if Path(spec.source).parent == SPECS_DIR or mark in entries(runs_dir / ALLOWED):
         return
     if not allowed:

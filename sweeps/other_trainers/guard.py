@@ -89,7 +89,8 @@ def _adopt_orphans() -> None:
 
 def _watch(command: str) -> int:
     """Runs the command until all of its processes have ended, or their time is over. Returns the shell's exit code."""
-    arguments, empty = shell(command), [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
+    arguments = shell(command)
+    empty = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
     # Blocked and ignored signals are inherited, and Ray's workers have both.
     usual = (*_REQUESTS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
     first = os.posix_spawn(
@@ -99,24 +100,33 @@ def _watch(command: str) -> int:
     for request in _REQUESTS:
         signal.signal(request, lambda number, _: signals.append(number))
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    code, inputs, has_line, is_signalled = None, [0], False, False
+    code = None
+    inputs = [0]
+    has_line = False
+    is_signalled = False
     leftovers = orphaned = float("inf")  # when the processes are killed
     while time.monotonic() < min(orphaned, float("inf") if signals or has_line else leftovers):
         try:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == first:
-                    code, leftovers = _exit_code(ended[1]), time.monotonic() + LEFTOVERS_S
+                    code = _exit_code(ended[1])
+                    leftovers = time.monotonic() + LEFTOVERS_S
         except ChildProcessError:  # no process is left
             break
         if select.select(inputs, [], [], POLL_S)[0]:
             if os.read(0, 16):
                 has_line = True
             else:
-                inputs, orphaned = [], time.monotonic() + (0 if has_line else PATIENCE_S)
+                inputs = []
+                orphaned = time.monotonic() + (0 if has_line else PATIENCE_S)
         if not is_signalled and (signals or has_line or not inputs or code is not None):
             is_signalled = True
             _terminate()
-    return 128 + signal.SIGTERM if signals else 128 + signal.SIGKILL if code is None else code
+    if signals:
+        return 128 + signal.SIGTERM
+    if code is None:
+        return 128 + signal.SIGKILL
+    return code
 
 
 def _terminate() -> None:

@@ -48,7 +48,8 @@ class Command:
 def started(config: TrialConfig, variant: str, path: Path, command: str | None) -> Iterator[Command]:
     """Runs a command of the trial in the folder `path`. After the block, none of its processes is left."""
     with _own_port() as port:
-        text, temporary = text_of(command, config, variant, path, port), tempfile.mkdtemp(prefix="t")
+        text = text_of(command, config, variant, path, port)
+        temporary = tempfile.mkdtemp(prefix="t")
         arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(path.absolute() / LOCK), temporary]
         variables = _variables(config, path / OUTPUT, port) | {"TMPDIR": temporary}
         process = subprocess.Popen(

@@ -112,7 +112,8 @@ def _again(
     config: TrialConfig, record: TrialRecord, printed: Path, tracking: Tracking | None, note: Callable[[str], None]
 ) -> Generator[Status, None, None]:
     """Starts from the beginning. If this fails at once too, the checkpoints were not the cause, and are put back."""
-    path, kept = record.path, record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
+    path = record.path
+    kept = record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
     kept.mkdir(parents=True, exist_ok=True)
     _move(path, kept)
     _remove(path / MIRROR)
@@ -139,8 +140,13 @@ class _Attempt:
     ) -> None:
         """reads: whether the trainer's logs may have anything new."""
         self._reads = reads
-        self._config, self._program, self._record, self._printed = config, config.program, record, printed
-        self._tracking, self._resumes, self._variant = tracking, resumes, record.identity().variant
+        self._config = config
+        self._program = config.program
+        self._record = record
+        self._printed = printed
+        self._tracking = tracking
+        self._resumes = resumes
+        self._variant = record.identity().variant
         (record.path / OUTPUT).mkdir(exist_ok=True)
         arguments = read_words(command_of(config, self._variant, record.path))
         self._logs = Logs(config.program.metrics, record.path / OUTPUT, printed, resumes, arguments)
@@ -198,7 +204,9 @@ class _Attempt:
         record, folder = self._record, self._record.path / RESULTS
         wanted = evaluation_id(self._config, self._variant)
         _note_trained(record, end)
-        self._reads, self._ending, self._has_trained = False, None, True
+        self._reads = False
+        self._ending = None
+        self._has_trained = True
         if record.config().program != self._program:
             record.write_config(self._config)
         _remove(record.path / SUMS)
@@ -249,7 +257,9 @@ class _Attempt:
 
     def _overdue(self, begun: float, has_logged: bool) -> Exception | None:
         """The error of a command that takes too long. One that hangs may succeed in another attempt."""
-        limit, silence, now = self._program.time_limit, self._program.silence, time.monotonic()
+        limit = self._program.time_limit
+        silence = self._program.silence
+        now = time.monotonic()
         size = self._heard[0]
         with suppress(FileNotFoundError):  # a log that was removed is no reason to fail
             size = self._printed.stat().st_size
@@ -310,7 +320,9 @@ class _Attempt:
         return self._status(state, reason)
 
     def _status(self, state: State, reason: str | None = None, kept: bool = True) -> Status:
-        step, now, host = self._recording.step, time.time(), socket.gethostname()
+        step = self._recording.step
+        now = time.time()
+        host = socket.gethostname()
         steps = step if state is State.done and reason is None else self._logs.steps
         status = Status(state, step, steps, self._started_at, now, os.getpid(), host, reason, self._recording.newest)
         if kept:
@@ -354,18 +366,19 @@ class Recording:
 
     def take(self, logged: Steps) -> list[MetricLine]:
         """Records what the logs have now, after the earlier steps that they no longer have. Returns changed lines."""
-        wanted, now = continued(self._earlier, logged), time.time_ns() // 1_000_000
+        wanted = continued(self._earlier, logged)
+        now = time.time_ns() // 1_000_000
         new = [
             MetricLine(step, now, metrics)
             for step, metrics in sorted(wanted.items())
             if step not in self._lines or self._lines[step].metrics != metrics
         ]
-        is_added = self._lines.keys() <= wanted.keys() and all(
-            line.step > max(self._lines, default=-1) for line in new[:1]
-        )
+        are_later = not new or new[0].step > max(self._lines, default=-1)
+        is_added = self._lines.keys() <= wanted.keys() and are_later
         if is_added and len(new) <= _APPENDED:
             new = [self._record.append_metrics(line.step, line.metrics) for line in new]
-        self._lines = {step: line for step, line in self._lines.items() if step in wanted} | {it.step: it for it in new}
+        kept = {step: line for step, line in self._lines.items() if step in wanted}
+        self._lines = kept | {line.step: line for line in new}
         if not is_added or len(new) > _APPENDED:
             self._record.replace_metrics(self._lines[step] for step in sorted(self._lines))
         self._sum_up()

@@ -126,9 +126,10 @@ def identified(config: TrialConfig, settings: Iterable[str]) -> TrialConfig:
 def with_inputs(config: TrialConfig, variant: str, files: Mapping[str, str]) -> TrialConfig:
     """Adds to an `identified` configuration what else decides the result: the label if it is used, files, and rules."""
     rules = {"stop at": config.trainer.stop_at, "stop below": config.trainer.stop_below}
-    more = {f"file {name}": found for name, found in files.items()}
-    more |= {f"{kind} {key}": repr(bound) for kind, each in rules.items() for key, bound in each.items()}
-    more |= {"its label": variant} if "variant" in fields_of(config.program.command or "") else {}
+    more = {f"file {name}": file_hash for name, file_hash in files.items()}
+    more |= {f"{kind} {key}": repr(bound) for kind, bounds in rules.items() for key, bound in bounds.items()}
+    if "variant" in fields_of(config.program.command or ""):
+        more["its label"] = variant
     return replace(config, program=replace(config.program, values={**config.program.values, **more}))
 
 

@@ -71,15 +71,17 @@ def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list
 
 def _sets_of(spec: SweepSpec) -> list[NeededSet]:
     """The sets of all tasks. A training set that several share excludes the held-out sets of all."""
+    if spec.program is not None:
+        return []
     sets: dict[Path, NeededSet] = {}
-    for task in tasks_of(spec) if spec.program is None else ():
-        for each in needed_sets(task):
-            first = sets.setdefault(each.folder, each)
-            if (first.source, first.split) != (each.source, each.split):
+    for task in tasks_of(spec):
+        for needed in needed_sets(task):
+            first = sets.setdefault(needed.folder, needed)
+            if (first.source, first.split) != (needed.source, needed.split):
                 raise ConfigError(
-                    f"{spec.source} needs two sources or splits in {each.folder}: give each its own folder"
+                    f"{spec.source} needs two sources or splits in {needed.folder}: give each its own folder"
                 )
-            sets[each.folder] = replace(first, exclude=tuple(dict.fromkeys(first.exclude + each.exclude)))
+            sets[needed.folder] = replace(first, exclude=tuple(dict.fromkeys(first.exclude + needed.exclude)))
         for parameter in data_parameters(task.name):
             for path in data_paths(task, parameter).values():
                 if path not in sets and not path.exists():
@@ -87,7 +89,7 @@ def _sets_of(spec: SweepSpec) -> list[NeededSet]:
                         f"there is no {path}, and its source is unknown: correct task.params.{parameter} in "
                         f"{spec.source}, or add task.data.{path.name}.source=PATH"
                     )
-    return sorted(sets.values(), key=lambda each: each.is_training)
+    return sorted(sets.values(), key=lambda needed: needed.is_training)
 
 
 def _with_copies(needed: Sequence[NeededSet], sources: Sequence[str]) -> list[NeededSet]:

@@ -199,6 +199,7 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
     standing = TrialState.failed if fault else _standing(record, status, entry["steps"])
     if standing is TrialState.done and entry.get("evaluate") not in (None, _evaluated(record)):
         standing = TrialState.interrupted  # only its evaluation is left
+    signal_warnings = trial_warnings(record, status) if status else ()
     return TrialRow(
         variant=entry["variant"],
         seed=entry["seed"],
@@ -217,7 +218,7 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         doing=doing(record.path) if standing is TrialState.running else None,
         died=(environment or {}).get(DIED, 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
-        warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *(trial_warnings(record, status) if status else ())),
+        warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings),
     )
 
 

@@ -84,7 +84,9 @@ def _as_begun(trial: Trial, sweep_dir: Path) -> Trial:
 
 
 def _is_same(trial: Trial, record: TrialRecord) -> bool:
-    environment, config, then = record.environment(), trial.config, record.config()
+    environment = record.environment()
+    config = trial.config
+    then = record.config()
     program = environment.get(PROGRAM) or {}
     if (then.trainer.stop_at, then.trainer.stop_below) != (config.trainer.stop_at, config.trainer.stop_below):
         return False

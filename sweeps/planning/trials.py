@@ -143,7 +143,8 @@ def _points(
     common = [f"scale={spec.scale}", *spec.overrides]
     settings = _resource_settings(spec)
     if spec.program is not None:
-        settings += ["evaluation.tuning=true"] * spec.is_tuning
+        if spec.is_tuning:
+            settings.append("evaluation.tuning=true")
         yield from _external_points(spec, spec.program, settings, seeds, runs_dir)
         return
     settings += spec.stop.settings
@@ -177,7 +178,8 @@ def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
     steps: dict[tuple[str, str], set[int]] = defaultdict(set)
 
     def place_of(label: str, point: _Point) -> tuple[str, str]:
-        config, held = next(iter(point.configs.values())), spec.held.get(label, {})
+        config = next(iter(point.configs.values()))
+        held = spec.held.get(label, {})
         inherited = inherited_axes(config, label, point.axes)
         fixed = {key: value for key, value in held.items() if key not in inherited and value in spec.axes.get(key, ())}
         return label, repr({**point.axes, **fixed})

@@ -162,10 +162,10 @@ def results(rows: Sequence[TrialRow], sweep: str, of: str, differing: Mapping[st
     }
     ended = sum(row.standing in FINISHED for row in rows)
     go_on = "" if ended == len(rows) else " Run the same `minrl sweep` again to continue the others."
-    parts = [
-        plain(of),
-        f"{ended} of {len(rows)} trials have ended ({count_states(rows)}).{go_on}",
-        *(["Means over the last quarter of the steps:", "\n".join(_table(late, not_done(rows)))] if means else []),
+    parts = [plain(of), f"{ended} of {len(rows)} trials have ended ({count_states(rows)}).{go_on}"]
+    if means:
+        parts += ["Means over the last quarter of the steps:", "\n".join(_table(late, not_done(rows)))]
+    parts += [
         "What differs:",
         "\n".join(_fitting([f"- {line}" for line in _differences(differing)])),
         f"Next: `minrl report {sweep}` writes the result, the curves and the models' responses to one HTML file.",

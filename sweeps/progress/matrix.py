@@ -68,16 +68,19 @@ def matrix(rows: Sequence[TrialRow], width: int, lines: int | None = None) -> Gr
         legend.append("(0.123) no seed has ended yet")
     if len(shown) < len(by_label):
         legend.append(f"and {len(by_label) - len(shown)} more variants")
-    return Group(table, *([Text(_wrapped(legend, width), "dim")] if legend else []))
+    if not legend:
+        return Group(table)
+    return Group(table, Text(_wrapped(legend, width), "dim"))
 
 
 def _fitting(room: int) -> list[str]:
     """As many columns of `FURTHER` as fit."""
-    found = []
+    columns = []
     for name in FURTHER:
         room -= max(NUMBER, len(name)) + GAP
-        found += [name] if room >= 0 else []
-    return found
+        if room >= 0:
+            columns.append(name)
+    return columns
 
 
 def told_apart(names: Sequence[str], width: int) -> list[str]:
@@ -93,7 +96,9 @@ def told_apart(names: Sequence[str], width: int) -> list[str]:
 def share_done(rows: Sequence[TrialRow]) -> float:
     """The share of completed steps. A trial that has ended has no steps left, even if it ended early."""
     steps = sum(row.steps for row in rows)
-    return sum(row.steps if row.standing in FINISHED else row.step for row in rows) / steps if steps else 0.0
+    if not steps:
+        return 0.0
+    return sum(row.steps if row.standing in FINISHED else row.step for row in rows) / steps
 
 
 def mean(values: Iterable[float | None]) -> float | None:
@@ -109,7 +114,11 @@ def _first(by_label: Mapping[str, list[TrialRow]], lines: int | None) -> dict[st
 
     def urgency(label: str) -> int:
         standings = {row.standing for row in by_label[label]}
-        return 0 if TrialState.running in standings else 1 if standings - set(FINISHED) else 2
+        if TrialState.running in standings:
+            return 0
+        if standings - set(FINISHED):
+            return 1
+        return 2
 
     kept = set(sorted(by_label, key=urgency)[: max(lines, 1)])
     return {label: rows for label, rows in by_label.items() if label in kept}

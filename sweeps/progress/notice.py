@@ -68,10 +68,13 @@ def _run(command: str, sweep: str, text: str) -> str | None:
         stderr=subprocess.STDOUT,
     ) as process:
         try:
-            said, _ = process.communicate(text, PATIENCE_S)
+            output, _ = process.communicate(text, PATIENCE_S)
         except subprocess.TimeoutExpired:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             return f"the command did not end within {PATIENCE_S:g} s"
-    last = "".join(f": {line}" for line in said.strip().splitlines()[-1:])
-    return f"the command ended with exit code {process.returncode}{last}" if process.returncode else None
+    if not process.returncode:
+        return None
+    lines = output.strip().splitlines()
+    last = f": {lines[-1]}" if lines else ""
+    return f"the command ended with exit code {process.returncode}{last}"

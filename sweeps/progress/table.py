@@ -28,17 +28,18 @@ def trial_table(rows: Sequence[TrialRow]) -> TextTable:
     head = ["\nvariant", "\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"]
     if any(row.standing is TrialState.running for row in rows):
         head.append("\ntime left")
-    lines: list[list[Cell]] = [
-        [
+    lines: list[list[Cell]] = []
+    for row in rows:
+        cells: list[Cell] = [
             row.label,
             row.seed,
             Styled(_state(row), COLOURS.get(row.standing, "dim")),
             row.progress,
             *(metric(row.metrics.get(key)) for key in SHOWN),
-            *([duration(row.seconds_left)] if row.standing is TrialState.running else []),
         ]
-        for row in rows
-    ]
+        if row.standing is TrialState.running:
+            cells.append(duration(row.seconds_left))
+        lines.append(cells)
     return TextTable(head, lines, "lrlr")
 
 
@@ -71,17 +72,21 @@ def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> TextTabl
     marks = {**not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
-        by_label[row.label] += [row] if row.standing in FINISHED else []
-    found = levels(rows) if outcome is None else {}
+        if row.standing in FINISHED:
+            by_label[row.label].append(row)
+    trial_levels = levels(rows) if outcome is None else {}
     lines = []
     for label, ended in by_label.items():
         if outcome is None:
-            values = [metric(mean(of_trials)) for of_trials in found.get(label, [[]] * len(SHOWN))]
+            values = [metric(mean(of_trials)) for of_trials in trial_levels.get(label, [[]] * len(SHOWN))]
         else:
             values = [*map(metric, outcome.levels.get(label, [None] * len(SHOWN)))]
         mark = [marks.get(label, "")] if marks else []
         lines.append([label, str(len(ended)), metric(mean(map(_before, ended))), *values, *mark])
-    return TextTable(["\nvariant", *numbers, *["\nruns"] * bool(marks)], lines, f"l{'r' * len(numbers)}l")
+    head = ["\nvariant", *numbers]
+    if marks:
+        head.append("\nruns")
+    return TextTable(head, lines, f"l{'r' * len(numbers)}l")
 
 
 def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
@@ -142,7 +147,8 @@ def count_states(rows: Sequence[TrialRow]) -> str:
 
 def headline(rows: Sequence[TrialRow], sweep: str, rest: str) -> str:
     """``quickstart: 2 done, 2 running, 4 planned · 130 of 400 steps · about 3 min left``. `rest` is the last part."""
-    taken, steps = sum(row.step for row in rows), sum(row.steps for row in rows)
+    taken = sum(row.step for row in rows)
+    steps = sum(row.steps for row in rows)
     of = f" of {steps:,}" if all(row.steps for row in rows) else ""
     done = f"{taken:,}{of} steps" if taken and share_done(rows) < 1 else ""
     return " · ".join(filter(None, (f"{sweep}: {count_states(rows)}", done, rest)))

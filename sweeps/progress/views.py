@@ -49,7 +49,11 @@ class SweepProgress:
         done_before: float | None = None,
     ) -> None:
         self.of = of
-        self._read, self._sweep, self._at_a_time, self._since, self._expected = read, sweep, at_a_time, since, expected
+        self._read = read
+        self._sweep = sweep
+        self._at_a_time = at_a_time
+        self._since = since
+        self._expected = expected
         self._done_before = done_before
         self._rows: list[TrialRow] = []
         self._read_at = -1.0
@@ -138,11 +142,13 @@ class LiveView:
     def _draw(self) -> RenderableType:
         rows = self._following.rows()
         waited = f"{self._doing}, for {duration(time.monotonic() - self._since)}" if self._doing else ""
-        told = details(rows)
-        more = [Text(f"and {len(told) - DETAILS} more")] if len(told) > DETAILS else []
+        detail_lines = details(rows)
+        below = detail_lines[:DETAILS]
+        if len(detail_lines) > DETAILS:
+            below.append(Text(f"and {len(detail_lines) - DETAILS} more"))
         heading = [Text(self._following.headline(), "bold"), Text(self._following.of, "dim")]
-        heading += [Text(waited, "cyan")] if waited else []
-        below = [*told[:DETAILS], *more]
+        if waited:
+            heading.append(Text(waited, "cyan"))
         size = self._console.size
         taken = sum(len(text.wrap(self._console, size.width)) for text in (*heading, *below))
         return Group(*heading, matrix(rows, size.width, max(3, size.height - taken - AROUND)), *below)

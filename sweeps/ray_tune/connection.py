@@ -116,7 +116,9 @@ def _end_with_raylet(started: Collection[psutil.Process]) -> None:
     """
     raylets = {process for process in started if _name(process) == "raylet"}
     _wait_for(raylets, math.inf)
-    for process in set(started) - raylets if raylets else ():
+    if not raylets:
+        return
+    for process in set(started) - raylets:
         with suppress(psutil.NoSuchProcess):
             process.kill()
 

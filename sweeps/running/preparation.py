@@ -198,7 +198,8 @@ def plan_of(submission: Submission, trials: Sequence[Trial], of: str) -> dict[st
     """The content of plan.json."""
     looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
     plan = describe(submission.spec, trials, code_hash())
-    plan |= {} if submission.confirms is None else {"confirms": dict(submission.confirms.claims)}
+    if submission.confirms is not None:
+        plan["confirms"] = dict(submission.confirms.claims)
     return {**plan, "settings": settings_of(trials), "of": of, "looks": list(looks)}
 
 

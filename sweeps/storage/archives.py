@@ -98,7 +98,8 @@ def restore(found: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: P
     tables: dict[tuple[str, str], dict[str, pa.Table | None]] = {}
     restored = {}
     for trial in trials:
-        archived, target = found.get(trial.identity.trial_id), sweep_dir / trial.directory
+        archived = found.get(trial.identity.trial_id)
+        target = sweep_dir / trial.directory
         if archived is None or TrialRecord(target).exists:
             continue
         where = archived.runs.source, archived.runs.sweep

@@ -156,7 +156,10 @@ class Copy:
     """A local folder and its copy in storage under `name`. Files and subfolders named in `but` are not synchronised."""
 
     def __init__(self, storage: Storage, name: str, folder: Path, but: Collection[str] = ()) -> None:
-        self._storage, self._name, self._folder, self._but = storage, name, folder, but
+        self._storage = storage
+        self._name = name
+        self._folder = folder
+        self._but = but
         self._here: dict[str, tuple[int, int]] = {}  # state of the files on both sides after the last transfer
         self._there: dict[str, tuple[Any, ...]] = {}
 

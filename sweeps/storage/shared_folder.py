@@ -112,7 +112,8 @@ class StoredFolder(SharedFolder):
 
     def __init__(self, path: Path, storage: Storage) -> None:
         super().__init__(path)
-        self._storage, self._copy = storage, Copy(storage, path.name, path, but=OWN)
+        self._storage = storage
+        self._copy = Copy(storage, path.name, path, but=OWN)
         self._turn = threading.RLock()  # one transfer at a time
 
     def names(self, folder: str) -> list[str]:

@@ -31,7 +31,9 @@ class TrialStorage:
     """The folders of a trial and of base models, on a disk that all nodes and the driver share."""
 
     def __init__(self, path: Path, bases_dir: Path, stop_file: Path) -> None:
-        self.path, self.bases_dir, self._stop_file = path, bases_dir, stop_file
+        self.path = path
+        self.bases_dir = bases_dir
+        self._stop_file = stop_file
 
     def stopped(self) -> bool:
         return stop_requested(self._stop_file)
@@ -69,7 +71,8 @@ class SyncedTrialStorage(TrialStorage):
         if super().stopped():  # by a process on this machine
             return True
         if not self._stopped and time.monotonic() >= self._asked_at + ASKED_S:
-            self._stopped, self._asked_at = self._storage.exists(self._stop_name), time.monotonic()
+            self._stopped = self._storage.exists(self._stop_name)
+            self._asked_at = time.monotonic()
             if self._keeper is not None and not (self.path / STOP).exists():
                 with suppress(FileNotFoundError):  # no user has stopped this trial
                     self._storage.fetch(f"{self._name}/{STOP}", self.path / STOP)

@@ -80,8 +80,10 @@ def with_gradient(samples: Sequence[Sample], algorithm: AlgorithmConfig) -> list
     every = list(range(len(samples)))
     if algorithm.kl_loss_coef or algorithm.entropy_coeff or _learns_without_advantage(algorithm):
         return every
-    found = [i for i in every if samples[i].advantage or samples[i].tokens is not None]
-    return found or sorted(every, key=lambda i: samples[i].num_tokens)[:1]
+    learning = [i for i in every if samples[i].advantage or samples[i].tokens is not None]
+    if learning or not samples:
+        return learning
+    return [min(every, key=lambda i: samples[i].num_tokens)]
 
 
 def _learns_without_advantage(algorithm: AlgorithmConfig) -> bool:

@@ -193,7 +193,8 @@ def _mixed_devices(function: CustomFunction) -> str | None:
     if not gpu.found:
         return None
     first = gpu.found[0]
-    where, fails = _place(function, first.stack), f"{function.given} would fail on a GPU"
+    where = _place(function, first.stack)
+    fails = f"{function.given} would fail on a GPU"
     if not where:
         return f"{fails}, because it returns a tensor on the CPU: move it with .to(batch.mask.device)"
     if first.operation in NUMPY:
@@ -237,7 +238,8 @@ def _batch(rows: slice = slice(None), width: int | None = None) -> LossInputs:
     logprobs = -3 * torch.rand(mask.shape, generator=draw)
     logprobs[:2, 1], logprobs[:2, 2] = LIKELY, UNLIKELY
     moved, away = (2 * torch.rand(2, *mask.shape, generator=draw) - 1) * logprobs.abs().clamp(max=1)
-    old, reference = logprobs + moved * torch.tensor(MOVED)[:, None], logprobs + away * 0.2
+    old = logprobs + moved * torch.tensor(MOVED)[:, None]
+    reference = logprobs + away * 0.2
     values = (logprobs, old, reference, torch.tensor(ADVANTAGES)[:, None], torch.ones(1))
     batch = LossInputs(*(each.where(mask, 0.0)[rows, :width].contiguous() for each in values))
     batch.logprobs.requires_grad_()

@@ -22,10 +22,36 @@ _MOVES = ("to", "cpu", "cuda", "type", "type_as")
 _FACTORIES = {"arange", "empty", "eye", "full", "linspace", "ones", "rand", "randint", "randn", "randperm", "zeros"}
 # Only the first tensor decides the device. The others are copied, or give a shape or a size.
 _FIRST_DECIDES = {
-    *("copy_", "_foreach_copy_", "new_tensor", "new_full", "new_zeros", "new_ones", "new_empty", "__set__"),
-    *("expand", "expand_as", "view", "view_as", "reshape", "reshape_as", "resize_as_", "is_same_size", "repeat"),
-    *("narrow", "select", "split", "tensor_split", "topk", "roll", "pad", "one_hot", "backward", "grad"),
-    *("_has_compatible_shallow_copy_type", "_pack_padded_sequence", "__deepcopy__"),
+    "copy_",
+    "_foreach_copy_",
+    "new_tensor",
+    "new_full",
+    "new_zeros",
+    "new_ones",
+    "new_empty",
+    "__set__",
+    "expand",
+    "expand_as",
+    "view",
+    "view_as",
+    "reshape",
+    "reshape_as",
+    "resize_as_",
+    "is_same_size",
+    "repeat",
+    "narrow",
+    "select",
+    "split",
+    "tensor_split",
+    "topk",
+    "roll",
+    "pad",
+    "one_hot",
+    "backward",
+    "grad",
+    "_has_compatible_shallow_copy_type",
+    "_pack_padded_sequence",
+    "__deepcopy__",
 }
 _DEVICE_TYPES = (torch.device, str, int)
 _JOINS = ("stack", "hstack", "vstack")  # these do not accept 0-dimensional CPU tensors
@@ -87,7 +113,8 @@ class SecondDevice(TorchFunctionMode):
         return isinstance(device, int) or torch.device(device) == self.device or torch.device(device).type == "cuda"
 
     def _attribute(self, getter: Any, tensor: Tensor) -> Any:
-        name, value = getattr(getter.__self__, "__name__", ""), getter(tensor)
+        name = getattr(getter.__self__, "__name__", "")
+        value = getter(tensor)
         if name not in ("device", "is_cuda", "is_cpu", "grad") or not self._holds(tensor):
             return value
         if name == "grad":
@@ -138,7 +165,8 @@ class SecondDevice(TorchFunctionMode):
 
     def _index_fails(self, indexed: Tensor, index: Any = (), value: Any = None) -> bool:
         """Indices may be on the CPU for a tensor on a GPU, but not the reverse. Assignments to slices are copies."""
-        indices, there = [each for each in _tensors(index) if each.dim()], self._holds(indexed)
+        indices = [each for each in _tensors(index) if each.dim()]
+        there = self._holds(indexed)
         if not there and any(map(self._holds, indices)):
             return True
         return bool(indices) and isinstance(value, Tensor) and value.numel() > 1 and self._holds(value) != there

@@ -235,6 +235,10 @@ def _beside(left: sympy.Expr, right: sympy.Expr) -> sympy.Expr:
 def _symbol(text: str) -> sympy.Expr:
     name, _, index = text.partition("_")
     index = index.strip("{}")
-    return get_symbol(
-        name.strip() + (f"_{index}" if len(index) == 1 else f"_{{{index}}}" if index else ""), None, False
-    )
+    if not index:
+        subscript = ""
+    elif len(index) == 1:
+        subscript = f"_{index}"
+    else:
+        subscript = f"_{{{index}}}"
+    return get_symbol(name.strip() + subscript, None, False)

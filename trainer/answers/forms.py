@@ -68,7 +68,8 @@ def near_misses(reference: Reference) -> list[str]:
 
 def _first(text: str) -> str:
     """What the reference says. If it gives two forms, the first of them."""
-    return (*two_forms(text), statement(text))[0]
+    both = two_forms(text)
+    return both[0] if both else statement(text)
 
 
 def _of(reading: Reading, text: str) -> list[str]:
@@ -84,7 +85,10 @@ def _of(reading: Reading, text: str) -> list[str]:
         case Named():
             left, *_, right = _sides(text)
             value = right if name_of(left) == reading.name else left
-            return [f"{right} = {left}", *([] if value.isupper() and len(value) > 1 else [value])]
+            swapped = f"{right} = {left}"
+            if value.isupper() and len(value) > 1:
+                return [swapped]
+            return [swapped, value]
         case Relation():
             left, *_, right = _sides(text)
             return [f"{right} {_sign(text)} {left}"] if reading.sign in ("=", r"\ne") else []

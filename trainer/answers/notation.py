@@ -197,7 +197,11 @@ def _vulgar(found: re.Match[str]) -> str:
 
 
 def _argument(text: str | None) -> str:
-    return "(" if text == "(" else f"{{{text}}}" if text else ""
+    if not text:
+        return ""
+    if text == "(":
+        return "("
+    return f"{{{text}}}"
 
 
 def _without_frame(text: str) -> str:

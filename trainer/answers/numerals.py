@@ -161,7 +161,9 @@ def _repeating(found: re.Match[str]) -> Fraction:
 
     Before dots, digits repeat only if they are written three times: 0.1666..., but not 3.14...
     """
-    whole, fixed, period = found[1], found[2], found[3] or found[4]
+    whole = found[1]
+    fixed = found[2]
+    period = found[3] or found[4]
     if period is None:
         again = re.fullmatch(r"(\d*?)(\d+?)\2{2,}", fixed)
         if again is None:

@@ -72,8 +72,10 @@ def _with_unit(read: Numeral, rest: str, lenient: bool) -> Quantity | None:
         return None
     if _is_formula(rest) if lenient else _may_be_symbols(rest):
         return None
-    found = units.unit(rest)
-    return None if found is None else Quantity(read, found if found.dimensions else None)
+    unit = units.unit(rest)
+    if unit is None:
+        return None
+    return Quantity(read, unit if unit.dimensions else None)
 
 
 def in_a_sentence(text: str) -> Quantity | None:

@@ -20,7 +20,8 @@ def same_region(one: Reading, other: Reading) -> bool:
 def _region(reading: Reading) -> sympy.Set | None:
     match reading:
         case Interval():
-            low, high = _end(reading.low, -sympy.oo), _end(reading.high, sympy.oo)
+            low = _end(reading.low, -sympy.oo)
+            high = _end(reading.high, sympy.oo)
             if low is None or high is None:
                 return None
             return sympy.Interval(low, high, not reading.closed[0], not reading.closed[1])

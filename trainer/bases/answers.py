@@ -69,7 +69,8 @@ class BaseAnswers:
         For a base that was trained first, the weights count too: the same seed gives other weights on another
         processor.
         """
-        settings, here = to_dict(self._config), with_commit(environment(), self._config)
+        settings = to_dict(self._config)
+        here = with_commit(environment(), self._config)
         return {
             **{"base": self._base, "weights": self._trial.environment().get(BASE_WEIGHTS)},
             **{section: settings[section] for section in ("rollout", "engine")},

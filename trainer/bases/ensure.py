@@ -97,7 +97,8 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
 def _fine_tune(config: TrialConfig, given: Path, task: Task, folder: Path, on_step: OnStep) -> Report:
     """Fine-tunes a given model. Its settings, tokenizer and chat template are copied unchanged."""
     shown = examples(task, config.task.name, config.model.base_seed)
-    device, tokenizer = pick_device(config), load_tokenizer(given, config.model.chat_template_kwargs)
+    device = pick_device(config)
+    tokenizer = load_tokenizer(given, config.model.chat_template_kwargs)
     model = load_trained(given, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
     fine_tune(model, tokenizer, shown, config.model.sft, on_step)
     report = base_report(model, tokenizer, task, evaluated_in_training(task, REPORT_PROBLEMS), config)

@@ -211,7 +211,8 @@ def _with_seed(content: DictConfig, config: TrialConfig, seed: int) -> TrialConf
 
 def _with_metrics_of_today(config: TrialConfig) -> TrialConfig:
     trainer = config.trainer
-    stop_at, stop_below = former.metrics(trainer.stop_at), former.metrics(trainer.stop_below)
+    stop_at = former.metrics(trainer.stop_at)
+    stop_below = former.metrics(trainer.stop_below)
     return replace(config, trainer=replace(trainer, stop_at=stop_at, stop_below=stop_below))
 
 
@@ -390,9 +391,17 @@ def _one_line(error: Exception) -> str:
 
 
 FREE_FORM = (
-    *("task.params", "trainer.stop_at", "trainer.stop_below", "task.reward_params"),
-    *("algorithm.advantage_params", "algorithm.loss_params", "model.chat_template_kwargs"),
-    *("algorithm.step_params", "optim.optimizer_params", "model.others", "task.data"),
+    "task.params",
+    "trainer.stop_at",
+    "trainer.stop_below",
+    "task.reward_params",
+    "algorithm.advantage_params",
+    "algorithm.loss_params",
+    "model.chat_template_kwargs",
+    "algorithm.step_params",
+    "optim.optimizer_params",
+    "model.others",
+    "task.data",
 )
 
 

@@ -83,8 +83,9 @@ def unread_in(config: TrialConfig) -> Unread:
 
 def refuse_unread(overrides: Sequence[str], unread: Unread) -> None:
     """Raises `ConfigError` for the first override or key that is in `unread`."""
-    for line in _without_effect(overrides, unread):
-        raise ConfigError(line)
+    error = next(_without_effect(overrides, unread), None)
+    if error is not None:
+        raise ConfigError(error)
 
 
 def note_unread(overrides: Sequence[str], unread: Unread) -> None:

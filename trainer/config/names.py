@@ -66,12 +66,13 @@ def description_of(all_names: Iterable[Names]) -> str:
 
     Example: ``toy Qwen2, 0.2 M parameters; math (math500, minerva_math), 772 held-out problems``.
     """
-    found = list(all_names)
-    model = _listed(names.model for names in found)
-    counts = [str(count) for count in sorted({names.heldout for names in found if names.heldout is not None})]
-    problems = f"{' or '.join(counts)} held-out problem{'' if counts == ['1'] else 's'}" if counts else ""
-    of_task = ", ".join(filter(None, (_listed(names.task for names in found), problems)))
-    return with_final("; ".join(filter(None, (model, of_task))), (names.final for names in found))
+    kinds = list(all_names)
+    model = _listed(names.model for names in kinds)
+    counts = [str(count) for count in sorted({names.heldout for names in kinds if names.heldout is not None})]
+    noun = "problem" if counts == ["1"] else "problems"
+    problems = f"{' or '.join(counts)} held-out {noun}" if counts else ""
+    of_task = ", ".join(filter(None, (_listed(names.task for names in kinds), problems)))
+    return with_final("; ".join(filter(None, (model, of_task))), (names.final for names in kinds))
 
 
 def with_final(description: str, counts: Iterable[float | None]) -> str:
@@ -141,9 +142,10 @@ def _task(known: Mapping[str, Any]) -> str | None:
         case "math":
             parts = _sets(known)
         case "reasoning_gym":
-            name, parts = "reasoning-gym", _data_sets(known)
-        case "verifiers":
-            parts = [str(known[key]) for key in ("task.params.environment",) if key in known]
+            name = "reasoning-gym"
+            parts = _data_sets(known)
+        case "verifiers" if "task.params.environment" in known:
+            parts = [str(known["task.params.environment"])]
         case _:
             parts = []
     return f"{name} ({', '.join(parts)})" if parts else name
@@ -171,7 +173,8 @@ def _heldout(known: Mapping[str, Any]) -> int | None:
 
     For generated sums it is a parameter. Rounding by level may reduce it by less than one per level.
     """
-    bound, there = known.get("evaluation.problems"), known.get("task.params.heldout_problems")
+    bound = known.get("evaluation.problems")
+    there = known.get("task.params.heldout_problems")
     if known.get("task.name") == "reasoning_gym" and bound is not None and there is not None:
         return min(int(bound), int(there))
     if known.get("task.name") != "arithmetic" or bound is None or there is None:

@@ -116,7 +116,8 @@ def filled(command: str, values: Mapping[str, str]) -> str:
     characters = list(template)
     variables: dict[str, str] = {}  # by their text
     for each in found:
-        place, texts = each.place, texts_of(each.name, values[each.name], each.form)
+        place = each.place
+        texts = texts_of(each.name, values[each.name], each.form)
         is_list = _LIST.fullmatch(values[each.name]) is not None and not (place.joins or place.escaped)
         if is_list and place.quotes is Quotes.none and place.inner is None:
             characters[place.at] = shlex.join(_text(each, text) for text in texts)
@@ -153,8 +154,14 @@ def texts_of(name: str, value: str, form: str = "") -> list[str]:
             return [format(word, form) for word in words]
         return [format(int(word) if form.endswith("d") else float(word), form) for word in words]
     except ValueError:
-        kind = "a whole number" if form.endswith("d") else "a number" if form else "a list without an open quote"
-        raise ConfigError(f"{name}={value!r} must be {kind} for {{{name}{':' * bool(form)}{form}}}") from None
+        if form.endswith("d"):
+            kind = "a whole number"
+        elif form:
+            kind = "a number"
+        else:
+            kind = "a list without an open quote"
+        placeholder = f"{name}:{form}" if form else name
+        raise ConfigError(f"{name}={value!r} must be {kind} for {{{placeholder}}}") from None
 
 
 def _text(placeholder: Placeholder, text: str) -> str:

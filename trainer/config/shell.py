@@ -120,7 +120,9 @@ class Script:
 
     def _commands(self, substituted: bool) -> None:
         """Reads commands to the end, or to the parenthesis that closes a substitution."""
-        command, depth, documents = Command(self._at), 0, list[_Document]()
+        command = Command(self._at)
+        depth = 0
+        documents = list[_Document]()
         while self._at < self._end and not (substituted and depth == 0 and self._next(")")):
             if self._next(" ", "\t", "\\\n"):
                 self._at += 2 if self._next("\\") else 1
@@ -128,10 +130,15 @@ class Script:
                 self._literal(Word(), self._find("\n", self._at), Quotes.comment)
             elif self._next("(("):
                 self._arithmetic(Word(), "()")
-            elif found := _REDIRECTION.match(self.text, self._at, self._end):
-                self._redirection(found, command, documents)
+            elif redirection := _REDIRECTION.match(self.text, self._at, self._end):
+                self._redirection(redirection, command, documents)
             elif self._next(*"\n;&|()"):
-                mark = "||" if self._next("||") else "|&" if self._next("|&") else self.text[self._at]
+                if self._next("||"):
+                    mark = "||"
+                elif self._next("|&"):
+                    mark = "|&"
+                else:
+                    mark = self.text[self._at]
                 self._at += len(mark)
                 depth += {"(": 1, ")": -1}.get(mark, 0)
                 while mark == "\n" and documents:
@@ -161,7 +168,8 @@ class Script:
     def _document(self, document: _Document) -> None:
         last_line = re.compile(("^\t*" if document.strips_tabs else "^") + re.escape(document.end) + "$", re.MULTILINE)
         found = last_line.search(self.text, self._at, self._end)
-        start, (end, after) = self._at, found.span() if found else (self._end, self._end)
+        start = self._at
+        end, after = found.span() if found else (self._end, self._end)
         if self.text[document.delimiter.start : document.delimiter.stop] == document.end:
             if self.text.endswith("\\\n", start, end):
                 self._give_up("a here-document that ends with a backslash")
@@ -217,17 +225,18 @@ class Script:
         elif self._next("\\"):
             following = self.text[self._at + 1 : min(self._at + 2, self._end)]
             escapes = quotes is Quotes.none or following in ('\\$`\n"' if quotes is Quotes.double else "\\$`\n")
-            word.text += "" if following == "\n" else following if escapes else f"\\{following}"
+            if following != "\n":  # a backslash before a newline only continues the line
+                word.text += following if escapes else f"\\{following}"
             self._at += 2
         elif self._next("$((", "$["):
             self._at += 1
             self._arithmetic(word, "()" if self._next("(") else "[]")
         elif self._next("$(", "`"):
             self._substitution(word)
-        elif found := _VARIABLE.match(self.text, self._at, self._end):
-            word.names.add(found[1])
-            _add_expansion(word, found[0])
-            self._at = found.end()
+        elif variable := _VARIABLE.match(self.text, self._at, self._end):
+            word.names.add(variable[1])
+            _add_expansion(word, variable[0])
+            self._at = variable.end()
         else:
             if self._next("$\\\n", "${", f"${HOLE}"):
                 self._give_up("a $ without a name")
@@ -235,12 +244,14 @@ class Script:
             self._at += 1
 
     def _hole(self, word: Word, quotes: Quotes) -> None:
-        bare, escaped = quotes is Quotes.none, self._next("\\")
+        bare = quotes is Quotes.none
+        escaped = self._next("\\")
         if escaped:  # in quotes, a backslash before an ordinary character stays
             self.edits[self._at] = "" if bare else "\\\\"
-            word.text += "" if bare else "\\"
+            if not bare:
+                word.text += "\\"
         after_name = bool(_ENDS_WITH_A_NAME.search(self.text, 0, self._at))
-        self._at += escaped + 1
+        self._at += 2 if escaped else 1
         joins = after_name or escaped or (bare and (self._next("<", ">") or "{" in word.text))
         place = Place(self._at - 1, quotes, joins, escaped, after_name and not escaped)
         self.places.append(place)

@@ -57,7 +57,9 @@ class _Marks:
             self._command(command)
         for place in script.places:
             if script.unknown is not None and place.at >= script.unknown[0]:
-                place.quotes, place.joins, place.inner = Quotes.none, False, None
+                place.quotes = Quotes.none
+                place.joins = False
+                place.inner = None
                 _mark([place], f"a shell after {script.unknown[1]}")
 
     def _command(self, command: Command) -> None:
@@ -173,7 +175,9 @@ class _Marks:
 
     def _sources(self, word: Word, positional: bool = True) -> list[Place]:
         """The placeholders whose values can be in the word, also through variables that the command sets."""
-        found, names, seen = [*word.places, *word.nested], set(word.names), set[str]()
+        found = [*word.places, *word.nested]
+        names = set(word.names)
+        seen = set[str]()
         while names - seen:
             seen.add(name := min(names - seen))
             if positional and _is_positional(name):  # an argument of a function, or of `set`

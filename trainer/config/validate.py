@@ -43,7 +43,7 @@ LARGEST_OF = {  # by the last part of a key
 
 def validate(config: TrialConfig) -> None:
     """Raises `ConfigError` for values and combinations without a meaning. The message says what to set instead."""
-    for error in (
+    errors = (
         *_beyond_all(config),
         *algorithm_errors(config),
         *_size_errors(config),
@@ -53,8 +53,9 @@ def validate(config: TrialConfig) -> None:
         *_machine_errors(config),
         *_engine_errors(config),
         *method_errors(config),
-    ):
-        raise ConfigError(error)
+    )
+    if errors:
+        raise ConfigError(errors[0])
 
 
 def _beyond_all(section: Any, prefix: str = "") -> Iterator[str]:
@@ -78,7 +79,8 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
         )
     if config.rollout.backend is not GeneratorBackend.vllm and config.rollout.sleep:
         yield "rollout.sleep is for vLLM, whose weights are a copy: set rollout=vllm, or rollout.sleep=false"
-    most, single = max(config.evaluation.k, config.evaluation.final_k or 1), "evaluation.k=1 and evaluation.final_k=1"
+    most = max(config.evaluation.k, config.evaluation.final_k or 1)
+    single = "evaluation.k=1 and evaluation.final_k=1"
     yield from sampling_errors(config.evaluation, most, "evaluation.temperature", "evaluation.top_p", single)
     limit = config.evaluation.max_response_length
     if limit is not None and not 0 < limit <= config.rollout.max_response_length:
@@ -205,7 +207,8 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
             found.append(f"evaluation.{name}={value} must be above 0, or null for {meaning}")
     if config.optim.lr < 0:
         found.append(f"optim.lr={config.optim.lr} must not be negative: 0 trains nothing and is allowed")
-    prompts, updates = config.rollout.prompts_per_step, config.trainer.updates_per_step
+    prompts = config.rollout.prompts_per_step
+    updates = config.trainer.updates_per_step
     if updates > 0 and prompts % updates:
         found.append(
             f"rollout.prompts_per_step={prompts} is not a multiple of trainer.updates_per_step={updates}: "

@@ -152,10 +152,15 @@ def _accuracy_table(name: str, rows: Sequence[tuple[str, Measures]], k: int, siz
     lines = []
     for label, row in rows:
         cells = [f"{row.problems:,}", _share(row.average), _interval(row.interval)]
-        cells += [_share(row.score)] if graded else []
+        if graded:
+            cells.append(_share(row.score))
         cells += [_share(row.passed[j]) for j in sizes]
-        lines.append((label, [*cells, _share(row.majority)] if voted else cells))
-    return _table(name, [*columns, f"majority@{k}"] if voted else columns, lines)
+        if voted:
+            cells.append(_share(row.majority))
+        lines.append((label, cells))
+    if voted:
+        columns.append(f"majority@{k}")
+    return _table(name, columns, lines)
 
 
 def _responses_table(rows: Sequence[tuple[str, Measures]], k: int) -> Shown:
@@ -165,12 +170,15 @@ def _responses_table(rows: Sequence[tuple[str, Measures]], k: int) -> Shown:
     for label, row in rows:
         problems = [_percent(share) for share in (row.all_wrong, row.mixed, row.all_correct)] if k > 1 else []
         responses = [_percent(share) for share in (row.cut_off, row.unparsable, row.timed_out)]
-        responses += [_percent(row.unclosed_thinking or 0.0)] if thinks else []
+        if thinks:
+            responses.append(_percent(row.unclosed_thinking or 0.0))
         lengths = (row.lengths.mean, row.lengths.p50, row.lengths.p90, row.lengths.max)
         lines.append((label, [*problems, *responses, *(f"{value:,.0f}" for value in lengths)]))
     groups = ["all wrong", "mixed", "all right"] if k > 1 else []
     title = "shares of problems and of responses; lengths in tokens" if k > 1 else "responses; lengths in tokens"
-    shares = ["cut off", "no answer", "timed out", *(["unclosed thinking"] if thinks else [])]
+    shares = ["cut off", "no answer", "timed out"]
+    if thinks:
+        shares.append("unclosed thinking")
     return _table(title, [*groups, *shares, "mean", "p50", "p90", "max"], lines)
 
 
@@ -180,7 +188,7 @@ def comparison_table(plan: EvaluationPlan, found: EvaluationResult) -> Shown:
     first, second = (subject.name for subject in plan.subjects)
     lines = []
     for label, row in _named_rows(found.comparison):
-        p = DASH if row.p is None else "<0.001" if row.p < 0.001 else f"{row.p:.3f}"
+        p = _p_value(row.p)
         counts = [f"{number:,}" for number in (row.better, row.equal, row.worse)]
         lines.append((label, [f"{row.difference:+.3f}", _interval(row.interval, "+"), p, *counts]))
     columns = [f"average@{plan.asked.k}", "95% interval", "p", "better", "equal", "worse"]
@@ -216,9 +224,21 @@ def _share(value: float | None) -> str:
     return DASH if value is None else f"{value:.3f}"
 
 
+def _p_value(p: float | None) -> str:
+    if p is None:
+        return DASH
+    if p < 0.001:
+        return "<0.001"
+    return f"{p:.3f}"
+
+
 def _percent(value: float) -> str:
     """A share with two digits: 54%, 5.4%, 0.54%."""
-    return "0" if value == 0 else f"{100 * value:.2g}%" if value < 0.995 else "100%"
+    if value == 0:
+        return "0"
+    if value < 0.995:
+        return f"{100 * value:.2g}%"
+    return "100%"
 
 
 def _interval(ends: tuple[float, float] | None, sign: str = "") -> str:

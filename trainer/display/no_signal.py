@@ -31,7 +31,8 @@ LASTING = 10  # least steps for a problem that began later
 
 REWARD = "reward"
 NO_THINKING = "model.chat_template_kwargs.enable_thinking=false"
-_UNCLOSED, _CUT_OFF = keys.VERIFY_UNCLOSED_THINKING, keys.RESPONSE_LENGTH_CLIP_RATIO
+_UNCLOSED = keys.VERIFY_UNCLOSED_THINKING
+_CUT_OFF = keys.RESPONSE_LENGTH_CLIP_RATIO
 _FAILURES = (_UNCLOSED, _CUT_OFF, keys.VERIFY_TIMEOUT, keys.VERIFY_UNPARSABLE)  # a cause comes before its effects
 _VARIED = keys.varied("")
 _TRL_GROUPS = ("frac_reward_zero_std", "train/frac_reward_zero_std")

@@ -178,7 +178,10 @@ def _not_trained(metrics: Mapping[str, float]) -> list[str]:
     if metrics.get(keys.BATCH_KEPT) == 0:
         return ["no update: nothing was kept"]
     empty = round(metrics.get(keys.BATCH_EMPTY_UPDATES, 0))
-    return [f"{empty} update{'s' if empty > 1 else ''} left out: nothing was kept"] if empty else []
+    if not empty:
+        return []
+    updates = "updates" if empty > 1 else "update"
+    return [f"{empty} {updates} left out: nothing was kept"]
 
 
 class RemainingTime:

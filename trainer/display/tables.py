@@ -48,7 +48,9 @@ def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
 
     Parts that are zero are left out.
     """
-    memory, work, seconds = needs.memory, needs.work, needs.seconds
+    memory = needs.memory
+    work = needs.work
+    seconds = needs.seconds
     rows: list[list[str]] = []
     reserved = f"of one {needs.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
     where = reserved if needs.accelerator else "of the process"
@@ -61,9 +63,13 @@ def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
             lent = _REUSED if name == "generator" and memory.lent else remark
             rows.append([f"  {name}", size(getattr(memory, name)), lent])
     if not memory.process:
-        offloaded = "a copy of a checkpoint" + (", the averaged weights" if memory.average else "")
-        offloaded += ", vLLM's weights while it sleeps" if memory.asleep else ""
-        offloaded += ", and what is offloaded" if memory.host else ""
+        offloaded = "a copy of a checkpoint"
+        if memory.average:
+            offloaded += ", the averaged weights"
+        if memory.asleep:
+            offloaded += ", vLLM's weights while it sleeps"
+        if memory.host:
+            offloaded += ", and what is offloaded"
         of_all = f"{offloaded}, all ranks" if needs.ranks > 1 else offloaded
         host = memory.host + memory.average + memory.asleep + memory.checkpoint * needs.ranks
         rows.append(["host memory", size(host), of_all])

@@ -30,7 +30,10 @@ def load_ops(offloaded: bool) -> None:
     """
     from deepspeed.accelerator import get_accelerator
 
-    for name in ("ShareMemCommBuilder", *(("CPUAdamBuilder",) if offloaded else ())):
+    names = ["ShareMemCommBuilder"]
+    if offloaded:
+        names.append("CPUAdamBuilder")
+    for name in names:
         builder = get_accelerator().create_op_builder(name)
         if builder is None or not builder.is_compatible(verbose=False):  # shared-memory collectives are for CPUs only
             continue

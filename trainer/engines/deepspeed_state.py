@@ -43,8 +43,13 @@ class ShardState:
         device: torch.device,
         world: World,
     ) -> None:
-        self._policy, self._engine, self._stage, self._plain = policy, engine, stage, plain
-        self._steps_are_numbers, self._device, self._world = steps_are_numbers, device, world
+        self._policy = policy
+        self._engine = engine
+        self._stage = stage
+        self._plain = plain
+        self._steps_are_numbers = steps_are_numbers
+        self._device = device
+        self._world = world
         self.updates = 0  # optimizer steps taken
         self._parts: dict[str, dict[str, Any]] = {}
         self._average: dict[str, Tensor] = {}  # of this rank's part of each float32 weight
@@ -151,7 +156,8 @@ class ShardState:
         self._parts = {}
         for name, parameter in trained(self._policy).items():
             start, values = self._own(parameter, self._moments())
-            values |= {AVERAGE: self._average[name]} if self._average else {}
+            if self._average:
+                values[AVERAGE] = self._average[name]
             self._parts[name] = {START: start, **{key: v.to("cpu", copy=True) for key, v in values.items()}}
         if self._world.rank > 0:
             self._writer = Thread(target=self.write, name="checkpoint", daemon=True)
@@ -160,16 +166,18 @@ class ShardState:
     def write(self, folder: Path | None = None) -> None:
         """Writes what was staged, in a thread on each rank. Only rank 0's caller knows the folder, and gets errors."""
         place: Path = self._world.broadcast_in_background(folder, source=0)
-        parts, self._parts, failure = self._parts, {}, None
+        parts = self._parts
+        self._parts = {}
+        failure = None
         try:
             with atomic_path(place / part_file(self._world.rank)) as temporary, open(temporary, "wb") as file:
                 torch.save(parts, file)
         except (OSError, RuntimeError) as error:  # torch raises the second if it cannot close the file
             failure = error
         failures = [self._world.broadcast_in_background(failure, source=rank) for rank in range(self._world.ranks)]
-        if self._world.rank == 0:
-            for failed in filter(None, failures):
-                raise failed
+        first_failure = next(filter(None, failures), None)
+        if self._world.rank == 0 and first_failure is not None:
+            raise first_failure
 
     def _own(self, parameter: Any, wanted: Sequence[str]) -> tuple[int, dict[str, Tensor]]:
         """Where this rank's part of the flat parameter starts, and its float32 weight and moments, without padding."""

@@ -29,7 +29,9 @@ class FrozenModels:
     """others: the folder or hub name of each model. Raises `ConfigError` for one with other tokens than the policy."""
 
     def __init__(self, config: TrialConfig, base: Path, others: Mapping[str, Path], device: torch.device) -> None:
-        self._config, self._base, self._device = config, base, device
+        self._config = config
+        self._base = base
+        self._device = device
         rollout = config.rollout
         self._passes = Passes(config.engine, rollout.max_response_length, device, temperature=rollout.temperature)
         for name, path in others.items():
@@ -64,7 +66,8 @@ class FrozenModels:
                 f"unknown model {name!r}{nearest(str(name), known)}: add model.others.{name}=PATH, or use one of "
                 f"{', '.join(known)}"
             )
-        positions, longest = positions_of(self._models[name].config), max(map(num_tokens, rollouts), default=0)
+        positions = positions_of(self._models[name].config)
+        longest = max(map(num_tokens, rollouts), default=0)
         if positions is not None and longest > positions:
             raise ConfigError(f"the model {name} has {positions} positions, too few for a text of {longest} tokens")
         return self._passes.score_alone(self._models[name], rollouts)
@@ -122,5 +125,6 @@ class FrozenModels:
     def load_state(self, weights: Mapping[str, Tensor]) -> None:
         if not weights:
             self._models.pop("reference", None)
-        for name, parameter in self._reference().items() if weights else ():
+            return
+        for name, parameter in self._reference().items():
             parameter.copy_(weights[name])

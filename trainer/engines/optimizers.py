@@ -70,7 +70,8 @@ class Optimizers:
         self._all: list[Optimizer] = [*made] if isinstance(made, list | tuple) else [made]
         if not self._all or not all(isinstance(each, Optimizer) for each in self._all):
             raise ConfigError(f"{function.given} must return a torch.optim.Optimizer, or a list of them")
-        self._is_built_in, lr = optim.optimizer in BUILT_IN, function.arguments.get("lr")
+        self._is_built_in = optim.optimizer in BUILT_IN
+        lr = function.arguments.get("lr")
         rates = [[float(group.get("lr") or 0) for group in each.param_groups] for each in self._all]
         self.warnings: list[str] = []
         if lr is None and any(_has_own_rate(each, function) for each in self._all):

@@ -85,8 +85,9 @@ class Passes:
         Without a `reference`, the policy with its adapters off takes its place. The generator's log-probabilities are
         used if it returned any. The policy then scores only one response in `CHECKED`, for `check_sync`.
         """
-        told = [row for row, rollout in enumerate(rollouts) if rollout.entropies is not None]
-        taken = frozenset(told[-(-len(told) // CHECKED) :])
+        with_scores = [row for row, rollout in enumerate(rollouts) if rollout.entropies is not None]
+        checked = -(-len(with_scores) // CHECKED)  # rounded up
+        taken = frozenset(with_scores[checked:])
         logprobs = {row: torch.tensor(rollouts[row].logprobs) for row in taken}
         entropies = {row: torch.tensor(rollouts[row].entropies) for row in taken}
         references: dict[int, Tensor] = {}
@@ -100,12 +101,14 @@ class Passes:
                         both = self._forward(policy, batch, self._config.logit_chunk_tokens)
                         lines += zip((logprobs, entropies), both, strict=True)
                     lines.append((references, self._refer(policy, reference, batch)))
-                for into, values in lines if micro.counts else ():
+                if not micro.counts:
+                    continue
+                for into, values in lines:
                     for row, line, mask in zip(asked, values.cpu(), batch.mask.cpu(), strict=True):
                         into[row] = line[mask]
         order = sorted(references)
-        said = Scores([logprobs[i] for i in order], [entropies[i] for i in order], [references[i] for i in order])
-        return order, replace(said, told=taken)
+        scores = Scores([logprobs[i] for i in order], [entropies[i] for i in order], [references[i] for i in order])
+        return order, replace(scores, told=taken)
 
     @torch.no_grad()
     def score_alone(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
@@ -178,7 +181,8 @@ class Passes:
                 hidden = response_states(policy, batch)
             for number, own in enumerate(weights):
                 with self._autocast:
-                    chunk, temperature = self._config.logit_chunk_tokens, self._temperature
+                    chunk = self._config.logit_chunk_tokens
+                    temperature = self._temperature
                     both = of_states(policy, hidden, batch, chunk, entropy_grad=True, temperature=temperature)
                 yield number, (torch.stack(both, dim=2) * self._padded([own[row].T for row in micro.rows])).sum()
 
@@ -245,7 +249,8 @@ class Passes:
             custom,
         )
         weight = mask * torch.tensor(weights, device=self._device)[:, None]
-        policy, importance = terms.policy, self._importance(samples, scores, algorithm)
+        policy = terms.policy
+        importance = self._importance(samples, scores, algorithm)
         if importance is not None:
             policy = importance * policy
         policy_loss, kl_loss, entropy = ((weight * term).sum() for term in (policy, terms.kl, entropies))
@@ -333,7 +338,8 @@ class Passes:
                 importance = sampler_correction(logprobs, torch.tensor(rollout.logprobs), algorithm.tis_clip)
                 found["truncated"] = (importance >= algorithm.tis_clip).sum().item()
             if algorithm.loss is not None:
-                old, reference = logprobs[None], scores.ref_logprobs[index][None]
+                old = logprobs[None]
+                reference = scores.ref_logprobs[index][None]
                 inputs = LossInputs(old, old, reference, torch.zeros_like(old), torch.ones_like(old))
                 found |= {name: total.item() for name, total in custom_terms(inputs, algorithm).totals.items()}
             for name, value in found.items():

@@ -180,7 +180,9 @@ def compare(first: Sequence[Group], second: Sequence[Group]) -> Comparison:
         raise ValueError("the two models answered different problems")
     k = len(first[0].rollouts)  # subtracts counts, because equal differences of shares may differ in the last bit
     differences = [(one.num_correct - other.num_correct) / k for one, other in zip(first, second, strict=True)]
-    mean, half, error = sum(differences) / len(differences), half_width(differences), standard_error(differences)
+    mean = sum(differences) / len(differences)
+    half = half_width(differences)
+    error = standard_error(differences)
     return Comparison(
         problems=len(differences),
         difference=mean,

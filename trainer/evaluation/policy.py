@@ -20,11 +20,18 @@ from minrl.trainer.record.reevaluation import final_metrics
 def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequence[str] = ()) -> list[str]:
     """Evaluates the trial in `path`; returns warnings. Raises `ConfigError` for a trial without a policy."""
     record = TrialRecord(path)
-    status, seed = record.status(), final_seed(record.identity().seed)
+    status = record.status()
+    seed = final_seed(record.identity().seed)
     if status is None:
         raise ConfigError(f"{path} has not begun")
     given = EvaluationRequest(
-        *(str(path), size.overrides, (), None, size.k, size.problems, seed),
+        model=str(path),
+        overrides=size.overrides,
+        data=(),
+        against=None,
+        k=size.k,
+        problems=size.problems,
+        seed=seed,
         runs_dir=runs_dir,
         allowed_code=allowed_code,
     )
@@ -34,7 +41,7 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
         both = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
         planned = replace(planned, subjects=both, prompts=[*planned.prompts] * 2)
     begun = time.perf_counter()
-    found = run_evaluation(planned, lambda subject: lambda standing: None)
-    averaged = None if power is None else Averaged(found.groups[1], power)
-    keep_final(record, status.step, found.groups[0], size, time.perf_counter() - begun, averaged)
+    result = run_evaluation(planned, lambda subject: lambda standing: None)
+    averaged = None if power is None else Averaged(result.groups[1], power)
+    keep_final(record, status.step, result.groups[0], size, time.perf_counter() - begun, averaged)
     return list(planned.trained_on)

@@ -172,13 +172,16 @@ def _length(
     positions = [each.positions for each in subjects]
     checked = list(zip(subjects, prompts, strict=True))
     if asked.max_response_length is not None or named:
-        limit, said = asked.max_response_length or config.rollout.max_response_length, "as you said"
+        limit = asked.max_response_length or config.rollout.max_response_length
+        said = "as you said"
         if asked.max_response_length == 0 or limit < 1:
             raise ConfigError("--max-response-length must be 1 or more: a response has at least one token")
     elif config.evaluation.max_response_length is not None:
-        limit, said = config.evaluation.max_response_length, "from evaluation.max_response_length"
+        limit = config.evaluation.max_response_length
+        said = "from evaluation.max_response_length"
     elif subjects[0].trial is not None:
-        limit, said = config.rollout.max_response_length, "as the trial was trained"
+        limit = config.rollout.max_response_length
+        said = "as the trial was trained"
         checked = checked[1:]  # the trial was trained with this length, so it fits
     else:
         limit = max(1, min(map(positions_limit, prompts, positions)))

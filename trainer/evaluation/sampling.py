@@ -59,7 +59,8 @@ def respond(
     """
     generator = build_generator(_sized(config, len(problems), k), place, None, pick_device(config), max(prompts))
     tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(place)
-    sampler, judged = evaluating(generator, config, tokenizer), dict[int, Group]()
+    sampler = evaluating(generator, config, tokenizer)
+    judged = dict[int, Group]()
 
     def tell(doing: str) -> None:
         right = sum(group.num_correct for group in judged.values())

@@ -59,7 +59,8 @@ def with_sampling(
         temperature=own.temperature if temperature is None else temperature,
         top_p=own.top_p if top_p is None else top_p,
     )
-    for error in sampling_errors(evaluation, k, "--temperature", "--top-p", "--k 1"):
+    error = next(sampling_errors(evaluation, k, "--temperature", "--top-p", "--k 1"), None)
+    if error is not None:
         raise ConfigError(error)
     return replace(config, evaluation=evaluation)
 

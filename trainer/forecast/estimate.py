@@ -74,12 +74,13 @@ class Disk:
 
 def disk_of(config: TrialConfig, shape: Shape, parameters: int, lengths: Lengths) -> Disk:
     """What a trial with so many parameters writes."""
-    trainer, asked = config.trainer, config.evaluation
+    trainer = config.trainer
+    asked = config.evaluation
     state = STATE_BYTES * trained_parameters(config, shape, parameters) + average_bytes(config, shape, parameters)
     saved = min(asked.record_problems, asked.problems) * asked.k * lengths.response
     return Disk(
         checkpoints=checkpoints_at_once(config) * state,
-        state=state * trainer.keep_state,
+        state=state if trainer.keep_state else 0.0,
         policies=(final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters),
         samples=2 * evaluations(config) * (SAMPLES_BYTES + SAMPLED_BYTES * saved),
         metrics=(trainer.steps + 1) * METRICS_BYTES,

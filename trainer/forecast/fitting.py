@@ -24,16 +24,18 @@ def fitting_settings(
     If the number of `gpus` in the machine is known, a trial may use several of them. Settings that cost little time are
     tried first, and settings that are not needed are dropped. Empty if nothing helps.
     """
-    lora = {} if config.model.lora_rank else {"model.lora_rank": 32}
-    found = []
-    for start in ({}, lora) if lora else ({},):
+    starts: list[dict[str, int]] = [{}]
+    if not config.model.lora_rank:
+        starts.append({"model.lora_rank": 32})
+    remedies = []
+    for start in starts:
         begun = with_settings(config, start)
         settings = _search(begun, _levers(begun, gpus), fits, peak)
         if settings is not None:
             changed = {key: value for key, value in settings.items() if _value(config, key) != value}
             text = " ".join(f"{key}={written(value)}" for key, value in {**start, **changed}.items())
-            found.append((text, peak(with_settings(begun, settings))))
-    return found
+            remedies.append((text, peak(with_settings(begun, settings))))
+    return remedies
 
 
 def with_settings(config: TrialConfig, settings: Settings) -> TrialConfig:

@@ -102,7 +102,8 @@ def largest_pass(config: TrialConfig, shape: Shape, problems: int, n: int, promp
 
     `prompt_tokens` is a maximum.
     """
-    response, budget = config.rollout.max_response_length, config.engine.micro_batch_tokens
+    response = config.rollout.max_response_length
+    budget = config.engine.micro_batch_tokens
     rows = math.ceil(problems * n / config.engine.ranks)
     behind = min(rows, _behind_a_prompt(config, n, prompt_tokens))
     length = prompt_tokens + behind * response
@@ -151,7 +152,8 @@ def memory_of(
 
     `prompt_tokens` is the length of the longest prompt.
     """
-    engine, bf16 = config.engine, in_bfloat16(config)
+    engine = config.engine
+    bf16 = in_bfloat16(config)
     sharded = engine.backend is EngineBackend.deepspeed
     bf16_weights = bf16 and sharded  # the torch engine keeps float32 weights and casts them when needed
     width = 2 if bf16_weights else 4
@@ -169,21 +171,32 @@ def memory_of(
         gradients += min(trained, BUCKET_VALUES) * width
     host = 0.0
     if engine.offload is not Offload.none:
-        host, optimizer, gradients = (optimizer + gradients) * engine.ranks, 0.0, 0.0
+        host = (optimizer + gradients) * engine.ranks
+        optimizer = 0.0
+        gradients = 0.0
     if engine.offload is Offload.all:
-        host, weights = host + weights * engine.ranks, 0.0
+        host = host + weights * engine.ranks
+        weights = 0.0
 
     compute = 2 if bf16 else 4
     kept = shape.activation_bytes(compute, width, rank)
     if _shares(config):  # attention copies prompts to each response, but also stores its result without copies
-        behind, response = _behind_a_prompt(config, config.rollout.n, prompt_tokens), config.rollout.max_response_length
+        behind = _behind_a_prompt(config, config.rollout.n, prompt_tokens)
+        response = config.rollout.max_response_length
         in_rows = behind * (prompt_tokens + response) / (prompt_tokens + behind * response)
         kept += (in_rows - 1) * shape.attention_bytes(compute) + compute * shape.attention_width
     layers = 1 if engine.gradient_checkpointing else shape.num_layers
     stored = shape.num_layers * shape.hidden_size * width if engine.gradient_checkpointing else 0
     update, scored = _passes(config, shape, prompt_tokens)
     logit = shape.vocab_size * LOGITS_BYTES
-    cast = shape.hidden_size * shape.intermediate_size if rank else 0 if sharded else parameters
+    if rank:
+        cast = shape.hidden_size * shape.intermediate_size
+    elif sharded:
+        cast = 0
+    else:
+        cast = parameters
+    process_gib = PROCESS_GIB + DEEPSPEED_GIB if sharded else PROCESS_GIB
+    sampling_ranks = engine.ranks if every_rank_samples(config) else 1
     return Memory(
         weights=weights,
         optimizer=optimizer,
@@ -196,13 +209,13 @@ def memory_of(
         scoring=scored.tokens * kept + scored.predicted * logit,  # a layer's values are freed after the next layer
         generator=_generator(config, shape, parameters, device, bf16, prompt_tokens),
         host=host,
-        process=0.0 if config.resources.gpus else (PROCESS_GIB + (DEEPSPEED_GIB if sharded else 0)) * GIB,
+        process=0.0 if config.resources.gpus else process_gib * GIB,
         checkpoint=STATE_BYTES * trained / engine.ranks,
         average=average_bytes(config, shape, parameters),
         lent=sleeps(config) or config.rollout.backend is not GeneratorBackend.vllm,
         kept=kept_gradients,
         others=_other_parameters(config) * compute,
-        asleep=parameters * compute * (engine.ranks if every_rank_samples(config) else 1) * sleeps(config),
+        asleep=parameters * compute * sampling_ranks if sleeps(config) else 0,
     )
 
 

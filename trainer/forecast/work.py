@@ -118,12 +118,18 @@ def trial_flops(
 def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -> Work:
     """The work of one training step."""
     lengths = lengths or assumed_lengths(config)
-    prompt, response = lengths.prompt, lengths.response
+    prompt = lengths.prompt
+    response = lengths.response
     count = config.rollout.prompts_per_step * config.rollout.n
-    tokens, predicted = count * (prompt + response), count * response
+    tokens = count * (prompt + response)
+    predicted = count * response
     forward = shape.forward_flops(tokens, predicted, (prompt + response) / 2)
     # In units of forward passes: gradients of inputs, those of trained weights (few with adapters), and recomputation.
-    backward = 1 + (config.model.lora_rank == 0) + config.engine.gradient_checkpointing
+    backward = 1
+    if config.model.lora_rank == 0:
+        backward += 1
+    if config.engine.gradient_checkpointing:
+        backward += 1
     scored = 1 if _tells(config) else 2  # the reference, and the policy if the sampler returns no scores
     return Work(count, tokens, forward, scored * forward, (1 + backward) * forward)
 
@@ -164,7 +170,8 @@ def seconds_of(
     tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
     passes = config.trainer.updates_per_step * math.ceil(tokens / config.engine.micro_batch_tokens)
     calls = passes * shape.num_layers * LAUNCH_SECONDS[GeneratorBackend.transformers]
-    score, update = max(work.score_flops / speed, calls), max(work.update_flops / speed, 3 * calls)
+    score = max(work.score_flops / speed, calls)
+    update = max(work.update_flops / speed, 3 * calls)
     trial = config.trainer.steps * (sample + score + update) + evaluations(config) * evaluation + final
     return Seconds(sample, score, update, evaluation, final, 0.0, trial)
 

@@ -37,7 +37,8 @@ def build_generator(
     tokenizer = load_tokenizer(base, config.model.chat_template_kwargs)
     match config.rollout.backend:
         case GeneratorBackend.transformers | GeneratorBackend.native:
-            shared, dtype = policy is not None, compute_dtype(config.engine, device)
+            shared = policy is not None
+            dtype = compute_dtype(config.engine, device)
             sampled = (policy or load_policy(base, dtype)).to(device=device)
             if _native(config, sampled):
                 return NativeGenerator(sampled, tokenizer, config.rollout, dtype, shared, prompt_tokens)
@@ -47,8 +48,10 @@ def build_generator(
             # Imported here because most runs do not need it, and many machines have no vLLM.
             from minrl.trainer.generators.vllm_generator import VllmGenerator
 
-            dtype, tokens = compute_dtype(config.engine, device), tokens_at_once(config, prompt_tokens)
-            same, shared = config.trainer.deterministic, 0 < config.resources.gpus < 1
+            dtype = compute_dtype(config.engine, device)
+            tokens = tokens_at_once(config, prompt_tokens)
+            same = config.trainer.deterministic
+            shared = 0 < config.resources.gpus < 1
             rollout = replace(config.rollout, sleep=sleeps(config))
             return VllmGenerator(base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, same, shared)
 

@@ -31,7 +31,9 @@ class _Shortened:
     """Cuts responses off. A token does not depend on later ones, so this equals sampling with the lower limit."""
 
     def __init__(self, sampler: Sampler, limit: int, tokenizer: PreTrainedTokenizerBase) -> None:
-        self._sampler, self._limit, self._tokenizer = sampler, limit, tokenizer
+        self._sampler = sampler
+        self._limit = limit
+        self._tokenizer = tokenizer
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
         return [[self._cut(each) for each in group] for group in self._sampler.sample(problems, n, seed)]

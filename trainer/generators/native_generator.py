@@ -66,7 +66,12 @@ class NativeGenerator:
         network = Network(self._policy, self._dtype, longest)
         at_once = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // longest))
         decoding = Decoding(
-            *(network, ends, at_once, longest, self._config.max_response_length, self._policy.device),
+            network,
+            ends,
+            at_once,
+            longest,
+            self._config.max_response_length,
+            self._policy.device,
             entropies=self._as_engine and sampling is None,
             sampling=sampling or Sampling(self._config.temperature),
         )

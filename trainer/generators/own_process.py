@@ -121,7 +121,9 @@ def load_vllm() -> Any:
 
 @contextmanager
 def _restored() -> Iterator[None]:
-    variables, set_num_threads, freezing = dict(os.environ), torch.set_num_threads, (gc.freeze, gc.unfreeze)
+    variables = dict(os.environ)
+    set_num_threads = torch.set_num_threads
+    freezing = (gc.freeze, gc.unfreeze)
     gc.freeze = gc.unfreeze = lambda: None
     try:
         yield

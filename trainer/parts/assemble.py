@@ -112,7 +112,8 @@ def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> Torc
         if config.model.lora_rank:
             add_adapters(values, config.model, derive(config.seed, "lora of the critic"))
         critic = Critic(values)
-    limit, temperature = config.rollout.max_response_length, config.rollout.temperature
+    limit = config.rollout.max_response_length
+    temperature = config.rollout.temperature
     return TorchEngine(policy, reference, config.engine, config.optim, limit, device, critic, temperature)
 
 

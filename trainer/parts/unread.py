@@ -12,7 +12,9 @@ from minrl.trainer.engines.optimizers import optimizer_function
 
 def unread_settings(config: TrialConfig) -> Iterator[str]:
     """One warning for each."""
-    algorithm, optim, expected = config.algorithm, config.optim, []
+    algorithm = config.algorithm
+    optim = config.optim
+    expected = []
     for kind, load in {"step": step_function, "advantage": advantage_function, "loss": loss_function}.items():
         for name in getattr(algorithm, f"{kind}_params"):
             expected.append((load(algorithm), f"algorithm.{kind}_params", name))

@@ -17,7 +17,9 @@ from safetensors.torch import load_file, save_file
 
 from minrl.core.files import disk_errors, read_json
 
-CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
+CONFIG = "config.json"
+WEIGHTS = "model.safetensors"
+INDEX = "model.safetensors.index.json"
 UNTRAINED = "model-untrained.safetensors"  # next to the shards of a large model
 _DTYPES, _QUANTIZED = ("dtype", "torch_dtype"), "quantization_config"
 
@@ -41,10 +43,13 @@ def keep_config(base: Path, policy: Path) -> None:
 
 def _with_dtype(config: Mapping[str, Any], dtype: str) -> dict[str, Any]:
     """Also in the configurations of its parts."""
-    return {
-        key: dtype if key in _DTYPES and value else _with_dtype(value, dtype) if isinstance(value, dict) else value
-        for key, value in config.items()
-    }
+    changed = dict(config)
+    for key, value in config.items():
+        if key in _DTYPES and value:
+            changed[key] = dtype
+        elif isinstance(value, dict):
+            changed[key] = _with_dtype(value, dtype)
+    return changed
 
 
 def _with_former_rope(config: dict[str, Any]) -> dict[str, Any]:

@@ -115,7 +115,8 @@ def head_size(folder: Path) -> int | None:
     for content in (configuration, *_nested(configuration)):
         if isinstance(content.get("head_dim"), int):
             return int(content["head_dim"])
-        width, heads = content.get("hidden_size"), content.get("num_attention_heads")
+        width = content.get("hidden_size")
+        heads = content.get("num_attention_heads")
         if isinstance(width, int) and isinstance(heads, int) and heads > 0:
             return width // heads
     return None

@@ -41,7 +41,8 @@ def note_after_head(model: PreTrainedModel) -> None:
     """Measures it in one pass, in which the head returns known values. Raises `ConfigError` for any other function."""
     if model.config.model_type in PLAIN:
         return
-    head, tokens = model.get_output_embeddings(), torch.zeros(1, 2, dtype=torch.long, device=model.device)
+    head = model.get_output_embeddings()
+    tokens = torch.zeros(1, 2, dtype=torch.long, device=model.device)
     known = torch.linspace(1e-3, 60, head.weight.shape[0], device=model.device)
     read: list[Tensor] = []
 

@@ -127,7 +127,8 @@ def fit_prompts(
     Raises `ConfigError` if more than `LEFT_OUT` of the training problems are too long, and if a held-out prompt leaves
     no position for a response.
     """
-    lengths, held_lengths = _lengths(tokenizer, room, training), _lengths(tokenizer, room, heldout)
+    lengths = _lengths(tokenizer, room, training)
+    held_lengths = _lengths(tokenizer, room, heldout)
     too_long = sum(length > room.tokens for length in lengths)
     if too_long > LEFT_OUT * len(training):
         _refuse_longer(room, "training problems", lengths, training)
@@ -145,7 +146,8 @@ def fit_prompts(
 
 def _describe_long_heldout(room: PromptRoom, lengths: Sequence[int], heldout: Sequence[Problem]) -> str:
     longest = max(lengths)
-    problem, limit = heldout[lengths.index(longest)], room.response_limit(longest)
+    problem = heldout[lengths.index(longest)]
+    limit = room.response_limit(longest)
     if limit < 1:
         raise ConfigError(
             f"held-out problem {problem.id} has too long a prompt: its {longest} tokens leave none of the model's "

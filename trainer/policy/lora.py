@@ -123,11 +123,15 @@ class _MergedProduct(torch.autograd.Function):
 
     @staticmethod
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, Tensor, Tensor, None]:
-        layer, [x], of_x = ctx.layer, ctx.saved_tensors, None
+        layer = ctx.layer
+        [x] = ctx.saved_tensors
+        of_x = None
         if ctx.needs_input_grad[0]:
             of_x = gradient @ (merged(layer).T if layer.fan_in_fan_out else merged(layer))
         down, up = (part[ADAPTER].weight.to(x.dtype) for part in (layer.lora_A, layer.lora_B))
-        inputs, outputs, scale = x.flatten(0, -2), gradient.flatten(0, -2), layer.scaling[ADAPTER]
+        inputs = x.flatten(0, -2)
+        outputs = gradient.flatten(0, -2)
+        scale = layer.scaling[ADAPTER]
         return of_x, (scale * (outputs @ up)).T @ inputs, outputs.T @ (scale * (inputs @ down.T)), None
 
 
@@ -179,7 +183,8 @@ def merged(layer: Any, whole: Whole = detached) -> Tensor:
     """The weight of a linear layer. If the layer has an adapter, it is merged in, in the type of the weight."""
     if not is_adapted(layer):
         return whole(layer.weight)
-    weight, scale = whole(layer.get_base_layer().weight), float(layer.scaling[ADAPTER])
+    weight = whole(layer.get_base_layer().weight)
+    scale = float(layer.scaling[ADAPTER])
     # The adapter is rounded first, because DeepSpeed has it only so, and all engines must give the same weight.
     down, up = (whole(part[ADAPTER].weight).to(weight.dtype) for part in (layer.lora_A, layer.lora_B))
     if weight.dtype is torch.float32:

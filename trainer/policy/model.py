@@ -67,7 +67,8 @@ def _byte_level(character: str) -> str:
 def build_model(config: ModelConfig, tokenizer: PreTrainedTokenizerBase, seed: int) -> PreTrainedModel:
     """A randomly initialised Qwen2 or Llama model of the configured shape. Equal seeds give equal weights."""
     hf_config = architecture(config, len(tokenizer))
-    hf_config.eos_token_id, hf_config.pad_token_id = tokenizer.eos_token_id, tokenizer.pad_token_id
+    hf_config.eos_token_id = tokenizer.eos_token_id
+    hf_config.pad_token_id = tokenizer.pad_token_id
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
         return AutoModelForCausalLM.from_config(hf_config, attn_implementation="sdpa", dtype=torch.float32)
@@ -119,7 +120,8 @@ def load_pair(
     path: Path | str, dtype: torch.dtype, config: EngineConfig, device: torch.device
 ) -> tuple[PreTrainedModel, PreTrainedModel]:
     """Policy and reference, both from `path`. Only the policy has gradient checkpointing."""
-    policy, reference = load_trained(path, dtype, config, device), load_policy(path, dtype)
+    policy = load_trained(path, dtype, config, device)
+    reference = load_policy(path, dtype)
     attend_by(reference, config, device)
     return policy, reference
 

@@ -62,7 +62,8 @@ def rows_of(tree: Tree, device: torch.device) -> Rows:
         columns = np.arange(len(block[0]))
         nodes += [path.take(columns, mode="clip") for path in block]
         real += [columns < len(path) for path in block]
-    tokens, places = np.concatenate(nodes), np.flatnonzero(np.concatenate(real))
+    tokens = np.concatenate(nodes)
+    places = np.flatnonzero(np.concatenate(real))
     places = places[tokens[places].argsort(kind="stable")]
     starts = tokens[places].searchsorted(np.arange(len(tree.tokens)))
     shapes = tuple((len(block), len(block[0])) for block in blocks)
@@ -76,7 +77,8 @@ def rows_of(tree: Tree, device: torch.device) -> Rows:
 
 def _mask_pays(tree: Tree) -> bool:
     """A mask compares all pairs of nodes. Rows compare fewer pairs, but each takes about twice as long."""
-    nodes, lengths = len(tree.tokens), np.array([len(path) for path in tree.leaves])
+    nodes = len(tree.tokens)
+    lengths = np.array([len(path) for path in tree.leaves])
     return bool(nodes <= min(MOST_MASKED, lengths.sum() / 2) and nodes**2 <= 2 * (lengths**2).sum())
 
 

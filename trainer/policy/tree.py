@@ -35,7 +35,9 @@ class Tree:
 
 def tree_of(sequences: Sequence[tuple[int, ...]]) -> Tree:
     """The tree of non-empty sequences. Its nodes do not depend on their order."""
-    tokens, depths, leaves = list[Numbers](), list[Numbers](), list[Numbers]()
+    tokens = list[Numbers]()
+    depths = list[Numbers]()
+    leaves = list[Numbers]()
     paths: dict[tuple[int, ...], Numbers] = {}
     previous = path = np.empty(0, np.int64)
     count = 0

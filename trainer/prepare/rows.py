@@ -168,7 +168,10 @@ def _reference(row: Mapping[str, Any], reading: Reading, described: DataSet) -> 
 def _last_match(pattern: str, text: str) -> str | None:
     """The last match's first group, or the whole match if the pattern has no group."""
     matches = list(re.finditer(pattern, text))
-    return matches[-1].group(1 if matches[-1].re.groups else 0) if matches else None
+    if not matches:
+        return None
+    last = matches[-1]
+    return last.group(1 if last.re.groups else 0)
 
 
 def _joined(parts: Sequence[str]) -> str:

@@ -56,9 +56,11 @@ class Source:
             where = f"{part}, " if len(self.parts) > 1 else ""
             if isinstance(part, Path):
                 table = open_table(part, self.expected)
-                found, names = table.rows(_stored(columns, table)), {name: _name_in(table, name) for name in columns}
+                found = table.rows(_stored(columns, table))
+                names = {name: _name_in(table, name) for name in columns}
             else:
-                found, names = enumerate(_hub_rows(self, part, columns), 1), {name: name for name in columns}
+                found = enumerate(_hub_rows(self, part, columns), 1)
+                names = {name: name for name in columns}
             for number, row in found:
                 yield f"{where}row {number}", {column: field(row, name) for column, name in names.items()}
 

@@ -26,8 +26,18 @@ BASE_ID = "base_id"  # in environment.json: the name of the trained base model's
 FIRST_SOURCES = "4c4645fe51894b48"
 FIRST_RECIPE = ("skill_steps", "habit_steps", "direct_share", "batch_size", "lr", "warmup_steps", "threads")
 FIRST_MODEL = (
-    *("architecture", "hidden_size", "intermediate_size", "num_layers", "num_heads", "num_kv_heads"),
-    *("max_positions", "initializer_range", "rope_theta", "vocab_size", "tie_embeddings", "base_seed"),
+    "architecture",
+    "hidden_size",
+    "intermediate_size",
+    "num_layers",
+    "num_heads",
+    "num_kv_heads",
+    "max_positions",
+    "initializer_range",
+    "rope_theta",
+    "vocab_size",
+    "tie_embeddings",
+    "base_seed",
 )
 
 

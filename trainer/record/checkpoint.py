@@ -50,10 +50,12 @@ def save_checkpoint(
     (`trainer.record.parts`).
     """
     target = folder / f"step_{progress.step}"
-    before = [folder / f"step_{step}" for step in steps_in(folder)[:1]]
-    for other in folder.iterdir() if folder.exists() else ():
-        if other not in before:
-            shutil.rmtree(other)
+    steps = steps_in(folder)
+    newest = folder / f"step_{steps[0]}" if steps else None
+    if folder.exists():
+        for other in folder.iterdir():
+            if other != newest:
+                shutil.rmtree(other)
     with atomic_folder(target) as temporary:
         if write_parts is not None:
             write_parts(temporary)

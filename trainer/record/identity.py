@@ -49,20 +49,42 @@ from minrl.trainer.tasks import (
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
 # list of what they open: many kinds of tokenizers, shards named in an index, code named in a configuration.
 UNREAD = (
-    *(".*", "__pycache__", "*.pyc", "*.md", "LICENSE*", "NOTICE*"),  # hidden, compiled, for people
-    *("report.json", "trainer_state.json", "*_results.json", "runs", "checkpoint-*", "global_step*"),  # training logs
+    # hidden, compiled, for people
+    ".*",
+    "__pycache__",
+    "*.pyc",
+    "*.md",
+    "LICENSE*",
+    "NOTICE*",
+    # training logs
+    "report.json",
+    "trainer_state.json",
+    "*_results.json",
+    "runs",
+    "checkpoint-*",
+    "global_step*",
     COPY_RECORD,
-    *(
-        "optimizer.pt",
-        "optimizer.bin",
-        "scheduler.pt",
-        "scaler.pt",
-        "rng_state*.pth",
-        "training_args.bin",
-        "events.out.*",
-    ),
-    *("onnx", "openvino", "coreml", "original", "metal"),  # the same model for other programs
-    *("*.gguf", "*.onnx", "*.onnx_data", "*.h5", "*.msgpack", "*.ot", "*.tflite"),
+    # the state of a training run
+    "optimizer.pt",
+    "optimizer.bin",
+    "scheduler.pt",
+    "scaler.pt",
+    "rng_state*.pth",
+    "training_args.bin",
+    "events.out.*",
+    # the same model for other programs
+    "onnx",
+    "openvino",
+    "coreml",
+    "original",
+    "metal",
+    "*.gguf",
+    "*.onnx",
+    "*.onnx_data",
+    "*.h5",
+    "*.msgpack",
+    "*.ot",
+    "*.tflite",
 )
 SPREADING = ("ranks", "zero_stage", "offload")  # settings of the engine that only distribute the work
 # Ids always include these settings, by section: those that existed when ids were first compared across releases. Any

@@ -49,7 +49,8 @@ def noted_inputs(config: TrialConfig) -> dict[str, Any]:
 def changed_inputs(environment: Mapping[str, Any], config: TrialConfig) -> list[str]:
     """The inputs that differ from those with which a trial began. Files that its own code has written do not count."""
     earlier = {f"module {module}": found for module, found in environment.get(CODE, {}).items()}
-    noted, now = environment.get(INPUTS, {}).get("hashes", earlier), inputs(config)
+    noted = environment.get(INPUTS, {}).get("hashes", earlier)
+    now = inputs(config)
     return [key for key, it in noted.items() if now.get(key, it) != it and key not in environment.get(WRITTEN, ())]
 
 

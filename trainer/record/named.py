@@ -100,7 +100,9 @@ def _is_minrl(module: str, folder: Path) -> bool:
 
 def _local_folders() -> list[Path]:
     of_path = [folder for folder in pythonpath() if not is_installed(folder) and not any(folder.glob("*.dist-info"))]
-    return [*filter(None, [looked_beside()]), Path.cwd(), *of_path]
+    folders = [Path.cwd(), *of_path]
+    beside = looked_beside()
+    return folders if beside is None else [beside, *folders]
 
 
 def file_mark(file: Path) -> tuple[int, int]:

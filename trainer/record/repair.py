@@ -33,13 +33,14 @@ def faults(record: TrialRecord) -> Iterator[DamagedError]:
         record.config_text,
         lambda: asked(record),
     ]
-    for read in readers if record.exists else ():
-        try:
-            read()
-        except DamagedError as error:
-            yield error
-        except FileNotFoundError as error:
-            yield damaged(Path(error.filename), "it is gone")
+    if record.exists:
+        for read in readers:
+            try:
+                read()
+            except DamagedError as error:
+                yield error
+            except FileNotFoundError as error:
+                yield damaged(Path(error.filename), "it is gone")
     try:
         status = record.status()
     except DamagedError as error:

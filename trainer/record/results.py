@@ -81,7 +81,8 @@ def _has_unlisted_turn_end(folder: Path) -> bool:
 
 
 def _is_lora_in_bfloat16(settings: Settings) -> bool:
-    dtype, gpus = settings.get("engine", {}).get("dtype"), settings.get("resources", {}).get("gpus")
+    dtype = settings.get("engine", {}).get("dtype")
+    gpus = settings.get("resources", {}).get("gpus")
     return bool(settings.get("model", {}).get("lora_rank") and (dtype == "bfloat16" or (dtype == "auto" and gpus)))
 
 

@@ -92,10 +92,11 @@ def _is_custom(name: str) -> bool:
 
 def custom_settings(config: TrialConfig) -> list[tuple[str, str]]:
     """Each setting with the ``module:name`` of code outside the trainer. Imports nothing."""
-    task = [("task.name", one_name(config.task.name))] * (":" in one_name(config.task.name))
-    return [
-        each for each in (*task, *reward_names(config.task), *custom_functions(config).items()) if _is_custom(each[1])
-    ]
+    task_name = one_name(config.task.name)
+    named = [*reward_names(config.task), *custom_functions(config).items()]
+    if ":" in task_name:
+        named.insert(0, ("task.name", task_name))
+    return [(setting, name) for setting, name in named if _is_custom(name)]
 
 
 def has_custom_code(config: TrialConfig) -> bool:

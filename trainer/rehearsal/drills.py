@@ -64,10 +64,8 @@ def with_small_batch(parts: Parts, problems: Sequence[Problem] | None = None, at
         at_least = max(at_least, CUSTOM_RESPONSES // config.rollout.n)
     count = min(at_least, config.rollout.prompts_per_step, len(problems))
     updates = config.trainer.updates_per_step if count == config.rollout.prompts_per_step else 1
-    rollout, trainer = (
-        replace(config.rollout, prompts_per_step=count),
-        replace(config.trainer, updates_per_step=updates),
-    )
+    rollout = replace(config.rollout, prompts_per_step=count)
+    trainer = replace(config.trainer, updates_per_step=updates)
     order = ProblemOrder(problems, count, config.seed)
     return replace(parts, config=replace(config, rollout=rollout, trainer=trainer), order=order)
 
@@ -78,7 +76,10 @@ class Drills:
     def __init__(self, job: RehearsalJob, parts: Parts, base: Path, samples: Sequence[Rollout], events: Events) -> None:
         assert parts.data is not None
         assert parts.data.prompts is not None
-        self._job, self._events, self._samples, self._base = job, events, samples, base
+        self._job = job
+        self._events = events
+        self._samples = samples
+        self._base = base
         self._data, self._prompts = parts.data, parts.data.prompts
         self._parts = replace(parts, config=_for_drills(parts.config, job.real_steps), ahead={})
         self._small = with_small_batch(self._parts)
@@ -124,7 +125,9 @@ class Drills:
         vLLM needs no such test, because its memory is fixed at its start.
         """
         config = self._parts.config
-        rollout, evaluation, problems = config.rollout, config.evaluation, self._data.evaluated
+        rollout = config.rollout
+        evaluation = config.evaluation
+        problems = self._data.evaluated
         if self._job.is_shrunk or rollout.backend is GeneratorBackend.vllm:
             return
         during, final = evaluated(config, len(problems))

@@ -56,7 +56,9 @@ class StagedSampler:
         longest: int = 0,
         short: int = SHORT,
     ) -> None:
-        self._parts, self._tokenizer, self._room = parts, tokenizer, room
+        self._parts = parts
+        self._tokenizer = tokenizer
+        self._room = room
         self._tokens, self._end = tokens, end
         self._longest, self._short = longest, min(short, room.response - 1)
 
@@ -83,7 +85,8 @@ class StagedSampler:
     def _rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, place: int) -> Rollout:
         tokens = islice(cycle(self._tokens), place, None)  # the engine would compute equal beginnings only once
         if place < self._longest:
-            response, reason = tuple(islice(tokens, self._room.response)), "length"
+            response = tuple(islice(tokens, self._room.response))
+            reason = "length"
         else:
             length = max(0, self._short - place % 3)
             response, reason = (*islice(tokens, length), self._end), "stop"

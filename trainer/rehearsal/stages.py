@@ -107,7 +107,9 @@ class _Rehearsed:
     """A real trial, whose parts stay within reach. is_small: its steps take few problems, with mixed verdicts."""
 
     def __init__(self, job: RehearsalJob, events: Events, is_small: bool) -> None:
-        self._job, self._events, self._is_small = job, events, is_small
+        self._job = job
+        self._events = events
+        self._is_small = is_small
         self.parts: Parts  # at their real size
         self.expected_weights: str | None = None
         self.statuses = self._run()

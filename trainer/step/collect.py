@@ -46,7 +46,9 @@ class Collector:
 
     def __init__(self, number: int, parts: Parts, progress: TrialProgress, clock: Clock) -> None:
         self.number, self.clock = number, clock
-        self._parts, self._config, self._progress = parts, parts.config, progress
+        self._parts = parts
+        self._config = parts.config
+        self._progress = progress
         self._reward_seed = derive(parts.config.seed, "assign", number)
         self._calls = 0
         self.tokens = self.responses = 0
@@ -91,7 +93,9 @@ class Collector:
 
     def _replacements(self, wanted: int, n: int, sampling: Sampling | None) -> list[Group]:
         """Dynamic sampling (DAPO, arXiv 2503.14476, section 3.2): tries other problems until enough groups pass."""
-        waiting, found, tried = iter(self._parts.order.further(self.number)), list[Group](), 0
+        waiting = iter(self._parts.order.further(self.number))
+        found = list[Group]()
+        tried = 0
         for _ in range(self._config.algorithm.resample_rounds or 0):
             if problems := [*islice(waiting, wanted - len(found))]:
                 tried += len(problems)
@@ -122,7 +126,8 @@ class Collector:
         if self.is_stale:
             self.refresh()
         sampled: dict[int, list[Rollout]] = {}
-        distinct, how = _with_distinct_ids(problems), () if sampling is None else (sampling,)
+        distinct = _with_distinct_ids(problems)
+        how = () if sampling is None else (sampling,)
         with self.clock("sample"):
             for number, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
                 places = [place for place, size in enumerate(sizes) if size == n]
@@ -170,7 +175,8 @@ class Collector:
     def score(self, groups: Sequence[Group]) -> tuple[list[list[Response]], Scores]:
         """The responses under the current policy, and their scores with the base model as the reference."""
         with self.clock("score"):
-            rollouts, frozen = [rollout for group in groups for rollout in group.rollouts], self._parts.frozen
+            rollouts = [rollout for group in groups for rollout in group.rollouts]
+            frozen = self._parts.frozen
             scores = seen = self._parts.engine.score(rollouts)
             if frozen is not None and frozen.has_reference:
                 seen = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
@@ -180,13 +186,16 @@ class Collector:
 def _of_places(measured: MeasuredSamples, places: Sequence[int]) -> MeasuredSamples:
     starts = [0, *accumulate(map(len, measured.rewards))]
     rows = [row for place in places for row in range(starts[place], starts[place + 1])]
-    groups, rewards = [measured.groups[place] for place in places], [measured.rewards[place] for place in places]
+    groups = [measured.groups[place] for place in places]
+    rewards = [measured.rewards[place] for place in places]
     return MeasuredSamples(groups, measured.scores.of_rows(rows), rewards)
 
 
 def _first_groups(calls: Sequence[MeasuredSamples], batch: Sequence[Problem]) -> MeasuredSamples:
     groups = [group for call in calls for group in call.groups]
-    wanted, seen, places = Counter(problem.id for problem in batch), Counter[str](), []
+    wanted = Counter(problem.id for problem in batch)
+    seen = Counter[str]()
+    places = []
     has_batch = wanted.keys() <= {group.problem.id for group in groups}
     of_others = 0 if has_batch else 1
     for place, group in enumerate(groups):

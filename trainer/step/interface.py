@@ -45,7 +45,9 @@ class Step:
     """One step of a trial. A group is a list of responses. Methods raise `ConfigError` for wrong arguments."""
 
     def __init__(self, parts: Parts, tally: Tally) -> None:
-        self._parts, self._tally, self._collector = parts, tally, tally.collector
+        self._parts = parts
+        self._tally = tally
+        self._collector = tally.collector
         self._audit = tally.audit
 
     def __setattr__(self, name: str, value: object) -> None:
@@ -137,13 +139,15 @@ class Step:
         self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: Sampling | None
     ) -> list[list[Response]]:
         if problems is None and n is None and sampling is None and self._tally.ahead is not None:
-            groups, self._tally.ahead = self._tally.ahead, None
+            groups = self._tally.ahead
+            self._tally.ahead = None
             return groups
-        given = self._config.rollout.n if n is None and not (sampling and sampling.is_greedy) else 1 if n is None else n
-        if problems is None and not isinstance(given, Iterable):
-            return self._collector.batch(_whole(given, "n", least=1), sampling)
+        if n is None:
+            n = 1 if sampling and sampling.is_greedy else self._config.rollout.n
+        if problems is None and not isinstance(n, Iterable):
+            return self._collector.batch(_whole(n, "n", least=1), sampling)
         asked = self.batch if problems is None else _problems(problems)
-        sizes = [*given] if isinstance(given, Iterable) else [given] * len(asked)
+        sizes = [*n] if isinstance(n, Iterable) else [n] * len(asked)
         if len(sizes) != len(asked):
             raise ConfigError(f"n has {len(sizes)} numbers for {len(asked)} problems: give one number, or one for each")
         return self._collector.sample(asked, [_whole(size, "n", least=0) for size in sizes], sampling)
@@ -266,7 +270,8 @@ class Step:
         settings: replace those of `algorithm` in this call, as in ``entropy_coeff=0.01``.
         """
         config, tally = self._config, self._tally
-        algorithm, usual = with_settings(config, settings, OF_UPDATE), config.trainer.updates_per_step
+        algorithm = with_settings(config, settings, OF_UPDATE)
+        usual = config.trainer.updates_per_step
         count = usual if updates is None else _whole(updates, "updates", least=1)
         if (scale := finite(lr_scale, "lr_scale")) < 0:
             raise ConfigError(f"lr_scale={scale} must not be negative")
@@ -350,10 +355,11 @@ def _listed(given: Iterable[Any], kind: type[Item], name: str) -> list[Item]:
 
 def _problems(given: Iterable[Problem]) -> list[Problem]:
     problems = _listed(given, Problem, "problems")
-    for problem in (each for each in problems if not (isinstance(each.prompt, str) and each.prompt)):
-        raise ConfigError(
-            f"problem {problem.id} has the prompt {problem.prompt!r}, which must be a text, and not empty"
-        )
+    for problem in problems:
+        if not (isinstance(problem.prompt, str) and problem.prompt):
+            raise ConfigError(
+                f"problem {problem.id} has the prompt {problem.prompt!r}, which must be a text, and not empty"
+            )
     return problems
 
 

@@ -56,7 +56,9 @@ def measure(
     metrics = _over_responses(groups, credits, scores)
     if len({len(group.rollouts) for group in groups}) == 1:
         return metrics
-    totals, weights, start = defaultdict[str, float](float), defaultdict[str, float](float), 0
+    totals = defaultdict[str, float](float)
+    weights = defaultdict[str, float](float)
+    start = 0
     for group, credit in zip(groups, credits, strict=True):
         own = _over_responses([group], [credit], scores.of_rows(range(start, start + len(group.rollouts))))
         own.setdefault(keys.VERIFY_UNCLOSED_THINKING, 0.0)
@@ -69,7 +71,8 @@ def measure(
 
 def _weights(of_group: Mapping[str, float]) -> dict[str, float]:
     """The weight of a group in each mean over responses or tokens, as if it had one response."""
-    length, accuracy = of_group[keys.RESPONSE_LENGTH_MEAN], of_group[keys.REWARD_ACCURACY]
+    length = of_group[keys.RESPONSE_LENGTH_MEAN]
+    accuracy = of_group[keys.REWARD_ACCURACY]
     return {
         **{key: 1.0 for key in of_group if key.startswith(("reward/", "verify/"))},
         **{key: length for key in of_group if key.startswith("rollout/")},

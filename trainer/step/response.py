@@ -83,10 +83,15 @@ def responses_of(groups: Sequence[Group], scores: Scores, algorithm: AlgorithmCo
     rows = iter(range(len(scores.logprobs)))
 
     def response(group: Group, place: int, reward: float) -> Response:
-        row, is_graded = next(rows), place not in group.unscored
+        row = next(rows)
+        is_graded = place not in group.unscored
         return Response(
-            *(group.rollouts[place], group.verdicts[place], reward if is_graded else 0.0),
-            *(scores.logprobs[row].clone(), scores.entropies[row].clone(), scores.ref_logprobs[row].clone()),
+            rollout=group.rollouts[place],
+            verdict=group.verdicts[place],
+            reward=reward if is_graded else 0.0,
+            logprobs=scores.logprobs[row].clone(),
+            entropies=scores.entropies[row].clone(),
+            ref_logprobs=scores.ref_logprobs[row].clone(),
             score=None if group.scores is None else group.scores[place],
             parts=group.parts[place] if group.parts else {},
             is_graded=is_graded,
@@ -94,7 +99,10 @@ def responses_of(groups: Sequence[Group], scores: Scores, algorithm: AlgorithmCo
             greedy=group.greedy,
         )
 
-    return [[response(group, *each) for each in enumerate(rewards_of(group, algorithm))] for group in groups]
+    return [
+        [response(group, place, reward) for place, reward in enumerate(rewards_of(group, algorithm))]
+        for group in groups
+    ]
 
 
 def as_group(responses: Sequence[Response]) -> Group:

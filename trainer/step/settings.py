@@ -15,12 +15,32 @@ from minrl.trainer.config.validate import algorithm_errors
 from minrl.trainer.step.response import finite
 
 OF_ASSIGN = (
-    *("baseline", "normalize", "sign", "keep_all_correct", "keep_all_wrong", "random_removal", "kl_reward_coef"),
-    *("zero_variance_weight", "gamma", "gae_lambda", "advantage_params"),
+    "baseline",
+    "normalize",
+    "sign",
+    "keep_all_correct",
+    "keep_all_wrong",
+    "random_removal",
+    "kl_reward_coef",
+    "zero_variance_weight",
+    "gamma",
+    "gae_lambda",
+    "advantage_params",
 )
 OF_UPDATE = (
-    *("ratio", "clip_ratio_low", "clip_ratio_high", "clip_ratio_c", "loss_agg_mode", "denominator", "kl_loss_type"),
-    *("kl_loss_coef", "entropy_coeff", "tis_clip", "dpo_beta", "value_clip", "loss_params"),
+    "ratio",
+    "clip_ratio_low",
+    "clip_ratio_high",
+    "clip_ratio_c",
+    "loss_agg_mode",
+    "denominator",
+    "kl_loss_type",
+    "kl_loss_coef",
+    "entropy_coeff",
+    "tis_clip",
+    "dpo_beta",
+    "value_clip",
+    "loss_params",
 )
 
 
@@ -35,7 +55,8 @@ def with_settings(config: TrialConfig, settings: Mapping[str, Any], allowed: Seq
             raise ConfigError(f"{fault}; this call takes {', '.join(allowed)}")
     values = {name: _typed(name, value, getattr(config.algorithm, name)) for name, value in settings.items()}
     algorithm = replace(config.algorithm, **values)
-    for error in algorithm_errors(replace(config, algorithm=algorithm)):
+    error = next(algorithm_errors(replace(config, algorithm=algorithm)), None)
+    if error is not None:
         raise ConfigError(error)
     return algorithm
 

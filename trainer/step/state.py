@@ -83,7 +83,8 @@ class _Pickler(pickle.Pickler):
 
     def __init__(self, file: io.BytesIO, tensors: list[Tensor]) -> None:
         super().__init__(file, protocol=4)
-        self._tensors, self._places = tensors, dict[int, tuple[int, Tensor]]()
+        self._tensors = tensors
+        self._places = dict[int, tuple[int, Tensor]]()
 
     def persistent_id(self, value: Any) -> tuple[int, str, bool, bool] | None:
         if not isinstance(value, Tensor):
@@ -98,7 +99,9 @@ class _Pickler(pickle.Pickler):
 class _Unpickler(pickle.Unpickler):
     def __init__(self, file: io.BytesIO, tensors: list[Tensor], own_modules: Collection[str]) -> None:
         super().__init__(file)
-        self._tensors, self._own, self._loaded = tensors, own_modules, dict[int, Tensor]()
+        self._tensors = tensors
+        self._own = own_modules
+        self._loaded = dict[int, Tensor]()
 
     def persistent_load(self, saved: tuple[int, str, bool, bool]) -> Tensor:
         place, device, is_parameter, requires_grad = saved

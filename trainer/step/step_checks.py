@@ -37,7 +37,9 @@ class Audit:
     """Follows one step. Values that the function has read count as used once it makes a choice for training."""
 
     def __init__(self, parts: Parts, number: int) -> None:
-        self._parts, self._effects, self._number = parts, parts.effects, number
+        self._parts = parts
+        self._effects = parts.effects
+        self._number = number
         self._sampled: list[list[Response]] = []
         self._lists: dict[Action, tuple[list[Problem], list[Problem]]] = {}
         self._configs: list[TrialConfig] = []
@@ -83,7 +85,8 @@ class Audit:
 
     def before_assign(self, groups: Groups, algorithm: AlgorithmConfig, settings: Mapping[str, Any]) -> None:
         self._called(groups, bool(settings))
-        call, names = Action(calling_line(), "assign"), _read_by_assign(algorithm)
+        call = Action(calling_line(), "assign")
+        names = _read_by_assign(algorithm)
         self._effects.use([_ASSIGN])
         if "ref_logprobs" in names:
             self._effects.use([REFERENCE])
@@ -248,7 +251,8 @@ def _reward_faults(kept: Sequence[Response], algorithm: AlgorithmConfig) -> Iter
                 f"{first.place} reverses the gradient of a response that algorithm.sign={algorithm.sign} selects. "
                 "Set response.correct and response.reward together"
             )
-    place, rewards = written(changed[0], ["reward", "verdict"])[0].place, [float(each.reward) for each in kept]
+    place = written(changed[0], ["reward", "verdict"])[0].place
+    rewards = [float(each.reward) for each in kept]
     if algorithm.normalize is Normalize.group_mean and any(rewards) and fmean(rewards) <= 0:
         yield (
             f"{place} gives a group a mean reward of 0 or less, by which algorithm.normalize=group_mean divides. "

@@ -32,7 +32,9 @@ class Tally:
     """
 
     def __init__(self, parts: Parts, collector: Collector) -> None:
-        self._parts, self._config, self.collector = parts, parts.config, collector
+        self._parts = parts
+        self._config = parts.config
+        self.collector = collector
         self.ahead: list[list[Response]] | None = None
         self.assigned_with: AlgorithmConfig | None = None
         self.audit = None if parts.config.algorithm.step is None else Audit(parts, collector.number)
@@ -45,13 +47,18 @@ class Tally:
 
     def seed(self, purpose: str) -> int:
         """Another seed in each call. The first is equal for all variants."""
-        calls, self._seeds[purpose] = self._seeds[purpose], self._seeds[purpose] + 1
-        return derive(self._config.seed, purpose, self.collector.number, *[calls] * bool(calls))
+        calls = self._seeds[purpose]
+        self._seeds[purpose] += 1
+        if calls == 0:
+            return derive(self._config.seed, purpose, self.collector.number)
+        return derive(self._config.seed, purpose, self.collector.number, calls)
 
     def log(self, metrics: Mapping[str, float]) -> None:
         """Values that are not finite count as not measured."""
         for key, value in metrics.items():
-            self._logged[key] += [value] * math.isfinite(value)
+            values = self._logged[key]  # a key gets its place in the order even without a finite value
+            if math.isfinite(value):
+                values.append(value)
 
     def trained(self, mini: MiniBatch, with_gradient: Iterable[int], metrics: Mapping[str, float]) -> None:
         self._updates.append(metrics)
@@ -68,7 +75,8 @@ class Tally:
 
     def metrics(self) -> dict[str, float]:
         """All metrics except those of time and tokens."""
-        measured, limit = self.collector.measured, self._config.rollout.max_response_length
+        measured = self.collector.measured
+        limit = self._config.rollout.max_response_length
         of_samples = {**measure(measured.groups, self._credits(measured), measured.scores, limit)} if measured else {}
         is_custom = self._config.algorithm.step is not None and keys.BATCH_FURTHER_PROMPTS not in self.collector.metrics
         if is_custom and self._samples and not of_samples.get(keys.BATCH_KEPT):
@@ -89,11 +97,12 @@ class Tally:
         for group, rewards in zip(measured.groups, measured.rewards, strict=True):
             samples = [self._samples.get(id(rollout.response_ids)) for rollout in group.rollouts]
             lost = [
-                each.sum().item() * (place not in group.unscored)
-                for place, each in zip(range(len(samples)), penalties, strict=False)
+                penalty.sum().item() * (place not in group.unscored)
+                for place, penalty in zip(range(len(samples)), penalties, strict=False)
             ]
-            advantages, kept = tuple(it.advantage if it else 0.0 for it in samples), tuple(map(bool, samples))
-            tokens = tuple(map(_of_tokens, samples)) if any(it and it.tokens for it in samples) else ()
+            advantages = tuple(sample.advantage if sample else 0.0 for sample in samples)
+            kept = tuple(map(bool, samples))
+            tokens = tuple(map(_of_tokens, samples)) if any(sample and sample.tokens for sample in samples) else ()
             credits.append(Credit(rewards, advantages, kept, tokens, penalties=tuple(lost)))
         return credits
 

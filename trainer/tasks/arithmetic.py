@@ -132,7 +132,8 @@ class ArithmeticTask:
         """
         rng = random.Random(derive(seed, "demonstrations"))
         levels = {name: level for name, level in self._levels.items() if level.within_reach}
-        names, shares = list(levels), [level.share for level in levels.values()]
+        names = list(levels)
+        shares = [level.share for level in levels.values()]
         while True:
             numbers = _numbers(rng, levels[rng.choices(names, shares)[0]])
             direct = rng.random() < direct_share

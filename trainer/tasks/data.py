@@ -61,7 +61,9 @@ class DataTask:
         if self._train is None and not self._eval:
             raise ConfigError("no data is named: add task.params.train=FILE")
         self._question, self._answer = question, answer
-        self._instruction, self._system, self._chat = instruction, system, chat
+        self._instruction = instruction
+        self._system = system
+        self._chat = chat
         self._rows: dict[str, Row] = {}
         self._known: dict[str | None, list[Problem]] = {}
 

@@ -108,7 +108,8 @@ def _read_rows(path: Path) -> tuple[list[PreparedProblem], list[BadRow]]:
     """The rows that have a question and an answer, and the others."""
     table = open_table(path)
     top = [row for _, row in islice(table.rows(), TOP)]
-    columns, shown = with_nested(table.columns, top), first_rows(table.columns, top)
+    columns = with_nested(table.columns, top)
+    shown = first_rows(table.columns, top)
     question = _only("question", choose(columns, QUESTIONS), path, shown)
     answer = _only("answer", choose(columns, ANSWERS), path, shown)
     system, solved = system_column(table.columns), has_solutions(question)
@@ -116,7 +117,8 @@ def _read_rows(path: Path) -> tuple[list[PreparedProblem], list[BadRow]]:
     for number, row in table.rows():
         try:
             chat = read_chat(field(row, question), row.get(system) if system else None, solved=solved)
-            asked, reference = without_frame(chat.question), reference_text(field(row, answer))
+            asked = without_frame(chat.question)
+            reference = reference_text(field(row, answer))
         except TypeError as error:
             raise ConfigError(f"{path}, row {number}: {error}: correct the file") from None
         id = f"row-{number}"

@@ -242,8 +242,10 @@ def first_rows(columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> str
     """The content of the first rows by column, for messages: ``question ('1+1?', '2+2?'), answer ('2', '4')``."""
 
     def shown(value: object) -> str:
+        if value is None:
+            return "empty"
         text = " ".join(str(value).split())
-        return repr(text if len(text) <= LONGEST else f"{text[:LONGEST]}...") if value is not None else "empty"
+        return repr(text if len(text) <= LONGEST else f"{text[:LONGEST]}...")
 
     return ", ".join(f"{name} ({', '.join(shown(field(row, name)) for row in rows[:SHOWN])})" for name in columns)
 

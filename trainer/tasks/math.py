@@ -109,7 +109,9 @@ class MathTask:
         self._held: list[Problem] | None = None
         self._prepared: dict[Path, list[PreparedProblem]] = {}
         self._known: dict[tuple[Path, str | None], list[Problem]] = {}
-        self._instruction, self._system, self._chat = instruction, system, chat
+        self._instruction = instruction
+        self._system = system
+        self._chat = chat
         alone = _word("checker", checker, Checker) is Checker.math_verify
         self._pool = CheckerPool(processes, time_limit_s, worker=MATH_VERIFY if alone else WORKER)
 
@@ -223,7 +225,8 @@ class MathTask:
 
     def _without_held_out(self) -> list[Problem]:
         """The training problems. A file that is cleaned loses held-out questions. In other sets, these are named."""
-        rows, problems = self._rows(self._train), self._problems(self._train, None)
+        rows = self._rows(self._train)
+        problems = self._problems(self._train, None)
         if not self._eval:
             held = {problem.id for problem in self._held_back()}
             if self._train in self._raw and not self.cleans_files:

@@ -164,7 +164,9 @@ class RewardFunction:
                     f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
-        names = [*(passed if self.takes_any else ()), *(name for name in self.named if name in known)]
+        names = [name for name in self.named if name in known]
+        if self.takes_any:
+            names = [*passed, *names]
         names = [name for name in dict.fromkeys(names) if name not in params and name not in self._fixed]
         same = {name: shared[name] for name in names if name in shared}
         same |= {name: value for name, value in params.items() if self.takes_any or name in self.named}

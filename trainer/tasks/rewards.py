@@ -87,9 +87,11 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
             given = f"task.reward={name}{f' ({label})' if is_list else ''}"
             if inspect.isclass(function) or not callable(function):
                 raise ConfigError(f"{given} must be a function or a list of them, not {shortened(repr(function))}")
-            taken, number = {SCORE, *(each.name for each in found)}, len(found) + 1
+            taken = {SCORE, *(each.name for each in found)}
+            number = len(found) + 1
             found.append(RewardFunction(given, f"{label}_{number}" if label in taken else label, function))
-    weights, names = config.reward_weights, ", ".join(each.name for each in found)
+    weights = config.reward_weights
+    names = ", ".join(each.name for each in found)
     if weights is not None and (len(weights) != len(found) or not all(map(is_finite, weights))):
         raise ConfigError(f"task.reward_weights={weights} must have one finite number for each of {names}")
     if ":" in (name := config.correct_by or ""):
@@ -112,7 +114,8 @@ def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: Tr
     """
     if not rollouts:
         return []
-    functions, rows = load_functions(config), rows_of(task, [rollout.problem for rollout in rollouts])
+    functions = load_functions(config)
+    rows = rows_of(task, [rollout.problem for rollout in rollouts])
     found = [_call(function, rollouts, rows, config, state) for function in functions]
     deciding = found.pop() if ":" in (config.correct_by or "") else None
     names = [function.name for function in functions[: len(found)]]

@@ -42,7 +42,8 @@ def verify(
     raises, exits, or returns anything but a `Verdict` (if it grades: a `Graded` that matches its threshold). Raises
     `ServiceError` if a service does not answer.
     """
-    config, flat = config or TaskConfig(), [rollout for rollouts in sampled for rollout in rollouts]
+    config = config or TaskConfig()
+    flat = [rollout for rollouts in sampled for rollout in rollouts]
     with alarms_watched():
         found = (
             _by_task(task, flat, config)
@@ -50,7 +51,8 @@ def verify(
             else grade(task, flat, config, state or TrainerState())
         )
         checked = _by_task(task, flat, config) if config.reward is not None and is_decided_by_task(config) else None
-    graded, grades = iter(found), config.reward is not None or isinstance(task, GradingTask)
+    graded = iter(found)
+    grades = config.reward is not None or isinstance(task, GradingTask)
     groups = [_group(rollouts, [next(graded) for _ in rollouts], grades) for rollouts in sampled]
     if checked is not None:
         verdicts = (each.verdict for each in checked)
@@ -74,10 +76,8 @@ def _group(rollouts: Sequence[Rollout], found: Sequence[Graded | None], with_sco
     graded = [each or UNSCORED for each in found]
     scores = tuple(each.score for each in graded) if with_scores else None
     parts = tuple(each.parts for each in graded) if any(each.parts for each in graded) else ()
-    verdicts, unscored = (
-        tuple(each.verdict for each in graded),
-        frozenset(i for i, each in enumerate(found) if each is None),
-    )
+    verdicts = tuple(each.verdict for each in graded)
+    unscored = frozenset(i for i, each in enumerate(found) if each is None)
     return Group(rollouts[0].problem, tuple(rollouts), verdicts, scores, parts=parts, unscored=unscored)
 
 
@@ -100,7 +100,8 @@ def _verify_each(task: Task, pairs: Sequence[tuple[Problem, str]], config: TaskC
         at, hint = "", "return a Verdict whatever the response is"
         if failed.place is not None:
             problem, response = pairs[failed.place]
-            at, hint = f"problem {problem.id!r}", f"{hint}; it was {shortened(response)!r}"
+            at = f"problem {problem.id!r}"
+            hint = f"{hint}; it was {shortened(response)!r}"
         hint = hint if status_of(failed.error) is None else SERVICE_HINT
         raise failure(f"{_name(task)}.verify", failed.error, hint, at) from failed.error
 

@@ -39,8 +39,16 @@ OF_THE_NETWORK = (ConnectionError, TimeoutError, urllib.error.URLError, http.cli
 # Class names of the same errors in requests, httpx, aiohttp, botocore and the clients of judge models.
 NAMED = frozenset(
     {
-        *("ConnectionError", "Timeout", "TimeoutException", "NetworkError", "RemoteProtocolError", "ProxyError"),
-        *("ChunkedEncodingError", "APIConnectionError", "ClientConnectionError", "ClientPayloadError"),
+        "ConnectionError",
+        "Timeout",
+        "TimeoutException",
+        "NetworkError",
+        "RemoteProtocolError",
+        "ProxyError",
+        "ChunkedEncodingError",
+        "APIConnectionError",
+        "ClientConnectionError",
+        "ClientPayloadError",
     }
 )
 

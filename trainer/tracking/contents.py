@@ -115,7 +115,9 @@ def settings_from(settings: Mapping[str, Any], environment: Mapping[str, Any]) -
     hashes = {keys.PARAM_CONTENTS: MODEL_CONTENTS, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS}
     recorded = {key: environment[name] for key, name in hashes.items() if environment.get(name) is not None}
     if settings.get("program.command") is not None:  # another trainer does not read minrl's settings
-        kept = ("program.", "resources.", "seed", *["evaluation.tuning"] * bool(settings.get("evaluation.tuning")))
+        kept: tuple[str, ...] = ("program.", "resources.", "seed")
+        if settings.get("evaluation.tuning"):
+            kept += ("evaluation.tuning",)
         settings = {key: value for key, value in settings.items() if key.startswith(kept)}
     return {**settings, **recorded}
 

@@ -96,7 +96,8 @@ def _send_json(client: MlflowClient, uri: str, run_id: str, content: Mapping[str
 def _describe(client: MlflowClient, run: Run, of: str) -> None:
     """Makes `of`, the model and task of the trials, the sweep's description, unless a user has written one."""
     own = run.data.tags.get(keys.TAG_NOTE, "") in ("", run.data.tags.get(keys.TAG_OF))
-    for tag in (keys.TAG_OF, *([keys.TAG_NOTE] if own else [])):
+    tags = [keys.TAG_OF, keys.TAG_NOTE] if own else [keys.TAG_OF]
+    for tag in tags:
         if of and run.data.tags.get(tag) != of:
             client.set_tag(run.info.run_id, tag, of)
 
@@ -104,7 +105,8 @@ def _describe(client: MlflowClient, run: Run, of: str) -> None:
 def _mark_planned(client: MlflowClient, experiment: str, sweep: str, trial_ids: Set[str]) -> None:
     """Tags trials that an edited sweep file no longer includes, so that figures do not count them as seeds."""
     for run in runs_with_tags(client, experiment, {keys.TAG_KIND: "trial", keys.TAG_SWEEP: sweep}):
-        planned, tag = run.data.tags[keys.TAG_TRIAL_ID] in trial_ids, run.data.tags.get(keys.TAG_PLANNED)
+        planned = run.data.tags[keys.TAG_TRIAL_ID] in trial_ids
+        tag = run.data.tags.get(keys.TAG_PLANNED)
         if planned and tag is not None:
             client.delete_tag(run.info.run_id, keys.TAG_PLANNED)
         elif not planned and tag != "false":
@@ -126,7 +128,12 @@ def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Res
     because the results are on disk as well.
     """
     open_ends = set(states.values()) - set(keys.ENDED)
-    status = "FINISHED" if not open_ends else "FAILED" if State.failed in open_ends else "KILLED"
+    if not open_ends:
+        status = "FINISHED"
+    elif State.failed in open_ends:
+        status = "FAILED"
+    else:
+        status = "KILLED"
     try:
         probe(uri)
         client = connect(uri)

@@ -51,14 +51,15 @@ def _log(client: MlflowClient, record: TrialRecord) -> bool:
     from mlflow.entities import LoggedModelStatus
 
     run = client.get_run(str(read_mark(record.path)["run_id"]))
-    experiment, name = run.info.experiment_id, record.path.name.replace(".", "_")  # MLflow allows no dots in names
+    experiment = run.info.experiment_id
+    name = record.path.name.replace(".", "_")  # MLflow allows no dots in names
     for model in client.search_logged_models([experiment], f"source_run_id = '{run.info.run_id}' AND name = '{name}'"):
         if model.status == LoggedModelStatus.READY:
             return False
         client.delete_logged_model(model.model_id)  # an earlier upload was interrupted
     check_merged(record.path / "policy")
-    for file in changed(record.path, below="policy/"):
-        raise damaged(file, "its content has changed")
+    if changed_files := changed(record.path, below="policy/"):
+        raise damaged(changed_files[0], "its content has changed")
     shown = {key: run.data.tags[tag] for key, tag in SHOWN.items() if tag in run.data.tags}
     model = client.create_logged_model(experiment, name, run.info.run_id, params=shown)
     with tempfile.TemporaryDirectory() as folder:

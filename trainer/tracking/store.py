@@ -229,7 +229,9 @@ def only_live(client: MlflowClient, runs: Sequence[Run]) -> Run | None:
 
     There can be several: if a server creates a run but its answer is lost, the request is repeated and creates another.
     """
-    kept, *others = live(runs) or list(runs[:1]) or [None]
+    if not runs:
+        return None
+    kept, *others = live(runs) or [runs[0]]
     for run in others:
         client.set_tag(run.info.run_id, keys.TAG_SUPERSEDED, "true")
         if run.info.status == "RUNNING":

@@ -116,7 +116,8 @@ class WandbRun:
     def _start(self, mode: str) -> Run:
         import wandb
 
-        identity, folder = self._record.identity(), self._record.path / FOLDER
+        identity = self._record.identity()
+        folder = self._record.path / FOLDER
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
         return wandb.init(

@@ -28,7 +28,10 @@ class Saver:
     """
 
     def __init__(self, parts: Parts, record: TrialRecord, base: Path, average: WeightAverage) -> None:
-        self._parts, self._config, self._base, self._average = parts, parts.config, base, average
+        self._parts = parts
+        self._config = parts.config
+        self._base = base
+        self._average = average
         self._path, self._folder = record.path, record.path / "checkpoints"
         self._thread = ThreadPoolExecutor(1, "checkpoint")  # it ends with this object
         self._writing: Future[None] | None = None

@@ -43,7 +43,8 @@ def finish_policies(
     Afterwards the engine has the averaged weights, so it must take no more steps. Nothing is evaluated if the trial has
     this evaluation already, because it was killed afterwards.
     """
-    size, power = final_size(parts.config), average.power if average.exists else None
+    size = final_size(parts.config)
+    power = average.power if average.exists else None
     if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.plain(), power):
         size = None
     saver.policy(record.path / "policy")

@@ -132,7 +132,9 @@ class _Summary:
     """
 
     def __init__(self, own: Collection[str]) -> None:
-        self._own, self._left, self._seen = own, _MOST_VALUES, dict[int, object]()
+        self._own = own
+        self._left = _MOST_VALUES
+        self._seen = dict[int, object]()
 
     def of(self, value: Any, depth: int = 0) -> object:
         self._left -= 1

@@ -229,7 +229,8 @@ def checks(runs_dir: Path | None) -> Checks:
 
     Use the same checks for all trials of a sweep: those with the same task are then checked only once.
     """
-    models, task = partial(check_model, runs_dir=runs_dir), partial(check_task, passed=set())
+    models = partial(check_model, runs_dir=runs_dir)
+    task = partial(check_task, passed=set())
     return check_installed, check_peft, check_wandb, check_custom, models, check_response, check_generator, task
 
 

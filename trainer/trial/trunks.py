@@ -41,13 +41,19 @@ class Trunks:
     """
 
     def __init__(self, config: TrialConfig, record: TrialRecord, bases_dir: Path, base: str, train: Train) -> None:
-        self._config, self._record, self._bases_dir, self._base, self._train = config, record, bases_dir, base, train
+        self._config = config
+        self._record = record
+        self._bases_dir = bases_dir
+        self._base = base
+        self._train = train
         self.policies: dict[str, Path] = {}
         self.has_taken_over = False
 
     def prepare(self, forks: Forks) -> Generator[str, None, None]:
         """Yields what it is doing after each step. Raises `DivergedError` if the trunk of a fork diverges."""
-        config, stops, named = self._config, dict(forks.by_label), trunks_of(self._config)
+        config = self._config
+        stops = dict(forks.by_label)
+        named = trunks_of(self._config)
         start = named.pop(START_FROM, None)
         for setting, trunk in named.items():
             base = self._base if base_hash(trunk.config) == base_hash(config) else base_hash(trunk.config)
@@ -78,7 +84,8 @@ class Trunks:
         stops: other steps at which trials need this variant. The earlier ones are trained first.
         Raises `DivergedError` if the trunk diverges.
         """
-        folder, name = self.folder(trunk, base), f"{trunk.label}@{trunk.step}"
+        folder = self.folder(trunk, base)
+        name = f"{trunk.label}@{trunk.step}"
         earlier = [step for step in stops if step < trunk.step and can_stop_at(trunk.config, step)]
         before = trunk._replace(step=max(earlier)) if earlier else None
         source = None if _is_ready(folder, trunk.step) else self._finished(trunk, base)
@@ -112,7 +119,8 @@ class Trunks:
         for path in sorted(self._record.path.parent.glob(f"*-{trial_id(trunk.config)[:ID_DIGITS]}")):
             record = TrialRecord(path)
             with suppress(DamagedError, FileNotFoundError):
-                status, has_base = record.status(), kept_base(record, trunk.config, self._bases_dir) in (None, base)
+                status = record.status()
+                has_base = kept_base(record, trunk.config, self._bases_dir) in (None, base)
                 is_there = status is not None and status.state.final and record.checkpoint_step() == trunk.step
                 if is_there and has_base and why_outdated(record) is None:
                     return record

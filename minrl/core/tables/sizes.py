@@ -84,7 +84,8 @@ def _cells(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> int:
         while chunk := file.read(CHUNK):
             found = _CELL.findall(rest + chunk)
             letters.update(column for column, _ in found)
-            rows, rest = max([rows, *(int(row) for _, row in found)]), chunk[-_OVERLAP:]
+            rows = max([rows, *(int(row) for _, row in found)])
+            rest = chunk[-_OVERLAP:]
     last = max(letters, key=lambda column: (len(column), column))
     return rows * reduce(lambda number, letter: 26 * number + letter - ord("A") + 1, last, 0)
 

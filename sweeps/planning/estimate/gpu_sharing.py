@@ -33,7 +33,8 @@ def gpus_to_reserve(trials: Sequence[Trial], on_cluster: bool, console: Console)
         trial.identity.trial_id: to_reserve(trial.config, shares[trial.identity.trial_id]) for trial in sharing
     }
     most = max(sharing, key=lambda trial: reserved[trial.identity.trial_id])
-    asked, fitting = most.config.resources.gpus, reserved[most.identity.trial_id]
+    asked = most.config.resources.gpus
+    fitting = reserved[most.identity.trial_id]
     if trials_on_one_gpu(fitting) < trials_on_one_gpu(asked):
         console.print(
             f"{trials_on_one_gpu(asked)} trials do not fit on one GPU of {memory:.0f} GiB: "

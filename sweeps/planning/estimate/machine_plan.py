@@ -89,10 +89,12 @@ def _print_time(
         seconds.append(found.seconds.trial)
         hours += found.seconds.trial * max(1.0, reserved) * found.ranks / 3600
         most = max(most, trials_on_one_gpu(reserved))
-    takes, used = duration(in_turn(seconds, together)), f"{hours:,.{0 if hours >= 10 else 1}f} GPU-hours"
+    takes = duration(in_turn(seconds, together))
+    used = f"{hours:,.{0 if hours >= 10 else 1}f} GPU-hours"
     if min(most, together) > 1:
         alone = duration(in_turn(seconds, max(1, together // most)))
-        takes, used = f"{takes} to {alone}, because trials that share a GPU slow each other", f"at most {used}"
+        takes = f"{takes} to {alone}, because trials that share a GPU slow each other"
+        used = f"at most {used}"
     cost = f", {price.of(hours)}" if price else ""
     to_run = f"{plural(len(left), 'trial')} to run {'takes' if len(left) == 1 else 'take'}"
     console.print(f"{to_run} about {takes}; {used}{cost}", soft_wrap=True)

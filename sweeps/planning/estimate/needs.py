@@ -39,22 +39,24 @@ def print_needs(
     except ConfigError as error:
         warn(f"no estimate: {error}", console)
         needs = {}
-    for path in dict.fromkeys(it for trial in trials for it in (trial.config.model.path, *_others(trial.config.model))):
+    models = [trial.config.model for trial in trials]
+    for path in dict.fromkeys(path for model in models for path in (model.path, *_others(model))):
         if path is not None and not has_known_shape(path):
             warn(
                 f"the size of {path} is unknown, because its config.json cannot be read here. The estimates are for "
                 "the size in model.hidden_size, model.num_layers and so on",
                 console,
             )
-    for warning in dict.fromkeys(warning for found in needs for warning in found.warnings):
+    for warning in dict.fromkeys(warning for need in needs for warning in need.warnings):
         warn(warning, console)
     for text in missing:
         warn(f"not on this machine: {text}", console)
     print_cautions(trials, console)
     if needs:
-        most = max(needs, key=lambda found: found.memory.peak)
+        most = max(needs, key=lambda need: need.memory.peak)
+        up_to = "up to " if len(needs) > 1 else ""
         where = f"on each {most.accelerator}" if most.accelerator else "of memory"
-        console.print(f"a trial needs {'up to ' * (len(needs) > 1)}{size(most.memory.peak)} {where}")
+        console.print(f"a trial needs {up_to}{size(most.memory.peak)} {where}")
     return needs
 
 

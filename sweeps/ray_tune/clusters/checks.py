@@ -107,7 +107,8 @@ def _wait(process: subprocess.Popen[bytes], said: Path, complaints: Path, addres
                 f"the Ray cluster at --address {address} rejects this machine's token: set RAY_AUTH_MODE=token, and "
                 "RAY_AUTH_TOKEN to what `ray get-auth-token` prints on the cluster, or both as they are there"
             )
-        waited, connected = time.monotonic() - begun, CONNECTED in said.read_text()
+        waited = time.monotonic() - begun
+        connected = CONNECTED in said.read_text()
         if not connected and (NOT_RAY in complained or waited > CONNECT_S):
             raise ConfigError(f"no Ray cluster answers at --address {address}, though something listens there")
         if waited > CONNECT_S + 2 * PATIENCE_S:

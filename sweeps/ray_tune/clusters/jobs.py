@@ -23,6 +23,7 @@ from minrl.core.files import is_module_name
 from minrl.core.moved import OWN, PACKAGES
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.ray_tune.clusters.checks import check_reachable
+from minrl.trainer.config import ProgramConfig
 from minrl.trainer.config.program import scripts
 from minrl.trainer.custom_code import is_file_name, module_file
 from minrl.trainer.record.environment import COMMIT, git_state
@@ -73,7 +74,9 @@ def submit_job(
     command = ["minrl", "sweep", sweep, "--address", "auto", "--runs-dir", runs_dir, *options]
     grace_s = (GRACE_S if spec.grace_s is None else spec.grace_s) + TIME_TO_END_S
     commit, dirty = git_state()
-    told = {COMMIT: f"{commit} dirty" if dirty else commit} if commit else {}
+    variables = {"RAY_JOB_STOP_WAIT_TIME_S": str(round(grace_s)), "COLUMNS": "120"}
+    if commit:
+        variables[COMMIT] = f"{commit} dirty" if dirty else commit
     with _job_package(spec, file) as folder:
         return _submitted(
             client,
@@ -81,7 +84,7 @@ def submit_job(
             submission_id=f"{spec.name}-{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}",
             runtime_env={
                 "working_dir": folder,
-                "env_vars": {"RAY_JOB_STOP_WAIT_TIME_S": str(round(grace_s)), "COLUMNS": "120", **told},
+                "env_vars": variables,
                 **({"pip": str(requirements)} if requirements else {}),
             },
             metadata={SWEEP: spec.name, RUNS_DIR: runs_dir},
@@ -124,29 +127,43 @@ def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
         for name in PACKAGES:  # custom code may import these, and a node's own ones may be of an earlier release
             Path(folder, f"{name}.py").write_text(FORMER_NAME)
         if file is not None:
-            shutil.copy2(file, folder)
-        for each in () if file is None else file.resolve().parent.iterdir():
-            if each.suffix in {".py", ".yaml"}:
-                shutil.copy2(each, folder)
-            elif (each / "__init__.py").is_file():
-                shutil.copytree(each, Path(folder, each.name), ignore=shutil.ignore_patterns("__pycache__"))
-        for name in (name.partition(":")[0] for name in spec.code_names if file):
-            code = module_file(name, spec.folder) if is_file_name(name) or is_module_name(name) else None
-            if code is not None and (inside := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
-                for each in code.parent.rglob("*.py"):
-                    copy = Path(folder, inside, each.relative_to(code.parent))
-                    copy.parent.mkdir(parents=True, exist_ok=True)
-                    shutil.copy2(each, copy)
-        for name, script in (
-            (scripts(spec.program) | scripts(replace(spec.program, command=spec.program.evaluate))).items()
-            if spec.program and file
-            else ()
-        ):
-            copy = Path(folder, name)
-            if copy.resolve().is_relative_to(folder):
-                copy.parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy2(script, copy)
+            _copy_sweep_file(file, folder)
+            _copy_named_code(spec, folder)
+            if spec.program:
+                _copy_scripts(spec.program, folder)
         yield folder
+
+
+def _copy_sweep_file(file: Path, folder: str) -> None:
+    """Copies the file, and the modules, packages and YAML files next to it."""
+    shutil.copy2(file, folder)
+    for path in file.resolve().parent.iterdir():
+        if path.suffix in {".py", ".yaml"}:
+            shutil.copy2(path, folder)
+        elif (path / "__init__.py").is_file():
+            shutil.copytree(path, Path(folder, path.name), ignore=shutil.ignore_patterns("__pycache__"))
+
+
+def _copy_named_code(spec: SweepSpec, folder: str) -> None:
+    """Copies the Python files of other folders in which the sweep names code."""
+    for code_name in spec.code_names:
+        name = code_name.partition(":")[0]
+        code = module_file(name, spec.folder) if is_file_name(name) or is_module_name(name) else None
+        if code is not None and (inside := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
+            for source in code.parent.rglob("*.py"):
+                copy = Path(folder, inside, source.relative_to(code.parent))
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy2(source, copy)
+
+
+def _copy_scripts(program: ProgramConfig, folder: str) -> None:
+    """Copies the scripts with which a custom trainer trains and evaluates."""
+    named = scripts(program) | scripts(replace(program, command=program.evaluate))
+    for name, script in named.items():
+        copy = Path(folder, name)
+        if copy.resolve().is_relative_to(folder):
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(script, copy)
 
 
 def jobs_of(client: JobSubmissionClient) -> dict[str, JobDetails]:

@@ -57,7 +57,10 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
 
 def all_names(runs_dir: Path) -> list[str]:
     """The names of all sweeps, and the one that is used for trials of `minrl train`, if there are any."""
-    return [*sweep_names(runs_dir), *([SINGLE] if records_of(runs_dir / SINGLE) else [])]
+    names = list(sweep_names(runs_dir))
+    if records_of(runs_dir / SINGLE):
+        names.append(SINGLE)
+    return names
 
 
 def _check_variants(asked: Collection[str], folders: Sequence[Path]) -> None:
@@ -101,7 +104,8 @@ def _told(found: Sequence[Missing], lacking: Sequence[Missing], left: Sequence[M
     whole = len(found) - len(lacking)
     if not lacking:
         return f"{_count(whole, 'trial')} compared, nothing was missing" if found else "no trial has ended yet"
-    points, files = sum(each.points for each in lacking), sum(len(each.files) for each in lacking)
+    points = sum(each.points for each in lacking)
+    files = sum(len(each.files) for each in lacking)
     sent = [_count(number, name) for number, name in ((points, "point"), (files, "file")) if number]
     line = f"{' and '.join(sent) or 'settings'} of {_count(len(lacking), 'trial')} sent; {whole} were whole"
     return f"{line}; {len(left)} are incomplete: run the same command again" if left else line

@@ -141,7 +141,8 @@ def _shared(submission: Submission) -> SharedFolder:
 
 def _announce(submission: Submission, shared: SharedFolder, trials: Sequence[Trial], of: str) -> Tracking | None:
     """Writes the plan, unless other workers have written the same one, and creates the sweep's run in MLflow."""
-    plan, before = plan_of(submission, trials, of), read_plan(submission.sweep_dir)
+    plan = plan_of(submission, trials, of)
+    before = read_plan(submission.sweep_dir)
     same = before is not None and _without_time(before) == _without_time(plan)
     if not same or not workers(shared):
         write_plan(submission.sweep_dir, plan)
@@ -171,7 +172,9 @@ class Worker:
         console: Console,
     ) -> None:
         self.failed = False  # whether a trial has failed here
-        self._submission, self._trials, self._me = submission, first_wanted(submission.spec, trials), me
+        self._submission = submission
+        self._trials = first_wanted(submission.spec, trials)
+        self._me = me
         self._shared = shared
         self._stop, self._console = stop, console
         # Several machines must not write to an SQLite file at the same time, so this process writes there, in turn.
@@ -211,7 +214,8 @@ class Worker:
         self._shared.refresh()
         rows = {row.trial_id: row for row in self._submission.rows(self._trials)}
         for trial in self._trials:
-            row, job = rows[trial.identity.trial_id], self._jobs[trial.identity.trial_id]
+            row = rows[trial.identity.trial_id]
+            job = self._jobs[trial.identity.trial_id]
             before = newest.get(row.path.name)
             claim = self._leases.claim(row, before)
             if claim is Claim.free:
@@ -304,7 +308,8 @@ class Worker:
 
     def _train_stored_base(self, trial: Trial, shown: LiveView | PlainView) -> bool:
         """The same for object storage. One worker trains the model, because another machine's would differ."""
-        storage, bases_dir = self._submission.storage, self._submission.bases_dir
+        storage = self._submission.storage
+        bases_dir = self._submission.bases_dir
         assert storage is not None
         for name in bases_of([trial]):
             row = TrialRow("base model", trial.config.seed, {}, name, bases_dir / name, TrialState.planned, 0, 0)

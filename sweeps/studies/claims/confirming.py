@@ -28,11 +28,14 @@ def confirmation(submission: Submission, given: str, file: str | None) -> Submis
 
     Raises `ConfigError` if the sweep lacks a variant of the claims, or if results of these seeds may be known.
     """
-    spec, seeds, claims = submission.spec, submission.added_seeds, claim_ids(given, "--confirm")
+    spec = submission.spec
+    seeds = submission.added_seeds
+    claims = claim_ids(given, "--confirm")
     if len(seeds) < LEAST:
         raise ConfigError(f"--confirm needs at least {LEAST} new seeds: add --add-seeds {_free(submission)}")
     catalogue = load_claims(find_claims(file, [spec.name]))
-    declared, name = declaration(catalogue, claims), confirmation_name(spec.name, seeds)
+    declared = declaration(catalogue, claims)
+    name = confirmation_name(spec.name, seeds)
     if len(name) > LONGEST_LABEL:
         raise ConfigError(f"the name {name} has more than {LONGEST_LABEL} characters: shorten the sweep's name")
     needed = spec.with_named(compared_variants(claims, catalogue, spec))

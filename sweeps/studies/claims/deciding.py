@@ -75,7 +75,8 @@ def submit_until_decided(
         if code:
             return code
         if is_open:
-            evaluation, is_open = _choose(*_judged(submission, claims, catalogue), console), False
+            evaluation = _choose(*_judged(submission, claims, catalogue), console)
+            is_open = False
         if evaluation is not None and (code := _evaluate(submission, evaluation, console)):
             return code
         source, asked = _judged(submission, claims, catalogue)
@@ -124,10 +125,16 @@ def _choose(source: Runs, asked: Sequence[ClaimVerdict], console: Console) -> Si
 
 def _evaluate(submission: Submission, size: Size, console: Console) -> int:
     """Evaluates all trials that have no evaluation of this size yet, and updates MLflow. Returns the exit code."""
-    spec, storage = submission.spec, submission.storage
+    spec = submission.spec
+    storage = submission.storage
     address = submission.address if storage is None else None  # with storage, this machine evaluates
     code = reevaluate(
-        *(spec.name, size, submission.runs_dir, console, submission.concurrency, address),
+        spec.name,
+        size,
+        submission.runs_dir,
+        console,
+        submission.concurrency,
+        address,
         allowed_code=spec.allowed_code,
         storage=storage,
     )

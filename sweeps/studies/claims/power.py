@@ -40,7 +40,7 @@ def describe_power(submission: Submission, trials: Sequence[Trial]) -> str | Non
     """
     catalogue = load_claims(find_claims(None, [submission.spec.name]))
     own = trials[0].config.evaluation.final_k
-    offered = sorted({*OFFERED, *([own] if own else [])})
+    offered = sorted({*OFFERED, own}) if own else sorted(set(OFFERED))
     for source in (_earlier(submission), _included(submission.spec)):
         if source is not None and (plans := plans_for_new_study(source, catalogue, offered)):
             if max(plan.units for plan in plans) <= AFFORDABLE:
@@ -107,7 +107,8 @@ def _included(spec: SweepSpec) -> Runs | None:
 
 
 def _told(plans: Sequence[SeedPlan]) -> str:
-    seeds, seconds = sorted(plan.units for plan in plans), sorted(plan.seconds for plan in plans)
+    seeds = sorted(plan.units for plan in plans)
+    seconds = sorted(plan.seconds for plan in plans)
     several = " (depending on the claim)" if seeds[0] < seeds[-1] else ""
     return (
         f"{POWER:.0%} power for the smallest relevant difference in final accuracy needs "

@@ -49,11 +49,17 @@ def kind_names(config: TrialConfig) -> tuple[str, ...]:
 def kinds_of(groups: Sequence[Group], config: TrialConfig) -> list[int]:
     """The place of each response's kind in `kind_names`."""
     is_graded = kind_names(config) == GRADED_KINDS
-    values = [(is_graded and group.scores) or [it is Verdict.correct for it in group.verdicts] for group in groups]
-    middle = (min(map(min, values)) + max(map(max, values))) / 2 if is_graded else 0.5
-    return [
-        3 * (value > middle) if min(own) == max(own) else 1 + (value > fmean(own)) for own in values for value in own
+    values = [
+        (is_graded and group.scores) or [verdict is Verdict.correct for verdict in group.verdicts] for group in groups
     ]
+    middle = (min(map(min, values)) + max(map(max, values))) / 2 if is_graded else 0.5
+    kinds = []
+    for own in values:
+        if min(own) == max(own):  # a zero-variance group is of the first or the last kind
+            kinds += [3 if value > middle else 0 for value in own]
+        else:
+            kinds += [2 if value > fmean(own) else 1 for value in own]
+    return kinds
 
 
 def score_function(groups: Sequence[Group], values: Sequence[float]) -> Loss:
@@ -86,7 +92,8 @@ def measure(
 ) -> BatchGradients:
     """losses: of each variant, the loss of each update."""
     groups, config = batch.groups, batch.parts.config
-    rollouts, kinds = [rollout for group in groups for rollout in group.rollouts], kinds_of(groups, config)
+    rollouts = [rollout for group in groups for rollout in group.rollouts]
+    kinds = kinds_of(groups, config)
     probes, levels = probes_of(groups, batch.score(rollouts).entropies)
     rows = [*probes.values(), *(loss for own in losses.values() for loss in own)]
     found = torch.zeros(len(rows), len(KINDS), sketch.width)

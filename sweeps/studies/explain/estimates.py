@@ -70,7 +70,9 @@ class Updates:
         self.squares = sum((each.squares for each in self._own), torch.tensor(0.0)) / updates
         self.lr_scale = float(np.mean([each.lr_scale for each in self._own]))
         is_rounding = bool(self.squares.mean().sqrt() < EPSILON)  # as that of a KL term at the reference
-        self._factors = -lr / (self.squares.sqrt() + EPSILON) * (not is_rounding)
+        self._factors = -lr / (self.squares.sqrt() + EPSILON)
+        if is_rounding:
+            self._factors *= 0
 
     @property
     def gradients(self) -> Tensor:
@@ -97,7 +99,8 @@ def described(
     own: Updates, baseline: Updates, probes: Mapping[str, Tensor], kinds: Sequence[str]
 ) -> Iterator[tuple[str, str, Estimate]]:
     """Kind, quantity and estimate: for the whole update, and for the part of each kind of response."""
-    mine, theirs = _products(own.whole, own.whole), _products(baseline.whole, baseline.whole)
+    mine = _products(own.whole, own.whole)
+    theirs = _products(baseline.whole, baseline.whole)
     yield ALL, COSINE, jackknife(_cosine, _products(own.whole, baseline.whole), mine, theirs)
     yield ALL, SIZE, jackknife(lambda a, b: np.sqrt(within(a) / within(b)), mine, theirs)
     yield ALL, SIGNAL, jackknife(lambda a: across(a) / within(a), mine)

@@ -124,7 +124,8 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
     spec = spec_of(request.sweep, request.runs_dir, request.allow_code)
     baseline = baseline_of(spec, request.against)
     source = find_source(spec, baseline, request.model, request.seed, request.runs_dir)
-    count, batches = batches_for(source.config, request.responses), list[BatchGradients]()
+    count = batches_for(source.config, request.responses)
+    batches = list[BatchGradients]()
     lab = Laboratory(source, request.runs_dir, weights_for(count, len(source.variants)))
     try:
         while len(batches) < count and baseline not in lab.left_out:
@@ -142,22 +143,35 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
 
 
 def explanation_of(sweep: str, baseline: str, lab: Laboratory, batches: Sequence[BatchGradients]) -> Explanation:
-    source, kinds, probes = lab.source, kind_names(lab.parts.config), estimates.probes_of(batches, lab.sketch.scale)
+    source = lab.source
+    kinds = kind_names(lab.parts.config)
+    probes = estimates.probes_of(batches, lab.sketch.scale)
     optim = source.variants[baseline].optim
-    theirs = estimates.Updates(batches, baseline, lr := optim.lr * optim.lr_scale)
-    rows, verdicts = [], {}
-    for name in (name for name in dict.fromkeys([baseline, *source.variants]) if name not in lab.left_out):
-        own, hidden = estimates.Updates(batches, name, lr), _unseen(source, name, baseline)
-        found = [*estimates.described(own, theirs, probes, kinds)]
-        rows += [(name, kind, quantity, it.value, it.half_width) for kind, quantity, it in found]
-        whole, p = {quantity: it for kind, quantity, it in found if kind == ALL}, estimates.p_of_difference(own, theirs)
+    lr = optim.lr * optim.lr_scale
+    theirs = estimates.Updates(batches, baseline, lr)
+    rows = []
+    verdicts = {}
+    for name in dict.fromkeys([baseline, *source.variants]):
+        if name in lab.left_out:
+            continue
+        own = estimates.Updates(batches, name, lr)
+        hidden = _unseen(source, name, baseline)
+        described = [*estimates.described(own, theirs, probes, kinds)]
+        rows += [(name, kind, quantity, estimate.value, estimate.half_width) for kind, quantity, estimate in described]
+        whole = {quantity: estimate for kind, quantity, estimate in described if kind == ALL}
+        p = estimates.p_of_difference(own, theirs)
         likeness = Likeness.baseline
         if name != baseline:
             likeness = estimates.likeness(whole, [*probes], p, bool(hidden), own.lr_scale != theirs.lr_scale)
         verdicts[name] = {"likeness": str(likeness), "p": p, "not_shown": hidden}
-    counts = [sum(each) for each in zip(*(batch.counts for batch in batches), strict=True)]
+    counts = [sum(of_kind) for of_kind in zip(*(batch.counts for batch in batches), strict=True)]
     return Explanation(
-        *(sweep, baseline, source.name, source.step, len(batches), dict(zip(kinds, counts, strict=True))),
+        sweep=sweep,
+        baseline=baseline,
+        source=source.name,
+        step=source.step,
+        batches=len(batches),
+        responses=dict(zip(kinds, counts, strict=True)),
         levels={name: sum(batch.levels[name] for batch in batches) / len(batches) for name in probes},
         variants=verdicts,
         left_out=lab.left_out,

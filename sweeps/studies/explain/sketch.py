@@ -26,20 +26,27 @@ class Sketch:
     """
 
     def __init__(self, policy: PreTrainedModel, passes: Passes, size: int, seed: int) -> None:
-        self._policy, self._passes, self._weights = policy, passes, [*trained(policy).values()]
-        counts, rng = [weight.numel() for weight in self._weights], np.random.default_rng(seed)
-        total, starts = sum(counts), np.cumsum([0, *counts])
-        self.size, self.scale = min(size, total), total / min(size, total)
-        chosen, device = np.sort(rng.choice(total, self.size, replace=False)), self._weights[0].device
+        self._policy = policy
+        self._passes = passes
+        self._weights = [*trained(policy).values()]
+        counts = [weight.numel() for weight in self._weights]
+        rng = np.random.default_rng(seed)
+        total = sum(counts)
+        starts = np.cumsum([0, *counts])
+        self.size = min(size, total)
+        self.scale = total / min(size, total)
+        chosen = np.sort(rng.choice(total, self.size, replace=False))
+        device = self._weights[0].device
         self._ends = np.searchsorted(chosen, starts).tolist()
         self._entries = [
             torch.from_numpy(chosen[first:last] - start).to(device)
             for first, last, start in zip(self._ends, self._ends[1:], starts, strict=False)
         ]
         self._signs = [
-            torch.from_numpy(rng.choice(np.array([-1, 1], np.float32), it // FOLD + 1)).to(device) for it in counts
+            torch.from_numpy(rng.choice(np.array([-1, 1], np.float32), count // FOLD + 1)).to(device)
+            for count in counts
         ]
-        self.width = self.size + FOLD * (self.scale > 1)
+        self.width = self.size + FOLD if self.scale > 1 else self.size
         self._into = torch.zeros(0, device=device)
 
     def norms(self, vectors: Tensor) -> Tensor:
@@ -55,16 +62,20 @@ class Sketch:
         factors, basis = _factorised(slopes.flatten(1))
         lengths = [len(rollout.response_ids) for rollout in rollouts]
         weights = [row.view(2, -1).split(lengths, dim=1) for row in basis]
-        found = torch.zeros(len(basis), self.width, device=self._into.device)
-        hooks = [it.register_post_accumulate_grad_hook(partial(self._add, at)) for at, it in enumerate(self._weights)]
+        vectors = torch.zeros(len(basis), self.width, device=self._into.device)
+        hooks = [
+            weight.register_post_accumulate_grad_hook(partial(self._add, place))
+            for place, weight in enumerate(self._weights)
+        ]
         try:
-            for number, total in self._passes.weighted_sums(self._policy, rollouts, weights) if weights else ():
-                self._into = found[number]
-                total.backward(retain_graph=True)
+            if weights:
+                for number, total in self._passes.weighted_sums(self._policy, rollouts, weights):
+                    self._into = vectors[number]
+                    total.backward(retain_graph=True)
         finally:
             for hook in hooks:
                 hook.remove()
-        return factors @ found.cpu()
+        return factors @ vectors.cpu()
 
     def _add(self, place: int, weight: Tensor) -> None:
         """Takes one tensor's gradient and frees it, so that no whole gradient ever exists."""
@@ -72,7 +83,9 @@ class Sketch:
         flat, weight.grad = weight.grad.flatten().float(), None
         self._into[self._ends[place] : self._ends[place + 1]] += flat[self._entries[place]]
         if self.scale > 1:
-            signs, sums, whole = self._signs[place], self._into[self.size :], len(flat) // FOLD * FOLD
+            signs = self._signs[place]
+            sums = self._into[self.size :]
+            whole = len(flat) // FOLD * FOLD
             sums += signs[:-1] @ flat[:whole].view(-1, FOLD)
             sums[: len(flat) - whole] += signs[-1] * flat[whole:]
 

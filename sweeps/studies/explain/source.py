@@ -83,7 +83,8 @@ def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | N
         return Source(model, variants[baseline], variants, Path(place))
     identity, config = trial.identity(), trial.config()
     check_code(config.task, spec.allowed_code, spec.folder)
-    variants, name = _variants(spec, identity.seed, identity.axes, runs_dir), f"{identity.point} seed {identity.seed}"
+    variants = _variants(spec, identity.seed, identity.axes, runs_dir)
+    name = f"{identity.point} seed {identity.seed}"
     if (step := trial.checkpoint_step()) is not None:
         return Source(name, config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
     status = trial.status()

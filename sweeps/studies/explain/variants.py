@@ -38,7 +38,12 @@ _SHOWN = (
     *(f"algorithm.{name}" for name in ("objective", "reward", "positive_weight", "keep_", "random_", "baseline")),
     *(f"algorithm.{name}" for name in ("normalize", "sign", "loss_agg_mode", "denominator", "kl_", "entropy_coeff")),
     *(f"algorithm.{name}" for name in ("dpo_beta", "zero_variance_weight", "advantage", "tis_clip", "rejected")),
-    *("optim.grad_clip", "trainer.shuffle_responses", "trainer.trunks", "evaluation.", "resources.", "scale"),
+    "optim.grad_clip",
+    "trainer.shuffle_responses",
+    "trainer.trunks",
+    "evaluation.",
+    "resources.",
+    "scale",
 )
 _NO_SAMPLER = "it needs the sampler's log-probabilities, which explain has only with rollout=native"
 _WORDS = {
@@ -58,7 +63,9 @@ class NotExplainedError(Exception):
 
 def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -> list[str]:
     """The differences between two variants that one batch cannot show, in words or as settings."""
-    own, other, ignored = flatten(config), flatten(baseline), (*_SHOWN, *operational_settings())
+    own = flatten(config)
+    other = flatten(baseline)
+    ignored = (*_SHOWN, *operational_settings())
     differing = [key for key in own | other if own.get(key) != other.get(key)]
     found = [
         next((words for words, starts in _WORDS.items() if key.startswith(starts)), key)

@@ -45,7 +45,8 @@ def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     if "gpu_memory_bytes" in measured:
         memory = f"{size(measured['gpu_memory_bytes'])} on the first GPU, {memory}"
     yield "peak memory", f"{memory}, with the stand-in" if trial.is_shrunk else memory
-    trained, sampled = measured["longest_trained_tokens"], measured["longest_sampled_tokens"]
+    trained = measured["longest_trained_tokens"]
+    sampled = measured["longest_sampled_tokens"]
     yield "longest sequence", f"{trained:,.0f} tokens in an update, {sampled:,.0f} in the sampler"
     if "float32_logprob_difference" in measured:
         difference = f"{measured['float32_logprob_difference']:.1g} nats a token"

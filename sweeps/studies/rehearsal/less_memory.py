@@ -11,7 +11,9 @@ MOST_TOKENS = 16384  # of a micro-batch. A far larger limit may never be reached
 
 def smaller_settings(config: TrialConfig) -> list[Settings]:
     """Two attempts: one that costs little time, and one that saves as much as possible."""
-    engine, rollout, on_gpu = config.engine, config.rollout, config.resources.gpus > 0
+    engine = config.engine
+    rollout = config.rollout
+    on_gpu = config.resources.gpus > 0
     attempts: list[Settings] = []
     for divisor, share in ((2, 0.8), (8, 0.6)):
         settings: dict[str, object] = {

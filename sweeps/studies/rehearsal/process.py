@@ -50,7 +50,9 @@ class _Stage:
     """One process, whose events fill in `result`."""
 
     def __init__(self, name: str, result: RehearsedTrial, console: Console) -> None:
-        self._name, self._result, self._console = name, result, console
+        self._name = name
+        self._result = result
+        self._console = console
         self._check, self._doing = name, ""
         self._begun = self._printed = time.monotonic()
         self._has_ended = False

@@ -171,7 +171,8 @@ def _concluded(
     if failures:
         unchecked.append("all that comes after a failed check")
     to_run = [trial for trial, row in zip(trials, submission.rows(trials), strict=True) if submission.has_to_run(row)]
-    is_measured, totals = not any(each.is_shrunk for each in rehearsed), None
+    is_measured = not any(each.is_shrunk for each in rehearsed)
+    totals = None
     if to_run and not failures:
         if is_measured:
             together = min(
@@ -208,7 +209,8 @@ def _describe_failure(trial: RehearsedTrial) -> str:
 
 
 def _weak_signal(trial: RehearsedTrial) -> Iterator[str]:
-    cut_off, all_wrong = trial.measured.get("cut_off_share"), trial.measured.get("all_wrong_share")
+    cut_off = trial.measured.get("cut_off_share")
+    all_wrong = trial.measured.get("all_wrong_share")
     if cut_off is not None and cut_off >= MOSTLY_CUT_OFF:
         yield f"{cut_off:.0%} of the responses are cut off: raise rollout.max_response_length"
     if all_wrong is not None and all_wrong >= MOSTLY_WRONG:

@@ -35,7 +35,8 @@ def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial]
 
 def trial_seconds(config: TrialConfig, measured: Mapping[str, float], heldout: int | None) -> float:
     """A response of an evaluation is taken to cost as much as one of the first step."""
-    settings, responses = config.evaluation, config.rollout.prompts_per_step * config.rollout.n
+    settings = config.evaluation
+    responses = config.rollout.prompts_per_step * config.rollout.n
     to_answer = (measured["sample_s"] + measured["verify_s"]) / responses
     to_score = measured["score_s"] / responses
     during, final = evaluated(config, heldout)

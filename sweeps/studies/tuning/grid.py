@@ -42,7 +42,8 @@ class Values:
         tried = _numbers(self.tried)
         if len(tried) < 2:
             return self
-        before, after = self.tried.index(self.given[0]), len(tried) - 1 - self.tried.index(self.given[-1])
+        before = self.tried.index(self.given[0])
+        after = len(tried) - 1 - self.tried.index(self.given[-1])
         low = _next(tried[1], tried[0]) if tried[0] in chosen and before < MOST_ADDED else []
         high = _next(tried[-2], tried[-1]) if tried[-1] in chosen and after < MOST_ADDED else []
         return replace(self, tried=(*low, *tried, *high))
@@ -53,12 +54,14 @@ Grid = Mapping[str, Values]
 
 def grid_of(over: Mapping[str, Sequence[Scalar]], earlier: Mapping[str, Sequence[Scalar]]) -> Grid:
     """The values `over` each setting, with those that an interrupted search of the same settings has added."""
-    found = {}
+    is_same_search = earlier.keys() == over.keys()
+    grid = {}
     for key, values in over.items():
         given = tuple(_numbers(values) or values)
-        both = (*given, *(earlier.get(key, ()) if earlier.keys() == over.keys() else ()))
-        found[key] = Values(given, tuple(dict.fromkeys(_numbers(both) or both)))
-    return found
+        added = earlier.get(key, ()) if is_same_search else ()
+        both = (*given, *added)
+        grid[key] = Values(given, tuple(dict.fromkeys(_numbers(both) or both)))
+    return grid
 
 
 def best(means: Mapping[Point, float], grid: Grid) -> Point:

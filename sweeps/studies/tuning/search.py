@@ -63,11 +63,14 @@ def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec
     if used := set(spec.seeds) & set(seeds):
         raise ConfigError(f"{spec.source} has seed {min(used)}: tune with other seeds, e.g. --seeds 1000-1001")
     middle = {key: min(values.tried, key=values.distance) for key, values in grid.items()}
+    overrides = list(spec.overrides)
+    if spec.program is None:
+        overrides.append("evaluation.tuning=true")
     return replace(
         spec,
         held=dict.fromkeys(spec.variants, middle),
         name=f"{spec.name}_tuning",
-        overrides=(*spec.overrides, *["evaluation.tuning=true"] * (spec.program is None)),
+        overrides=tuple(overrides),
         is_tuning=spec.program is not None,
         axes={key: values.tried for key, values in grid.items()},
         seeds=tuple(seeds),
@@ -141,10 +144,13 @@ def _print_chosen(
 
 
 def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
-    tokens, seconds = tuned.cost.get("generated_tokens"), tuned.cost.get("training_seconds")
+    tokens = tuned.cost.get("generated_tokens")
+    seconds = tuned.cost.get("training_seconds")
     spent = [plural(int(tuned.cost["trials"]), "trial")]
-    spent += [f"{tokens:,} generated tokens"] if tokens is not None else []
-    spent += [f"{duration(seconds)} of training"] if seconds is not None else []
+    if tokens is not None:
+        spent.append(f"{tokens:,} generated tokens")
+    if seconds is not None:
+        spent.append(f"{duration(seconds)} of training")
     console.print(f"\ntuning has cost {', '.join(spent)}", soft_wrap=True)
     console.print("to train and compare the tuned variants with new seeds:", soft_wrap=True)
     console.print(Text.assemble("  ", (next_command, "bold")), soft_wrap=True)

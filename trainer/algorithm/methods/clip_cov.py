@@ -27,7 +27,8 @@ def loss(
         0.0 if clip_ratio_low is None else 1 - clip_ratio_low,
         None if clip_ratio_high is None else 1 + clip_ratio_high,
     )
-    plain, bounded = -batch.advantages * ratio, -batch.advantages * ratio.clamp(*bounds)
+    plain = -batch.advantages * ratio
+    bounded = -batch.advantages * ratio.clamp(*bounds)
     covariance = covariances(batch)
     candidates = ((covariance > lowest) & (covariance < highest) & (bounded <= plain)).flatten().nonzero()[:, 0]
     number = max(1, int(share * batch.mask.sum()))

@@ -72,7 +72,8 @@ class Network:
 
     def __init__(self, model: PreTrainedModel, dtype: torch.dtype, positions: int) -> None:
         config, body = model.config, model.base_model
-        self.heads, self.kv_heads = config.num_attention_heads, config.num_key_value_heads
+        self.heads = config.num_attention_heads
+        self.kv_heads = config.num_key_value_heads
         self.head_dim = body.layers[0].self_attn.head_dim
         self.eps = config.rms_norm_eps
         self.dtype = dtype
@@ -83,7 +84,8 @@ class Network:
         self.head_bias = None if head.bias is None else head.bias.detach().to(dtype)
         places = torch.arange(positions, device=self.head.device)[None]
         cos, sin = body.rotary_emb(self.norm[None].float(), places)
-        half, rotated = self.head_dim // 2, (self.heads + self.kv_heads) * self.head_dim
+        half = self.head_dim // 2
+        rotated = (self.heads + self.kv_heads) * self.head_dim
         rows = torch.arange(rotated + self.kv_heads * self.head_dim, device=self.head.device)
         paired = rows[:rotated].view(-1, 2, half).transpose(1, 2).flatten()
         order = torch.cat((paired, rows[rotated:]))
@@ -98,7 +100,8 @@ class Network:
         Writes the keys and values of prompt p to the cache's row `rows[p]`.
         """
         device, tree = self.head.device, tree_of(prompts)
-        layout, columns = rows_of(tree, device), np.arange(max(map(len, prompts)))
+        layout = rows_of(tree, device)
+        columns = np.arange(max(map(len, prompts)))
         padded = np.stack([path.take(columns, mode="clip") for path in tree.paths])  # `step` hides the padding
         tokens, depths, nodes = (torch.from_numpy(each).to(device) for each in (tree.tokens, tree.depths, padded))
 

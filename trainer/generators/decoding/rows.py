@@ -55,11 +55,18 @@ class Decoding:
     ) -> None:
         self._network = network
         self._ends = frozenset(ends)
-        self._at_once, self._length, self._positions = at_once, length, positions
+        self._at_once = at_once
+        self._length = length
+        self._positions = positions
         self._device = device
-        self._entropies, self._sampling = entropies, sampling
+        self._entropies = entropies
+        self._sampling = sampling
         self._cache = Cache(
-            *(len(network.layers), at_once, network.kv_heads, positions, network.head_dim),
+            layers=len(network.layers),
+            rows=at_once,
+            kv_heads=network.kv_heads,
+            positions=positions,
+            head_dim=network.head_dim,
             dtype=network.dtype,
             device=device,
         )

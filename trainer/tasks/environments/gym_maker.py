@@ -60,7 +60,9 @@ def _told_until(late: float, part: Mapping[str, Any]) -> Iterator[tuple[str, str
     Raises `TimeoutError` when the processor time exceeds `late`.
     """
     left = part["problems"]
-    for item in _different(part) if left else ():
+    if not left:
+        return
+    for item in _different(part):
         if time.process_time() > late:
             raise TimeoutError
         if item is not None:
@@ -83,7 +85,8 @@ def _different(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | None]:
     asked, block, new = set(part["refused"]), 0, BLOCK
     while new >= BLOCK * FEWEST_NEW:
         seed = derive(part["seed"], part["name"], block) % 2**31
-        data_set, new = create_dataset(part["name"], **part["config"], seed=seed, size=BLOCK), 0
+        data_set = create_dataset(part["name"], **part["config"], seed=seed, size=BLOCK)
+        new = 0
         for index in range(BLOCK):
             # Some programs that codeio runs use the global random generators.
             random.seed(seed + index)
@@ -121,7 +124,9 @@ def difficulty(metadata: Mapping[str, Any]) -> str:
     bounds = metadata.get("difficulty")
     if isinstance(bounds, int | float) and not isinstance(bounds, bool):
         return f"{bounds:g}"
-    for key, bound in bounds.items() if isinstance(bounds, dict) else ():
+    if not isinstance(bounds, dict):
+        return ""
+    for key, bound in bounds.items():
         drawn = metadata.get(key)
         if isinstance(bound, tuple | list) and len(bound) == 2 and isinstance(drawn, int) and _few(*bound):
             return f"{key}_{drawn}"
@@ -135,10 +140,13 @@ def _few(low: object, high: object) -> bool:
 def plain(value: Any) -> Any:
     """The value in Python's own types, whose `repr` is complete. Values of other types, like fractions, become text."""
     if isinstance(value, dict):
-        return {plain(key): plain(each) for key, each in value.items()}
-    if isinstance(value, list | tuple | set | frozenset):
-        kind = list if isinstance(value, list) else tuple if isinstance(value, tuple) else set
-        return kind(plain(each) for each in value)
+        return {plain(key): plain(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [plain(item) for item in value]
+    if isinstance(value, tuple):
+        return tuple(plain(item) for item in value)
+    if isinstance(value, set | frozenset):
+        return {plain(item) for item in value}
     if hasattr(value, "tolist"):  # NumPy arrays and numbers
         return plain(value.tolist()) if not isinstance(value, str) else str(value)
     known = value is None or type(value) in (bool, int) or (type(value) is float and math.isfinite(value))

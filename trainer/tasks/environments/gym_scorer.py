@@ -25,8 +25,10 @@ KNOWN = ("chain_sum", {"min_terms": 2, "max_terms": 2, "seed": 0, "size": 1})
 _NAME = re.compile(r"[^\W\d]\w*")
 _ATTRIBUTE = re.compile(r"\.\s*[^\W\d]")
 _EVALUATE = (  # these modules call `eval` on an answer
-    *("reasoning_gym.algorithmic.binary_matrix", "reasoning_gym.algorithmic.spiral_matrix"),
-    *("reasoning_gym.algorithmic.string_insertion", "reasoning_gym.games.n_queens"),
+    "reasoning_gym.algorithmic.binary_matrix",
+    "reasoning_gym.algorithmic.spiral_matrix",
+    "reasoning_gym.algorithmic.string_insertion",
+    "reasoning_gym.games.n_queens",
 )
 
 

@@ -120,7 +120,8 @@ class ReasoningGymTask:
 
         The data sets have no solutions, so all responses are direct.
         """
-        problems, rng = self.train(), random.Random(derive(seed, "demonstrations"))
+        problems = self.train()
+        rng = random.Random(derive(seed, "demonstrations"))
         while True:
             problem = rng.choice(problems)
             yield problem, given(problem.answer, self._take)

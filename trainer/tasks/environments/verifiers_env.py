@@ -255,9 +255,10 @@ def environment_file(name: str) -> Path | None:
     make_importable()
     module = environment_module(name)
     verifiers = importlib.util.find_spec("verifiers")
-    for place in (verifiers.submodule_search_locations or ()) if verifiers else ():
-        if (own := Path(place, "v1", "tasksets", module, "__init__.py")).is_file():
-            return own
+    if verifiers:
+        for place in verifiers.submodule_search_locations or ():
+            if (own := Path(place, "v1", "tasksets", module, "__init__.py")).is_file():
+                return own
     package, _, inside = module.partition(".")
     try:
         spec = importlib.util.find_spec(package)  # imports nothing, but would for a name with dots

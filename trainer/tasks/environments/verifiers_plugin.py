@@ -97,9 +97,11 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
 
 def refuse_misfit(environment: Environment, task: vf.Task) -> None:
     """Raises `RefusedError` for a row that needs more than one text reply, or cannot be scored in this process."""
-    for why in _misfits(environment, task):
+    why = next(_misfits(environment, task), None)
+    if why is not None:
         raise RefusedError(f"{why}: only one reply of text to each prompt can be trained on")
-    rewards, metrics = task.hooks("reward"), task.hooks("metric")
+    rewards = task.hooks("reward")
+    metrics = task.hooks("metric")
     if not rewards:
         raise RefusedError("has no reward: its task has no function under @vf.reward")
     metrics_count = any("metrics" in _names(function) for function in rewards)
@@ -143,16 +145,17 @@ def messages(data: vf.TaskData) -> list[vf.SystemMessage | vf.UserMessage | vf.A
     """The conversation before the reply. Raises `RefusedError` unless it is text that ends with a user's message."""
     prompt = data.prompt or []
     system = [] if data.system_prompt is None else [vf.SystemMessage(content=data.system_prompt)]
-    found = [*system, *([vf.UserMessage(content=prompt)] if isinstance(prompt, str) else prompt)]
-    for message in found:
+    turns = [vf.UserMessage(content=prompt)] if isinstance(prompt, str) else prompt
+    conversation = [*system, *turns]
+    for message in conversation:
         if isinstance(message.content, list) and any(part.type != "text" for part in message.content):
             raise RefusedError("has images in its prompts")
         if getattr(message, "tool_calls", None):
             raise RefusedError("has tool calls in its prompts")
-    roles = [message.role for message in found]
+    roles = [message.role for message in conversation]
     if roles[-1:] != ["user"]:
         raise RefusedError(f"has prompts that do not end with the user's message ({', '.join(roles)})")
-    return found
+    return conversation
 
 
 async def score(environment: Environment, data: Mapping[str, Any], reply: str) -> float:
