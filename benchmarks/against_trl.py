@@ -60,17 +60,24 @@ class Case:
     @property
     def sides(self) -> tuple[str, ...]:
         """The names of minrl's variants."""
-        return (*self.algorithms, *([BFLOAT16] if self.in_bfloat16 else []))
+        if self.in_bfloat16:
+            return (*self.algorithms, BFLOAT16)
+        return tuple(self.algorithms)
 
 
 def fixed(name: str, shape: ModelConfig, prompts: int, folder: Path, tiny: bool, length: int = 48) -> Case:
-    work = fixed_length(shape, *((4, 8) if tiny else (prompts, length)), updates=4, folder=folder)
+    if tiny:
+        prompts, length = 4, 8
+    work = fixed_length(shape, prompts, length, updates=4, folder=folder)
     return Case(name, work, fixed=True, in_bfloat16=shape is MIDDLE and multiplies_bfloat16(), checked=work)
 
 
 def real(tiny: bool) -> Case:
     """The base model is trained once, and stored in the cache folder."""
-    config = compose(["scale=tiny", *(["model.base.skill_steps=5", "model.base.habit_steps=1"] if tiny else [])])
+    overrides = ["scale=tiny"]
+    if tiny:
+        overrides += ["model.base.skill_steps=5", "model.base.habit_steps=1"]
+    config = compose(overrides)
     base = ensure_base(config, cache_dir() / "bases")
     rollout, optim = config.rollout, config.optim
     work = Work(

@@ -23,9 +23,14 @@ TUNING = MEASURED / "all_wrong_remedies_tuning.zip"
 CONFIRMATION = MEASURED / "hard_word_problems_confirm.zip"
 EARLIER = [ROOT / "analysis" / "shipped" / f"{name}.zip" for name in ("word_problems", "hard_word_problems")]
 AVERAGES = {"per_response": "per response", "token_mean": "token mean", "constant": "constant"}
-ACCURACY, PASS_AT_8, HELD_OUT = "averaged/all/average_at_32", "final/all/pass_at_8", "val/all/average_at_4"
+ACCURACY = "averaged/all/average_at_32"
+PASS_AT_8 = "final/all/pass_at_8"
+HELD_OUT = "val/all/average_at_4"
 ACCURACY_OF_8 = "averaged/all/average_at_8"  # SmolLM2 and the remedies end with 8 responses to each problem
-LENGTH, KL, ENTROPY, TOKENS = "response_length/mean", "rollout/kl_k1", "rollout/entropy", "perf/generated_tokens"
+LENGTH = "response_length/mean"
+KL = "rollout/kl_k1"
+ENTROPY = "rollout/entropy"
+TOKENS = "perf/generated_tokens"
 GRAD_CLIP = 1.0  # optim.grad_clip of all these studies
 
 

@@ -165,10 +165,16 @@ def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Ge
     """
 
     def planted(test: Request, edge: bool) -> tuple[Request, Array, Array]:
-        relevant, noise = test.relevant or 1.0, rng.normal(0, SD, (studies, n))
+        relevant = test.relevant or 1.0
+        noise = rng.normal(0, SD, (studies, n))
         mean = 0.0 if test.test is Kind.superiority else 1.0
         if not edge:
-            mean = 0.0 if test.test is Kind.equivalence else FAR if test.direction is Direction.greater else -FAR
+            if test.test is Kind.equivalence:
+                mean = 0.0
+            elif test.direction is Direction.greater:
+                mean = FAR
+            else:
+                mean = -FAR
             noise = noise / FAR
         return test, (mean + noise) * relevant, np.full(studies, mean * relevant)
 
@@ -210,7 +216,8 @@ def _truth(test: Request, mean: Array) -> tuple[Any, Any, Any]:
 def power(claim: Claim, effect: float, design: Design, studies: int, rng: np.random.Generator) -> Rate:
     """The share of studies in which a single claim is supported, if its first role is better by `effect`."""
     [role] = claim.tests[0].of
-    simulated, about = Studies(design, studies, rng, effects={role: effect}), subject(design.units)
+    simulated = Studies(design, studies, rng, effects={role: effect})
+    about = subject(design.units)
     found = [(test, estimate(simulated.differences(test), design.units, about)) for test in claim.tests]
     return Rate(int(decide([found]).supported[0].sum()), studies)
 

@@ -83,7 +83,8 @@ def _share(verdict: ClaimVerdict, seeds: float, subsets: int) -> float:
 
 
 def _decided(verdict: ClaimVerdict, seeds: int, subsets: int) -> float:
-    rng, known = np.random.default_rng(seeds), _seeds(verdict)  # the same subsets for all claims
+    rng = np.random.default_rng(seeds)  # the same subsets for all claims
+    known = _seeds(verdict)
     drawn = [rng.choice(known, seeds, replace=False).tolist() for _ in range(subsets if seeds < len(known) else 1)]
     tests = ([(each.request, _estimate(each, chosen)) for each in verdict.findings] for chosen in drawn)
     return float(np.mean([decide([each], verdict.family).status(0) is not ClaimStatus.undecided for each in tests]))

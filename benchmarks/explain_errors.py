@@ -30,7 +30,8 @@ def main() -> None:
     baseline = baseline_of(spec, None)
     source = find_source(spec, baseline, None, None, options.runs_dir)
     lab = Laboratory(source, options.runs_dir, EVERY_WEIGHT)
-    pool, rng = [lab.measure(lab.batch(number)) for number in range(POOL)], random.Random(0)
+    pool = [lab.measure(lab.batch(number)) for number in range(POOL)]
+    rng = random.Random(0)
     lines = [["variant", f"different from itself in {TRIES} tries"]]
     for name in pool[0].variants:
         tries = (rng.sample(pool, 2 * BATCHES) for _ in range(TRIES))

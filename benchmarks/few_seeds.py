@@ -124,10 +124,13 @@ ROWS: Mapping[str, tuple[Callable[[PairedDifference], bool], bool, bool, float, 
 
 def rate(row: str, data: str, seeds: int, studies: int, is_right: bool) -> float:
     """The share of studies with the row's event."""
-    (event, is_single, paired, *truths), (new, old) = ROWS[row], DATA[data]
+    event, is_single, paired, truth_if_wrong, truth_if_right = ROWS[row]
+    new, old = DATA[data]
+    truth = truth_if_right if is_right else truth_if_wrong
+    new_runs = 1 if is_single else seeds
     rng = np.random.default_rng([[*ROWS].index(row), [*DATA].index(data), seeds])
-    drawn = ((new(rng, 1 if is_single else seeds) + truths[is_right], old(rng, seeds)) for _ in range(studies))
-    return float(np.mean([event(compared(*each, paired)) for each in drawn]))
+    drawn = ((new(rng, new_runs) + truth, old(rng, seeds)) for _ in range(studies))
+    return float(np.mean([event(compared(*samples, paired)) for samples in drawn]))
 
 
 def over_problems(studies: int) -> Iterator[str]:
@@ -150,7 +153,10 @@ def over_problems(studies: int) -> Iterator[str]:
 
 def search(studies: int, gain: float, candidates: int = 20) -> str:
     """One run of each candidate, then five new seeds of the best and of the baseline. One candidate has the `gain`."""
-    rng, truths, better, confirmed = np.random.default_rng(2), np.append(gain, np.zeros(candidates - 1)), [], []
+    rng = np.random.default_rng(2)
+    truths = np.append(gain, np.zeros(candidates - 1))
+    better = []
+    confirmed = []
     for _ in range(studies):
         tried = truths + _normal(rng, candidates)
         better.append(tried.max() > _normal(rng, 1)[0])
@@ -185,11 +191,13 @@ def main() -> None:
     studies = parser.parse_args().studies
     rows = []
     for row, data in itertools.product(ROWS, DATA):
-        cells = (
-            " / ".join(f"{100 * rate(row, data, n, *it):.0f}" for it in ((studies, False), (studies // 4, True)))
-            for n in SEEDS
-        )
-        rows.append([row * (data == "normal"), data, *cells])
+        cells = []
+        for n in SEEDS:
+            error_rate = rate(row, data, n, studies, is_right=False)
+            power = rate(row, data, n, studies // 4, is_right=True)
+            cells.append(f"{100 * error_rate:.0f} / {100 * power:.0f}")
+        label = row if data == "normal" else ""
+        rows.append([label, data, *cells])
     print(
         TextTable(
             ["Result", "Runs", *(f"{n} seeds" for n in SEEDS)], rows, "llr", "Wrong / right, in percent"

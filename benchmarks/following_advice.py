@@ -40,7 +40,8 @@ def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.ran
             if decision.status(row) is ClaimStatus.undecided
         ]
         advised = {number: each.seeds for number, each in outlooks(undecided).items() if each.seeds}
-        claims, n = [claim for claim in claims if claim.id in advised], max(advised.values(), default=0)
+        claims = [claim for claim in claims if claim.id in advised]
+        n = max(advised.values(), default=0)
     return errors
 
 

@@ -54,8 +54,13 @@ SEED, HELD_OUT_RESPONSES = 500, 8
 ENDPOINTS = {"accuracy": "end_score", ENTROPY: "entropy_late", LENGTH: "length_ratio"}
 # Evaluations change no update.
 OWN = (
-    *(f"seed={SEED}", "trainer.keep_state=true", "evaluation.every=1000", "evaluation.problems=4"),
-    *("evaluation.record_problems=2", "evaluation.final_k=null", "evaluation.average_power=null"),
+    f"seed={SEED}",
+    "trainer.keep_state=true",
+    "evaluation.every=1000",
+    "evaluation.problems=4",
+    "evaluation.record_problems=2",
+    "evaluation.final_k=null",
+    "evaluation.average_power=null",
 )
 
 
@@ -74,13 +79,16 @@ class Archived:
 
 
 def archived() -> list[Archived]:
-    found: dict[tuple[str, ...], Archived] = {}
+    most_seeds: dict[tuple[str, ...], Archived] = {}
     for file in sorted(ARCHIVES.glob("*.zip")):
-        for runs in read_archive(file, metric_keys=()) if file.stem != "tuning" else ():
-            for each in _of_sweep(f"{file}:{runs.sweep}", runs):
-                key = trial_id(each.baseline), trial_id(each.config), each.quantity
-                found[key] = max(found.get(key, each), each, key=lambda it: it.seeds)
-    return [each for each in found.values() if each.difference]
+        if file.stem == "tuning":
+            continue
+        for runs in read_archive(file, metric_keys=()):
+            for comparison in _of_sweep(f"{file}:{runs.sweep}", runs):
+                key = trial_id(comparison.baseline), trial_id(comparison.config), comparison.quantity
+                if key not in most_seeds or comparison.seeds > most_seeds[key].seeds:
+                    most_seeds[key] = comparison
+    return [comparison for comparison in most_seeds.values() if comparison.difference]
 
 
 def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
@@ -107,10 +115,12 @@ def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
 
 
 def _config(plan: Mapping[str, Any], own: Sequence[str], at: Mapping[str, Any]) -> TrialConfig:
-    given = [f"scale={plan['scale']}", *plan["overrides"], *own, *(as_override(*each) for each in at.items())]
-    in_float32 = ("engine.dtype=float32", "model.sft.dtype=float32") * (not multiplies_bfloat16())
-    is_toy = plan["scale"] == "tiny"
-    return compose([*given, *OWN, f"model.base_seed={SEED}", *(() if is_toy else in_float32)])
+    overrides = [f"scale={plan['scale']}", *plan["overrides"], *own]
+    overrides += [as_override(key, value) for key, value in at.items()]
+    overrides += [*OWN, f"model.base_seed={SEED}"]
+    if plan["scale"] != "tiny" and not multiplies_bfloat16():
+        overrides += ["engine.dtype=float32", "model.sft.dtype=float32"]
+    return compose(overrides)
 
 
 def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
@@ -130,7 +140,8 @@ def with_accuracy(lab: Laboratory, batch: Batch) -> BatchGradients:
     problems = random.Random(config.seed).sample(heldout, min(len(heldout), config.rollout.prompts_per_step))
     groups = batch.draw(problems, HELD_OUT_RESPONSES, config.seed)
     slopes = score_function(groups, [float(it is Verdict.correct) for group in groups for it in group.verdicts])
-    rollouts, used = [it for group in groups for it in group.rollouts], [at for at, it in slopes.items() if it.any()]
+    rollouts = [it for group in groups for it in group.rollouts]
+    used = [at for at, it in slopes.items() if it.any()]
     gradient = torch.zeros(lab.sketch.size)
     if used:
         row = torch.cat([slopes[place] for place in used], dim=1)
@@ -148,12 +159,15 @@ def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str,
     ):
         pass
     variants = {"grpo": config} | {trial_id(each.config): each.config for each in differences}
-    step, count, start = trial.checkpoint_step(), batches_for(config, None), time.process_time()
+    step = trial.checkpoint_step()
+    count = batches_for(config, None)
+    start = time.process_time()
     source = Source("grpo", config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
     lab = Laboratory(source, runs_dir, weights_for(count, len(variants)))
     batches = [with_accuracy(lab, lab.batch(number)) for number in range(count)]
     lab.close()
-    probes, theirs = estimates.probes_of(batches, lab.sketch.scale), estimates.Updates(batches, "grpo", config.optim.lr)
+    probes = estimates.probes_of(batches, lab.sketch.scale)
+    theirs = estimates.Updates(batches, "grpo", config.optim.lr)
     seconds = {
         "forecast_s": time.process_time() - start,
         "trial_s": trial.metric_lines()[-1].metrics["perf/wall_time_s"],
@@ -182,7 +196,8 @@ def table(rows: pd.DataFrame) -> list[str]:
         shares = it["right"], it["confident"] & it["right"], it["confident"] & ~it["right"], it["one_run"]
         lines.append([str(quantity), str(scale), str(len(it)), *(f"{each.mean():.0%}" for each in shares)])
     costs = rows.drop_duplicates(["forecast_s", "trial_s"])
-    once, each = (costs["forecast_s"] + costs["trial_s"]).sum(), (costs["variants"] * costs["trial_s"]).sum()
+    once = (costs["forecast_s"] + costs["trial_s"]).sum()
+    each = (costs["variants"] * costs["trial_s"]).sum()
     return [
         *aligned(lines, "llrrrrr"),
         f"GRPO and its forecasts took {once:.0f} s; one run each would take {each:.0f} s.",

@@ -79,7 +79,8 @@ def write_model(folder: Path) -> None:
     characters = Tokenizer(
         models.WordLevel({it: i for i, it in enumerate(["<end>", *"0123456789Sum:+= .\n"])}, "<end>")
     )
-    characters.pre_tokenizer, characters.decoder = pre_tokenizers.Split(Regex(r"[\s\S]"), "isolated"), decoders.Fuse()
+    characters.pre_tokenizer = pre_tokenizers.Split(Regex(r"[\s\S]"), "isolated")
+    characters.decoder = decoders.Fuse()
     tokenizer = PreTrainedTokenizerFast(tokenizer_object=characters, eos_token="<end>", pad_token="<end>")
     torch.manual_seed(0)
     sizes = {"hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 2, "num_attention_heads": 2}
@@ -135,26 +136,35 @@ def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows:
         process = subprocess.Popen(command, cwd=folder, env=os.environ | variables, stdout=log, stderr=log)
     while process.poll() is None:
         time.sleep(0.1)
-        for trial in set(trials(folder)) - disturbed if not sent else ():
+        if sent:
+            continue
+        for trial in set(trials(folder)) - disturbed:
             if (lines := own_log(trial)) and lines[-1]["step"] in AT_STEPS:
                 known += psutil.Process(process.pid).children(recursive=True)
                 if stop is not None:
                     process.send_signal(stop)
                     disturbed.add(trial)
-                    where, sent = f"{trial.name}, step {lines[-1]['step']}", time.monotonic()
+                    where = f"{trial.name}, step {lines[-1]['step']}"
+                    sent = time.monotonic()
     ended = time.monotonic()
     while (alive := left(folder, known)) and time.monotonic() < ended + PATIENCE_S:
         time.sleep(0.2)
     seconds = f"{time.monotonic() - (sent or ended):.0f}"
     rows.append([stop.name if stop else "none", where, process.returncode, len(alive), seconds])
-    expected = 0 if stop is None else -stop if stop is signal.SIGKILL else 128 + stop
+    if stop is None:
+        expected = 0
+    elif stop is signal.SIGKILL:
+        expected = -stop
+    else:
+        expected = 128 + stop
     return process.returncode == expected and not alive
 
 
 def check(trial: Path, rows: list[list[Cell]]) -> bool:
     """Compares what minrl has recorded with the files of TRL and of lm-evaluation-harness. Adds a row."""
     record, lines = TrialRecord(trial), own_log(trial)
-    status, recorded = record.status(), {line.step: line.metrics for line in record.metric_lines()}
+    status = record.status()
+    recorded = {line.step: line.metrics for line in record.metric_lines()}
     theirs = {(line["step"], name): line[key] for line in lines for key, name in CURVES.items() if key in line}
     ours = {(step, name): own[name] for step, own in recorded.items() for name in CURVES.values() if name in own}
     trained = [line["step"] for line in lines if "loss" in line]

@@ -46,8 +46,11 @@ from minrl.trainer.tasks.verify import verify
 
 METHODS = {"full": ("optim.lr=1e-5",), "LoRA": ("model.lora_rank=32", "optim.lr=1e-4")}
 SETTINGS = (
-    *("algorithm=grpo", "engine.dtype=bfloat16", "optim.warmup_updates=0"),
-    *("rollout.prompts_per_step=20", "trainer.updates_per_step=5"),
+    "algorithm=grpo",
+    "engine.dtype=bfloat16",
+    "optim.warmup_updates=0",
+    "rollout.prompts_per_step=20",
+    "trainer.updates_per_step=5",
     "model.num_heads=2",  # the smallest heads of vLLM's CPU build
 )
 STEPS = (1, 10)
@@ -64,7 +67,8 @@ def scored_by_weights(parts: Parts, base: Path, rollouts: Sequence[Rollout]) -> 
     config, device = parts.config, pick_device(parts.config)
     engine, dtype = config.engine, torch.float32
     if engine.backend is EngineBackend.deepspeed:  # which has bfloat16 weights instead of autocast
-        engine, dtype = replace(engine, dtype=Dtype.float32), compute_dtype(engine, device)
+        dtype = compute_dtype(engine, device)
+        engine = replace(engine, dtype=Dtype.float32)
     policy, reference = load_pair(base, dtype, engine, device)
     policy.load_state_dict(dict(parts.engine.weights()))
     limit = config.rollout.max_response_length

@@ -15,7 +15,6 @@ from __future__ import annotations
 import argparse
 import multiprocessing
 import time
-from collections.abc import Callable
 from multiprocessing.connection import Connection
 from pathlib import Path
 
@@ -72,10 +71,13 @@ def measure(tokens: int, vocabulary: int, head: str, answer: Connection) -> None
     batch = collate(
         [Rollout(problem, i, (1,), ids, "", "stop") for i, ids in enumerate(responses)], torch.device("cpu")
     )
-    chunk = tokens if head == WHOLE else int(head) if head != LIGER else 0
-    forward: Callable[[], torch.Tensor] = (
-        (lambda: liger(model, batch)) if head == LIGER else (lambda: logprobs_and_entropies(model, batch, chunk)[0])
-    )
+
+    def forward() -> torch.Tensor:
+        if head == LIGER:
+            return liger(model, batch)
+        chunk = tokens if head == WHOLE else int(head)
+        return logprobs_and_entropies(model, batch, chunk)[0]
+
     if head == LIGER:
         import liger_kernel.ops  # noqa: F401  # not part of what is measured
     forget_peak()
@@ -106,12 +108,17 @@ def table(tokens: int, vocabulary: int) -> TextTable:
     """The results of all methods for one vocabulary."""
     shown = []
     for head in (WHOLE, *map(str, (chunk for chunk in CHUNKS if chunk < tokens)), LIGER):
-        found = run(tokens, vocabulary, head)
-        if found is None:
+        measured = run(tokens, vocabulary, head)
+        if measured is None:
             shown.append([head, "not installed" if head == LIGER else "failed"])
             continue
-        peak, seconds, checksum = found
-        rows = tokens if head == WHOLE else int(head) if head != LIGER else 512
+        peak, seconds, checksum = measured
+        if head == WHOLE:
+            rows = tokens
+        elif head == LIGER:
+            rows = 512
+        else:
+            rows = int(head)
         bound = rows * vocabulary * LOGITS_BYTES + 2 * 4 * vocabulary * SHAPE.hidden_size
         name = {WHOLE: "logits whole", LIGER: "Liger-Kernel (its CPU path)"}.get(head, f"chunks of {head} tokens")
         shown.append([name, f"{peak / 2**20:,.0f}", f"{bound / 2**20:,.0f}", f"{seconds:.1f}", f"{checksum:.4f}"])

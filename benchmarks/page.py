@@ -130,7 +130,8 @@ def table(head: Sequence[str], lines: Sequence[Sequence[Cell]]) -> str:
 def _peer(found: Found) -> list[str]:
     ratio_lines, phase_lines, notes = [], [], []
     for part, (case, _) in PEER.items():
-        told, sides = found.told(part), [side for each, side in found.pairs("against_trl") if each == case]
+        told = found.told(part)
+        sides = [side for each, side in found.pairs("against_trl") if each == case]
         if told:
             notes.append(f"{NAMES[case]}: {told[0].lower()}{told[1:]}")
         for side in [side for side in sides if side != "TRL"]:

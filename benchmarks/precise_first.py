@@ -91,7 +91,8 @@ def main() -> None:
     given = parser.parse_args()
     rng = np.random.default_rng(given.seed)
     studies = [simulate(rng) for _ in range(given.studies)]
-    first, chosen = np.array([each.first for each in studies]), np.array([each.chosen for each in studies])
+    first = np.array([each.first for each in studies])
+    chosen = np.array([each.chosen for each in studies])
     sizes = sorted(Counter(each.responses for each in studies).items())
     print(f"responses to each problem: {', '.join(f'{k} in {n} studies' for k, n in sizes)}\n")
     rows = {"chosen before the first test": [chosen], "tested before and after it": [first, chosen]}

@@ -64,7 +64,8 @@ def _now() -> Seconds:
 def row(label: str, before: Sequence[Seconds], after: Sequence[Seconds]) -> str:
     """The medians of wall time, the ratio with its range, and the ratio of CPU time."""
     pairs = list(zip(before, after, strict=True))
-    wall, cpu = [old.wall / new.wall for old, new in pairs], [old.cpu / new.cpu for old, new in pairs]
+    wall = [old.wall / new.wall for old, new in pairs]
+    cpu = [old.cpu / new.cpu for old, new in pairs]
     times = " | ".join(f"{median(each.wall for each in side):.1f} s" for side in (before, after))
     return f"| {label} | {times} | {median(wall):.1f} ({min(wall):.1f} to {max(wall):.1f}) | {median(cpu):.1f} |"
 

@@ -74,7 +74,9 @@ def accuracy(parts: Parts, number: int) -> tuple[float, float, float]:
     Evaluations with another `number` have other random numbers; 0 has those of the trainer.
     """
     begun, config = time.process_time(), parts.config
-    problems, seed, k = parts.task.heldout(), derive(final_seed(config.seed), "evaluate", number), 32
+    problems = parts.task.heldout()
+    seed = derive(final_seed(config.seed), "evaluate", number)
+    k = 32
     rows = []
     for start in range(0, len(problems), PROBLEMS):
         groups = verify(parts.task, parts.generator.sample(problems[start : start + PROBLEMS], k, seed), config.task)
@@ -132,7 +134,8 @@ def ends(rows: pd.DataFrame) -> dict[str, End]:
     trial = seconds["training"] + seconds[LAST]
     found = {"last policy": End(wide["accuracy"][LAST], 0.0)}
     for steps in SCORES:
-        names, words = [f"step {step}" for step in steps], f"mean score of steps {', '.join(map(str, steps))}"
+        names = [f"step {step}" for step in steps]
+        words = f"mean score of steps {', '.join(map(str, steps))}"
         whole, third = (sum(wide[column][name] for name in names) / 3 for column in ("accuracy", "accuracy_third"))
         found[words] = End(whole, seconds[names[:-1]].sum() / trial)
         found[f"{words}, a third of the responses each"] = End(third, 0.0)
@@ -171,14 +174,19 @@ def table(found: Mapping[str, End]) -> Iterator[str]:
         drawn = drawn[np.ptp(drawn, axis=1) > 0]
         ranges = np.quantile(factors(first[drawn], own[drawn]), (0.025, 0.975), axis=1).T
         gains = [f"{x:.1f} ({a:.1f} to {b:.1f})" for x, (a, b) in zip(factors(first, own), ranges, strict=True)]
+        if words == next(iter(found)):
+            gains = ["1", "1"]
         accuracy = end.accuracy.loc[both.index, list(VARIANTS)]
+        label = words
+        if len(own) < len(last):
+            label += f", {len(own)} seeds"
         cells = [
-            words + f", {len(own)} seeds" * (len(own) < len(last)),
-            ", ".join(f"{each:.3f}" for each in accuracy.mean()),
-            ", ".join(f"{each:.4f}" for each in accuracy.std()),
+            label,
+            ", ".join(f"{mean:.3f}" for mean in accuracy.mean()),
+            ", ".join(f"{sd:.4f}" for sd in accuracy.std()),
             f"{own.std(ddof=1):.4f}",
             f"{own.mean() / own.std(ddof=1) * len(own) ** 0.5:.1f}",
-            *(["1", "1"] if words == next(iter(found)) else gains),
+            *gains,
             f"{end.extra_time:.0%}",
         ]
         rows.append(cells)

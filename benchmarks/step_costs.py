@@ -84,7 +84,9 @@ def plain_scores(logits: Tensor, targets: Tensor) -> tuple[Tensor, Tensor]:
 def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> str:
     """With the head of Qwen3-0.6B. The compiler fuses the passes over the logits, and needs a C++ compiler."""
     states, head = torch.randn(tokens, width), torch.randn(vocabulary, width) / 16
-    values, targets, fused = states @ head.T, torch.zeros(tokens, dtype=torch.long), torch.compile(plain_scores)
+    values = states @ head.T
+    targets = torch.zeros(tokens, dtype=torch.long)
+    fused = torch.compile(plain_scores)
     torch.testing.assert_close(fused(values, targets), score_targets(values.clone(), targets), rtol=1e-4, atol=1e-4)
     return compared(
         {
@@ -99,7 +101,8 @@ def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> s
 def products() -> str:
     with tempfile.TemporaryDirectory() as folder:
         work = fixed_length(LONG, *LONG_WORK, updates=4, folder=Path(folder))
-        parts, progress = build_parts(configuration(work, "grpo"), Path(folder), LocalLauncher()), TrialProgress()
+        parts = build_parts(configuration(work, "grpo"), Path(folder), LocalLauncher())
+        progress = TrialProgress()
         plain = train_step(1, parts, progress, lambda _: None)["timing_s/step"]
         with torch.profiler.profile() as profile:
             train_step(2, parts, progress, lambda _: None)
@@ -120,7 +123,8 @@ def sweep(seeds: int = 6) -> str:
                 f"name: {name}\nconcurrency: 1\nseeds: {[*range(len(rows) * 10, len(rows) * 10 + trials)]}\n"
                 f"overrides: [{settings}]\nvariants: {{grpo: [algorithm=grpo]}}\n"
             )
-            start, command = time.time(), [sys.executable, "-P", "-m", "minrl", "sweep", "it.yaml"]
+            start = time.time()
+            command = [sys.executable, "-P", "-m", "minrl", "sweep", "it.yaml"]
             subprocess.run(command, cwd=folder, env=environment(), check=True, stdout=subprocess.DEVNULL)
             whole = time.time() - start
             statuses = [TrialRecord(each).status() for each in Path(folder, "runs", name).glob("grpo-*")]

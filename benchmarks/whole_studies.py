@@ -23,7 +23,8 @@ SEEDS = (3, 5)
 BATCH = 50
 STEPS = np.arange(10, 101, 10)
 SD, MARGIN = 0.02, 0.06  # of a run's level, and of the gate
-HARD, EVEN = [0.9] + [0.5] * 3 + [0.15] * 8 + [0.0] * 18, [0.4] * 30  # 12% as on AIME, and 40% with the most noise
+HARD = [0.9] + [0.5] * 3 + [0.15] * 8 + [0.0] * 18  # 12%, as on AIME
+EVEN = [0.4] * 30  # 40%, with the most noise
 Curves = Mapping[str, Array]  # [seeds, steps] by variant
 Draw = Callable[[np.random.Generator, int], Curves]
 Event = Callable[[Comparisons, list[str]], bool]  # for the variants of one study
@@ -41,8 +42,10 @@ def two(gain: float) -> Draw:
 
 def four(rng: np.random.Generator, seeds: int) -> Curves:
     """The variants of a side share most of their noise, and one varies three times as much."""
-    shared, spreads = rng.normal(0, 2 * SD, (2, seeds, 1)), {"a": 3 * SD, "b": SD, "c": SD, "d": SD}
-    return {name: accuracies(rng, seeds, sd=sd) + shared[int(name > "b")] for name, sd in spreads.items()}
+    shared = rng.normal(0, 2 * SD, (2, seeds, 1))
+    spreads = {"a": 3 * SD, "b": SD, "c": SD, "d": SD}
+    sides = {"a": 0, "b": 0, "c": 1, "d": 1}
+    return {name: accuracies(rng, seeds, sd=sd) + shared[sides[name]] for name, sd in spreads.items()}
 
 
 def skewed(mean: float) -> Draw:

@@ -67,10 +67,12 @@ def _asked(shown: Session) -> Iterator[tuple[str, dict[str, str | None]]]:
     sections = [section["panels"] for section in overview["sections"]]
     panels = [panel for section in sections for panel in section]
     shown_twice = {panel["metric"] for panel in panels}
-    further = [each for section in overview["health"] for each in section["panels"]]
+    further = [panel for section in overview["health"] for panel in section["panels"]]
+    axes = overview["x"] if single else overview["x"][:1]
     for panel in panels:
-        for window in WINDOWS[:1] if panel["markers"] or not single else WINDOWS:
-            for axis in overview["x"] if single else overview["x"][:1]:
+        windows = WINDOWS[:1] if panel["markers"] or not single else WINDOWS
+        for window in windows:
+            for axis in axes:
                 x = None if axis["id"] == "step" else axis["id"]
                 yield "curves", {"metric": panel["metric"], "x": x, "window": window}
             if single:
@@ -92,9 +94,10 @@ def _asked(shown: Session) -> Iterator[tuple[str, dict[str, str | None]]]:
             yield "contrast", {"of": of, "against": None if against == overview["against"] else against}
     points = [point["id"] for point in overview["points"]]
     baselines = [point["id"] for point in overview["points"] if point["variant"] == overview["against"]]
+    partners = points if len(points) <= PAIRED else baselines
     for point in points:
         yield "solved", {"point": point}
-        for other in (None, *(points if len(points) <= PAIRED else baselines)):
+        for other in (None, *partners):
             if other != point:
                 yield "changes", {"point": point, "beside": other}
     for step in reversed(_listed(shown, "samples", "steps")):  # the last one is still cached

@@ -91,10 +91,27 @@ TESTS = {  # module: files of its tests, the nearest first
     ],
 }
 SWAPPED = {
-    **{ast.Lt: ast.LtE, ast.LtE: ast.Lt, ast.Gt: ast.GtE, ast.GtE: ast.Gt, ast.Eq: ast.NotEq, ast.NotEq: ast.Eq},
-    **{ast.Is: ast.IsNot, ast.IsNot: ast.Is, ast.In: ast.NotIn, ast.NotIn: ast.In, ast.And: ast.Or, ast.Or: ast.And},
-    **{ast.Add: ast.Sub, ast.Sub: ast.Add, ast.Mult: ast.Div, ast.Div: ast.Mult, ast.FloorDiv: ast.Div},
-    **{ast.Mod: ast.Mult, ast.Pow: ast.Mult, ast.BitAnd: ast.BitOr, ast.BitOr: ast.BitAnd},
+    ast.Lt: ast.LtE,
+    ast.LtE: ast.Lt,
+    ast.Gt: ast.GtE,
+    ast.GtE: ast.Gt,
+    ast.Eq: ast.NotEq,
+    ast.NotEq: ast.Eq,
+    ast.Is: ast.IsNot,
+    ast.IsNot: ast.Is,
+    ast.In: ast.NotIn,
+    ast.NotIn: ast.In,
+    ast.And: ast.Or,
+    ast.Or: ast.And,
+    ast.Add: ast.Sub,
+    ast.Sub: ast.Add,
+    ast.Mult: ast.Div,
+    ast.Div: ast.Mult,
+    ast.FloorDiv: ast.Div,
+    ast.Mod: ast.Mult,
+    ast.Pow: ast.Mult,
+    ast.BitAnd: ast.BitOr,
+    ast.BitOr: ast.BitAnd,
 }
 NAMES = {"min": "max", "max": "min", "minimum": "maximum", "maximum": "minimum", "any": "all", "all": "any"}
 SMALL = (ast.Constant, ast.Name, ast.Attribute, ast.UnaryOp)  # shown with what they stand in
@@ -217,10 +234,8 @@ def attempt(mutant: Mutant, seconds: float, folder: Path) -> str:
             resource.setrlimit(resource.RLIMIT_CPU, (int(seconds), int(seconds)))
             tree = ast.parse(Path(mutant.module).read_text())
             next(each for each in mutate(tree, mutant.module) if each.number == mutant.number)
-            name, code = (
-                "minrl." + mutant.module.removesuffix(".py").replace("/", "."),
-                compile(tree, mutant.module, "exec"),
-            )
+            name = "minrl." + mutant.module.removesuffix(".py").replace("/", ".")
+            code = compile(tree, mutant.module, "exec")
             unchanged = SourceFileLoader.get_code
             SourceFileLoader.get_code = lambda self, asked: code if asked == name else unchanged(self, asked)  # type: ignore
             forget()

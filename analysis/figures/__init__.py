@@ -45,11 +45,21 @@ from minrl.core.terminal import followed
 
 # Metrics that the figures need, as patterns for `analysis.runs.load.load`.
 METRIC_KEYS = (
-    *("reward/accuracy", "rollout/*", "group/*", "perf/*"),
-    *("val/*/average_at_*", "val/*/pass_at_*", "final/*/average_at_*", "final/*/pass_at_*"),
-    *(keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.BATCH_FURTHER_PROMPTS),
-    *("averaged/*/average_at_*", keys.AVERAGE_POWER),
-    *(keys.BATCH_EXTRA_RESPONSES, keys.BATCH_EXTRA_UPDATES, keys.BATCH_OTHER_PROBLEMS),
+    "reward/accuracy",
+    "rollout/*",
+    "group/*",
+    "perf/*",
+    "val/*/average_at_*",
+    "val/*/pass_at_*",
+    "final/*/average_at_*",
+    "final/*/pass_at_*",
+    keys.final(keys.VAL_ALL, keys.PROBLEMS),
+    keys.BATCH_FURTHER_PROMPTS,
+    "averaged/*/average_at_*",
+    keys.AVERAGE_POWER,
+    keys.BATCH_EXTRA_RESPONSES,
+    keys.BATCH_EXTRA_UPDATES,
+    keys.BATCH_OTHER_PROBLEMS,
 )
 
 _HELD_OUT = "val/all/average_at_*"

@@ -23,7 +23,8 @@ WIDTH = 1080  # pixels; fits two columns of a paper at twice the resolution, or 
 _LEFT, _LEGEND_ROW, _ROW_GAP = 66, 21, 62
 TITLED_GAP = 86
 LINE = 1.3  # Plotly's distance between lines of text, in units of the font size
-NAMES, _NAME_LETTERS = 190, 17  # margin for the names of rows in pixels, and letters per line there
+NAMES = 190  # margin for the names of rows, in pixels
+_NAME_LETTERS = 17  # letters per line in this margin
 # Nothing can be selected, and figures must not be uploaded by accident.
 _REMOVED = ["select2d", "lasso2d", "sendChartToCloud"]
 _RIGHT = 38  # fits the vertical mode bar, so that it covers neither legend nor panels
@@ -35,7 +36,12 @@ _LETTER, _BOLD = 0.58, 0.66
 _TEXTS = {"title": (16, 22, INK), "finding": (14, 19, INK), "caption": (12, 18, FAINT_INK)}
 _LEGEND_LETTER = 6.6
 _AXIS = {
-    **{"showline": True, "linecolor": INK, "ticks": "outside", "tickcolor": INK, "ticklen": 4, "zeroline": False},
+    "showline": True,
+    "linecolor": INK,
+    "ticks": "outside",
+    "tickcolor": INK,
+    "ticklen": 4,
+    "zeroline": False,
     "title": {"font": {"size": 13}},
 }
 
@@ -124,8 +130,13 @@ def sheet(
         legend={"orientation": "h", "yref": "container", "yanchor": "top", "x": 0, "tracegroupgap": 0},
         # `set_texts` needs this to write the texts again, and `printed` to place the panels again.
         meta={
-            **{"title": heading.title, "finding": heading.finding, "caption": caption, "entries": list(entries)},
-            **{"lines": title_lines, "titles": [*titles], "columns": columns},
+            "title": heading.title,
+            "finding": heading.finding,
+            "caption": caption,
+            "entries": list(entries),
+            "lines": title_lines,
+            "titles": [*titles],
+            "columns": columns,
         },
     )
     style_axes(figure, "x", showgrid=False, title_standoff=8)
@@ -159,19 +170,27 @@ def base_layout(font: float) -> Spec:
 
 def text_width(text: str, font: float, bold: bool = False) -> float:
     """An estimate in pixels for a line of plain text. It is not below the width in Helvetica or Arial."""
-    widths = (
-        0.36 if letter in " .,:;()[]/-*'|!fijlrtI" else 1.0 if letter in "MWmw%@" or east_asian_width(letter) in "WF"
-        else 0.76 if letter.isupper() else 0.58
-        for letter in text
-    )  # fmt: skip
-    return sum(widths) * font * (1.08 if bold else 1)
+    return sum(_letter_width(letter) for letter in text) * font * (1.08 if bold else 1)
+
+
+def _letter_width(letter: str) -> float:
+    """In units of the font size."""
+    if letter in " .,:;()[]/-*'|!fijlrtI":
+        return 0.36
+    if letter in "MWmw%@" or east_asian_width(letter) in "WF":
+        return 1.0
+    if letter.isupper():
+        return 0.76
+    return 0.58
 
 
 def wrapped(text: str, width: float, font: float, bold: bool = False) -> list[str]:
     """Breaks plain text into lines of at most `width` pixels, if possible after a space or within ``a_b``."""
     lines = [""]
     for word in re.findall(r"[^ _/]*[ _/]|[^ _/]+", re.sub(r"[\t\n\r]", " ", text)):
-        for part in [word] if text_width(word.rstrip(), font, bold) <= width else word:
+        fits = text_width(word.rstrip(), font, bold) <= width
+        parts = [word] if fits else list(word)
+        for part in parts:
             if lines[-1] and text_width((lines[-1] + part).rstrip(), font, bold) > width:
                 lines.append("")
             lines[-1] += part
@@ -196,11 +215,13 @@ def style_axes(figure: Grid, letter: Literal["x", "y"], **properties: Any) -> No
 
 def set_texts(figure: Grid, width: int, inner: int) -> None:
     """Sets the width of a figure from `sheet`, with `inner` pixels for the panels, and space for texts and legend."""
-    meta, margin = figure.layout["meta"], figure.layout["margin"]
+    meta = figure.layout["meta"]
+    margin = figure.layout["margin"]
     lines = {name: textwrap.wrap(meta[name], int((width - 2 * _EDGE) / (_LETTER * _TEXTS[name][0]))) for name in _TEXTS}
     heights = {name: _TEXTS[name][1] * len(lines[name]) for name in _TEXTS}
     heading_height = heights["title"] + heights["finding"]
-    heading_height += 8 if heading_height else 0
+    if heading_height:
+        heading_height += 8
     entry_width = 8 + round(_LEGEND_LETTER * max(map(len, meta["entries"]), default=0))
     per_row = max(1, int((width - margin["l"] - margin["r"]) // (entry_width + 42)))
     top = 22 + 18 * meta["lines"] + heading_height + _LEGEND_ROW * math.ceil(len(meta["entries"]) / per_row)
@@ -254,7 +275,9 @@ def label_rows(figure: Grid, names: Mapping[str, str]) -> None:
     """
     place = {"x": 0, "xref": "paper", "xanchor": "left", "xshift": _EDGE - NAMES, "y": 0.5, "showarrow": False}
     for row, (name, below) in enumerate(names.items(), start=1):
-        text = "<br>".join([f"<b>{'<br>'.join(broken(name))}</b>", *([below] if below else [])])
+        text = f"<b>{'<br>'.join(broken(name))}</b>"
+        if below:
+            text += f"<br>{below}"
         axis = f"{figure.cells[row, 1].y} domain"
         figure.layout["annotations"].append({"text": text, "align": "left", "yref": axis, **place})
     style_axes(figure, "x", showticklabels=False)
@@ -281,12 +304,18 @@ def add_legend(
 
     They show lines, lines with the marks that belong to each dash (`marks`), or filled squares (`areas`).
     """
+    if areas:
+        mode = "markers"
+    elif marks:
+        mode = "lines+markers"
+    else:
+        mode = "lines"
     for point, look in looks.items():
         figure.add_trace(
             scatter(
                 x=[None],
                 y=[None],
-                mode="markers" if areas else "lines+markers" if marks else "lines",
+                mode=mode,
                 line={"color": look.colour, "dash": dash or look.dash, "width": 2.4},
                 marker={"symbol": "square" if areas else look.symbol, "size": 13 if areas else 9, "color": look.colour},
                 name=look.name,

@@ -28,9 +28,15 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, un
     # minrl does not know the scale of a custom trainer.
     settings = [] if "program.command" in table or is_imported(runs) else [f"scale {scales}"]
     settings += [f"{name} = {as_written(value)}" for name, value in runs.held.items()]
-    sweep = _sweep(runs) + (f" ({', '.join(settings)})" if settings else "")
-    sweep += f": {model_and_task}" if (model_and_task := describe(runs)) else ""
-    sentences = [sweep, _seeds(runs, band, paired), *notes, *(_unfinished(runs) if unfinished else ()), _commit(runs)]
+    sweep = _sweep(runs)
+    if settings:
+        sweep += f" ({', '.join(settings)})"
+    if model_and_task := describe(runs):
+        sweep += f": {model_and_task}"
+    sentences = [sweep, _seeds(runs, band, paired), *notes]
+    if unfinished:
+        sentences += _unfinished(runs)
+    sentences.append(_commit(runs))
     return ". ".join(filter(None, sentences)) + "."
 
 
@@ -64,15 +70,19 @@ def _seeds(runs: Runs, band: bool, paired: bool) -> str:
 def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
     """Describes the mean if there are several base models: their seeds, and those of the runs."""
     by_point = [set(zip(part[BASE_SEED], part["seed"], strict=True)) for _, part in runs.runs.groupby("point")]
-    everywhere, anywhere = set.intersection(*by_point), set.union(*by_point)
+    everywhere = set.intersection(*by_point)
+    anywhere = set.union(*by_point)
     seeds = seed_range({seed for _, seed in anywhere})
     if own_bases(runs):
-        text = f"{'S' if paired else 'Mean over s'}eeds {seeds}, each with its own base model"
-        text += f", {BAND}" if band else ""
+        opening = "Seeds" if paired else "Mean over seeds"
+        text = f"{opening} {seeds}, each with its own base model"
+        if band:
+            text += f", {BAND}"
     else:
-        text = "" if paired else f"Mean over {len(anywhere)} runs, "
-        text += f"{'B' if paired else 'b'}ase models {seed_range(bases(runs))} and seeds {seeds}"
-        text += f", {BAND_OVER_BASES}" if band else ""
+        opening = "Base models" if paired else f"Mean over {len(anywhere)} runs, base models"
+        text = f"{opening} {seed_range(bases(runs))} and seeds {seeds}"
+        if band:
+            text += f", {BAND_OVER_BASES}"
     if {base for base, _ in everywhere} != set(bases(runs)) and not paired:
         text += "; not every variant has runs on every base, so curves may differ by their bases alone"
     elif len(everywhere) < len(anywhere):
@@ -85,9 +95,11 @@ def _unfinished(runs: Runs) -> list[str]:
     if not mark_by_point:
         return []
     names = looks([*dict.fromkeys([*runs.points, *mark_by_point])])
-    has_others = not has_single_runs(runs)
     listing = "; ".join(f"{names[point].name}: {mark}" for point, mark in mark_by_point.items())
-    return [f"Runs that are not complete: {listing}" + ". Where a curve ends, the mean is over the others" * has_others]
+    text = f"Runs that are not complete: {listing}"
+    if not has_single_runs(runs):
+        text += ". Where a curve ends, the mean is over the others"
+    return [text]
 
 
 def _commit(runs: Runs) -> str:

@@ -52,7 +52,8 @@ def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool
     """One row per point, one column per metric: the difference from the variant `against`, by default `reference`."""
     against = reference(runs, against)
     pairs = pairs_of_runs(runs, against, unpaired)
-    counts, unmatched = Counter(map(str, pairs["point"])), without_pairs(pairs)
+    counts = Counter(map(str, pairs["point"]))
+    unmatched = without_pairs(pairs)
     drawn = {point: look for point, look in drawn_looks(runs).items() if point in counts}
     panels = _panels(runs, pairs)
     titles = [f"{_column_title(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
@@ -78,8 +79,12 @@ def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool
     style_axes(figure, "y", nticks=5, tickfont_size=11.5, **zero)
     marked, row_names = marks(runs), {}
     for point, look in drawn.items():
-        count = "" if is_single_import(runs) else plural(counts[point], "run" if point in unmatched else "pair")
-        row_names[look.name] = "<br>".join([count, *(marked[point].split(", ") if point in marked else ())])
+        noun = "run" if point in unmatched else "pair"
+        count = "" if is_single_import(runs) else plural(counts[point], noun)
+        lines = [count]
+        if point in marked:
+            lines += marked[point].split(", ")
+        row_names[look.name] = "<br>".join(lines)
     label_rows(figure, row_names)
     data = pd.concat(tables, ignore_index=True).assign(against=against)
     finish_x(figure, data, x.label)
@@ -104,9 +109,11 @@ def reference(runs: Runs, requested: str | None = None) -> str:
     if stated in present and "study_files" in imported_plan(runs):
         return str(stated)
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
-    controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
+    controls = []
+    if is_imported(runs):
+        controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
     grpo = labels_of(runs, [DEFAULT_BASELINE]).values()
-    preferred = [*controls * is_imported(runs), *grpo, base_variant(runs), stated, *planned]
+    preferred = [*controls, *grpo, base_variant(runs), stated, *planned]
     ordered = [str(name) for name in (*preferred, *map(variant_of, drawn_looks(runs))) if name]
     measured = _with_headline(runs) if is_imported(runs) else present
     return next((name for name in ordered if name in measured), ordered[0])
@@ -115,9 +122,13 @@ def reference(runs: Runs, requested: str | None = None) -> str:
 def _with_headline(runs: Runs) -> set[str]:
     """The variants with a complete run that has the headline, or every benchmark."""
     headline = (headlines(runs) or columns(runs))[:1]
-    of_headline = (key for key in runs.logged if is_shown_by(key, headline))
-    histories, is_usable = Histories(runs), (runs.runs["state"] == "done").to_numpy(dtype=bool)
-    for key in benchmarks(runs).values() if headline == [MEAN] else of_headline:
+    if headline == [MEAN]:
+        required = list(benchmarks(runs).values())
+    else:
+        required = [key for key in runs.logged if is_shown_by(key, headline)]
+    histories = Histories(runs)
+    is_usable = (runs.runs["state"] == "done").to_numpy(dtype=bool)
+    for key in required:
         is_usable = is_usable & histories.curve(key).notna().any(axis=1).to_numpy()
     return set(runs.runs["variant"][is_usable])
 
@@ -223,7 +234,9 @@ def _add_point(figure: Grid, table: pd.DataFrame, point: str, look: Look, marker
     """Draws the mean with its band, or single pairs."""
     is_mean = table["seed"].isna()
     add_curves(figure, table[is_mean], {point: look}, row, column, markers)
-    for (base, seed), pair in () if is_mean.all() else table.groupby(["base", "seed"]):
+    if is_mean.all():
+        return
+    for (base, seed), pair in table.groupby(["base", "seed"]):
         style = {"mode": "lines", "line": {"color": look.colour, "width": 1.1}}
         hover = f"%{{y:.4f}}  (base {base:g}, seed {seed:g})"
         trace = point_trace(look, None, x=pair["x"], y=pair["mean"], hovertemplate=hover, **style)

@@ -39,7 +39,8 @@ _UPDATE_SETTINGS = ("algorithm.", "engine.", "optim.", "trainer.")
 _MOST_NAMES = 4  # in a list
 _COLUMNS = ["endpoint", "place", "all_wrong", "variant", "against", "mean", "low", "high", "n", "significant"]
 # Variants at one share are shifted sideways, so that their intervals do not overlap. In units of the x axis:
-_APART, _WIDEST = 0.012, 0.06  # the distance between two variants, and the width of all of them
+_APART = 0.012  # the distance between two variants
+_WIDEST = 0.06  # the width of all variants together
 
 
 @dataclass(frozen=True)
@@ -106,7 +107,10 @@ def difficulty_axes(runs: Runs) -> list[str]:
 
 
 def _endpoints(runs: Runs) -> list[str]:
-    return [STEADY if held_out(runs) else "accuracy_late", *["kl_late"] * (keys.ROLLOUT_KL_K1 in runs.logged)]
+    endpoints = [STEADY if held_out(runs) else "accuracy_late"]
+    if keys.ROLLOUT_KL_K1 in runs.logged:
+        endpoints.append("kl_late")
+    return endpoints
 
 
 def _places(runs: Runs, axes: Sequence[str]) -> dict[str, dict[str, Any]]:
@@ -153,7 +157,8 @@ def _add_panel(
     apart = min(_APART, _WIDEST / len(drawn)) if table["low"].notna().any() else 0
     is_other = table["place"].isin(others)
     for number, (variant, look) in enumerate(drawn.items()):
-        shift, is_variant = (number - (len(drawn) - 1) / 2) * apart, table["variant"] == variant
+        shift = (number - (len(drawn) - 1) / 2) * apart
+        is_variant = table["variant"] == variant
         figure.add_trace(_trace(table[is_variant & ~is_other], shift, variant, look, "lines+markers", 8), 1, column)
         if (is_variant & is_other).any():
             figure.add_trace(_trace(table[is_variant & is_other], shift, variant, look, "markers", 13), 1, column)

@@ -33,7 +33,8 @@ from minrl.analysis.statistics.means import LEAST
 
 _ROW = 23  # pixels
 _ENDPOINTS = {ACCURACY.key: "accuracy_late"}
-_FILTER, _BASELINE = ("algorithm.keep_all_*", "algorithm.random_removal"), ("algorithm.baseline",)
+_FILTER = ("algorithm.keep_all_*", "algorithm.random_removal")
+_BASELINE = ("algorithm.baseline",)
 # The settings in which the presets of a known effect differ. The runs' variant may have further settings.
 SWITCHED = {
     "Filter": _FILTER,
@@ -215,22 +216,28 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     if _outcomes(runs)[0].unit != ACCURACY.unit or is_tuning(runs):
         return ""
     ranked = zip(rows, corrected([row.differences[key] for row in rows]), strict=True)
-    tested = [(row, each) for row, each in ranked if each.difference.is_tested]
+    tested = [(row, result) for row, result in ranked if result.difference.is_tested]
     if not tested:
         return TOO_FEW
-    significant = [(row, each) for row, each in tested if each.is_clear]
+    significant = [(row, result) for row, result in tested if result.is_clear]
     row, top = max(significant or tested, key=lambda pair: abs(pair[1].difference.effect))
-    difference, name = top.difference, ", ".join(filter(None, (row.effect.switch, row.effect.label, row.place)))
+    difference = top.difference
+    name = ", ".join(filter(None, (row.effect.switch, row.effect.label, row.place)))
     units = "runs" if difference.method is Method.welch else "pairs"
     largest = f"{name}: {size(difference)} ({difference.n} {units}; {SIGNS})"
-    doubts = [each.difference.doubt for _, each in tested if each.is_in_doubt]
+    doubts = [result.difference.doubt for _, result in tested if result.is_in_doubt]
     doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
     if len(tested) == 1:
-        return f"The effect on {difference.endpoint} is {'' if significant else 'not '}significant. {largest}{doubt}"
+        verdict = "significant" if significant else "not significant"
+        return f"The effect on {difference.endpoint} is {verdict}. {largest}{doubt}"
     number = {0: "None", 1: "One"}.get(len(significant), str(len(significant)))
     verb = "are" if len(significant) > 1 else "is"
     text = f"{number} of {len(tested)} effects on {difference.endpoint} {verb} significant (Holm)"
-    return text + (f". {'The largest is ' * (len(significant) > 1)}{largest}" if significant else "") + doubt
+    if len(significant) > 1:
+        text += f". The largest is {largest}"
+    elif significant:
+        text += f". {largest}"
+    return text + doubt
 
 
 def measure_effects(runs: Runs) -> list[_Row]:
@@ -301,7 +308,12 @@ def _outcomes(runs: Runs) -> list[Panel]:
     if evaluated is None:
         return [*late[:1], *late[:0:-1]]
     key = end_key(runs, evaluated.key)
-    when = "late" if key == evaluated.key else "averaged weights" if is_averaged(key) else "final"
+    if key == evaluated.key:
+        when = "late"
+    elif is_averaged(key):
+        when = "averaged weights"
+    else:
+        when = "final"
     end = Panel(key, f"Held-out, {when}", evaluated.unit, markers=True)
     return [end, *late[:1], *late[:0:-1]]
 

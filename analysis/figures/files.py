@@ -57,7 +57,8 @@ def write_drawings(
         for drawing in followed(drawings, "writing figures"):
             texts = {"html": figure_page(drawing.grid.spec, drawing.heading)}
             texts["csv"] = to_csv(pd.concat([drawing.data, *drawing.not_shown]))
-            texts |= {"txt": _caption(drawing)} if pictures and isinstance(width, str) else {}
+            if pictures and isinstance(width, str):
+                texts["txt"] = _caption(drawing)
             for ending, text in texts.items():
                 written.append(folder / f"{drawing.name}{suffix}.{ending}")
                 write_atomically(written[-1], text.encode())
@@ -71,12 +72,14 @@ def _images(
     drawing: Drawing, name: str, pictures: Collection[str], width: int | str | None, note: Callable[[str, str], object]
 ) -> dict[str, Image]:
     """The images of a drawing by their file names. A PNG file is always laid out for a screen."""
-    on_paper = [each for each in pictures if each != "png" and isinstance(width, str)]
+    on_paper = [ending for ending in pictures if ending != "png" and isinstance(width, str)]
     scale = SCALE if width is None or isinstance(width, str) else width / drawing.grid.layout["width"]
-    images = {f"{name}.{it}": Image(drawing.grid.spec, it, scale) for it in pictures if it not in on_paper}
+    on_screen = [ending for ending in pictures if ending not in on_paper]
+    images = {f"{name}.{ending}": Image(drawing.grid.spec, ending, scale) for ending in on_screen}
     parts, notes = printed(drawing, str(width)) if on_paper else ([], [])
     for number, part in enumerate(parts, start=1):
-        images |= {f"{name}{f'_part{number}' * (number > 1)}.{it}": Image(part, it, 1) for it in on_paper}
+        stem = name if number == 1 else f"{name}_part{number}"
+        images |= {f"{stem}.{ending}": Image(part, ending, 1) for ending in on_paper}
     for text in notes:
         note(name, text)
     return images

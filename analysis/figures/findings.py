@@ -69,9 +69,12 @@ def finding_of(comparisons: Comparisons, reference: str, shown: Collection[str] 
     kinds = {"pairs": Method.paired, "runs, Welch's test": Method.welch}
     counts = {words: [each.counts[0] for each in tested if each.method is kind] for words, kind in kinds.items()}
     method = [f"{between(sizes, '{:.0f}')} {words}" for words, sizes in counts.items() if sizes]
-    method += [SIGNS] if PLUS_MINUS in text else []
-    method += [f"means over {' and '.join(axes)}"] if (axes := averaged_axes(runs)) else []
-    text = f"{text} ({'; '.join(method)})" if text and method else text
+    if PLUS_MINUS in text:
+        method.append(SIGNS)
+    if axes := averaged_axes(runs):
+        method.append(f"means over {' and '.join(axes)}")
+    if text and method:
+        text += f" ({'; '.join(method)})"
     return ". ".join(filter(None, [text, *_remarks(comparisons, reference)]))
 
 
@@ -83,8 +86,11 @@ def remarks(runs: Runs, reference: str) -> list[str]:
 def _remarks(comparisons: Comparisons, reference: str) -> list[str]:
     if not is_imported(comparisons.runs):
         return []
-    ranked = [each for name in columns(comparisons.runs)[:1] for each in ranking(comparisons, reference, name)]
-    notes = (note for each in ranked if each.difference.n for note in each.difference.notes)
+    endpoints = columns(comparisons.runs)
+    if not endpoints:
+        return []
+    differences = [ranked.difference for ranked in ranking(comparisons, reference, endpoints[0])]
+    notes = (note for difference in differences if difference.n for note in difference.notes)
     return [note.capitalized for note in other_than(notes, *ABOUT_RUNS)]
 
 
@@ -119,7 +125,11 @@ def by_variant(runs: Runs, values: pd.Series[float]) -> str:
 
 def means_of(runs: Runs) -> str:
     """Explains the numbers of `by_variant`: ``means over runs, lowest to highest variant``."""
-    parts = ["means over runs"] * (not is_single_import(runs)) + ["lowest to highest variant"] * (len(runs.drawn) > 2)
+    parts = []
+    if not is_single_import(runs):
+        parts.append("means over runs")
+    if len(runs.drawn) > 2:
+        parts.append("lowest to highest variant")
     return ", ".join(parts)
 
 

@@ -52,16 +52,19 @@ class Grid:
     ) -> None:
         """Adds the axes, like Plotly's `make_subplots`. tall_first: the first column is one panel of full height."""
         total_width = (_BEFORE_SECOND_AXIS if secondary_y else 1) - horizontal_spacing * (len(column_widths) - 1)
-        widths = [total_width * each / sum(column_widths) for each in column_widths]
+        widths = [total_width * width / sum(column_widths) for width in column_widths]
         height = (1 - vertical_spacing * (rows - 1)) / rows
         places = [
             (row, col) for row in range(rows) for col in range(len(widths)) if not (tall_first and row and not col)
         ]
+        y_axes_per_panel = 2 if secondary_y else 1
         for number, (row, col) in enumerate(places):
-            x, y = axis_name("x", number + 1), axis_name("y", number * (1 + secondary_y) + 1)
+            x = axis_name("x", number + 1)
+            y = axis_name("y", number * y_axes_per_panel + 1)
             second = axis_name("y", 2 * number + 2) if secondary_y else None
             self.cells[row + 1, col + 1] = GridCell(row + 1, col + 1, x, y, second)
-            left, top = sum(widths[:col]) + col * horizontal_spacing, 1 - row * (height + vertical_spacing)
+            left = sum(widths[:col]) + col * horizontal_spacing
+            top = 1 - row * (height + vertical_spacing)
             bottom = 0.0 if tall_first and not col else max(0.0, top - height)
             self.layout[axis_key(x)] = {"anchor": y, "domain": [left, min(1.0, left + widths[col])]}
             shared = {"matches": self.cells[row + 1, 1].y, "showticklabels": False} if shared_yaxes and col else {}

@@ -38,12 +38,15 @@ def learning_curves(runs: Runs, x: XAxis) -> Drawing:
     """Training accuracy, held-out accuracy if there is one, entropy and KL. Imported runs have their own metrics."""
     if is_imported(runs):
         panels = studied_panels(runs)
-        findings = [levels(runs, {panel.key: panel.title for panel in panels[:1]}), *remarks(runs, reference(runs))]
+        first_metric = {panels[0].key: panels[0].title} if panels else {}
+        findings = [levels(runs, first_metric), *remarks(runs, reference(runs))]
         columns = 3 if len(panels) > 4 and not any(panel.unit for panel in panels) else min(2, len(panels))
         heading = Heading("Learning curves", ". ".join(filter(None, findings)))
         return curve_panels("learning_curves", runs, x, panels, columns, [], heading)
-    evaluated = held_out(runs)
-    panels = [ACCURACY, *([evaluated] if evaluated else []), ENTROPY, kl_panel(runs)]
+    panels = [ACCURACY]
+    if evaluated := held_out(runs):
+        panels.append(evaluated)
+    panels += [ENTROPY, kl_panel(runs)]
     heading = Heading("Learning curves", _held_out_change(runs))
     return curve_panels("learning_curves", runs, x, panels, 2, [MEASURED_ON], heading)
 
@@ -59,7 +62,8 @@ def _held_out_change(runs: Runs) -> str:
     evaluated = held_out(runs)
     if evaluated is None:
         return levels(runs, {ACCURACY.key: "training accuracy"})
-    before, after = base_values(runs, evaluated.key).dropna(), late_by_run(runs, evaluated.key)
+    before = base_values(runs, evaluated.key).dropna()
+    after = late_by_run(runs, evaluated.key)
     if before.empty or after.isna().all():
         return ""
     last = by_variant(runs, mean_by_point(runs, after))

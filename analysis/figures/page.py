@@ -108,14 +108,16 @@ def write_index(folder: Path, title: str, order: Sequence[str]) -> Path:
 
 def _index_entry(folder: Path, name: str) -> str:
     """Shows an image if there is one, because a page with fifteen interactive figures takes seconds to load."""
-    words, page = name.replace("_", " "), f"{escape(name)}.html"
+    words = name.replace("_", " ")
+    page = f"{escape(name)}.html"
     heading, height = head_of(folder / f"{name}.html")
     finding = heading.finding
     picture = f'<a href="{page}"><img src="{escape(name)}.png" alt="{escape(finding or words)}" loading="lazy"></a>'
     frame_height = (height or _DEFAULT_HEIGHT) + _MARGINS
     frame = f'<iframe src="{page}" title="{escape(words)}" height={frame_height} loading="lazy"></iframe>'
     links = f'<a href="{page}">interactive</a><a href="{escape(name)}.csv">numbers</a>'
-    links += f'<a href="{escape(name)}.pdf">PDF</a>' * (folder / f"{name}.pdf").is_file()
+    if (folder / f"{name}.pdf").is_file():
+        links += f'<a href="{escape(name)}.pdf">PDF</a>'
     shown = picture if (folder / f"{name}.png").is_file() else frame
     paragraph = f"<p class=finding>{escape(finding)}.</p>" if finding else ""
     return f"<h2>{escape(words)}{links}</h2>{paragraph}<div class=scrolls tabindex=0>{shown}</div>"

@@ -90,7 +90,8 @@ def curve_panels(
     for panel in panels:
         table = curves(runs, panel.key, x, 1 if panel.markers else window)
         tables.append(table if panel.points is None else table[table["point"].isin(panel.points)])
-    titles, entries = [for_figure(panel.title) for panel in panels], [look.name for look in drawn.values()]
+    titles = [for_figure(panel.title) for panel in panels]
+    entries = [look.name for look in drawn.values()]
     figure = sheet(titles, columns, 270, entries, curves_caption(runs, tables, *notes), heading)
     for (row, column), panel, table in zip(figure.cells, panels, tables, strict=False):
         add_panel(figure, runs, table, panel, row, column)
@@ -108,7 +109,9 @@ def _has_bands(table: pd.DataFrame) -> bool:
 def curves_caption(runs: Runs, tables: Sequence[pd.DataFrame], *notes: str) -> str:
     """`caption` for panels with these tables from `curves`. It explains their bands, or how to get them."""
     if any(not _has_bands(table) and (table["seeds"] > 1).any() for table in tables):
-        choice = f"up to {MOST_BANDS} variants with --variants" + ", and values of axes with --at" * bool(runs.axes)
+        choice = f"up to {MOST_BANDS} variants with --variants"
+        if runs.axes:
+            choice += ", and values of axes with --at"
         notes = (f"Panels with more than {MOST_BANDS} curves have no bands: to see them, choose {choice}", *notes)
     return caption(runs, *notes, band=any(_has_bands(table) for table in tables if not table.empty))
 
@@ -197,7 +200,9 @@ def metric_panel(runs: Runs, key: str) -> Panel:
 def _standard_panels(runs: Runs) -> list[Panel]:
     evaluated = held_out(runs)
     logged = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
-    return [*([evaluated] if evaluated else []), *logged]
+    if evaluated:
+        return [evaluated, *logged]
+    return logged
 
 
 def add_curves(
@@ -208,10 +213,11 @@ def add_curves(
     Bands are drawn first, so that they do not cover lines.
     """
     parts = curves_by_point(data, drawn)
-    for point, part in parts.items() if _has_bands(data) else ():
-        banded = {name: values[~np.isnan(part["low"])] for name, values in part.items()}
-        if (banded["seeds"] > 1).any():
-            figure.add_trace(_band(banded, drawn[point].faint(0.16), point), row, column)
+    if _has_bands(data):
+        for point, part in parts.items():
+            banded = {name: values[~np.isnan(part["low"])] for name, values in part.items()}
+            if (banded["seeds"] > 1).any():
+                figure.add_trace(_band(banded, drawn[point].faint(0.16), point), row, column)
     for point, part in parts.items():
         figure.add_trace(curve_line(part, drawn[point], point, drawn[point].dash, markers), row, column)
 
@@ -226,6 +232,9 @@ def curves_by_point(data: pd.DataFrame, order: Iterable[str]) -> dict[str, Curve
 
 def curve_line(part: Curve, look: Look, point: str, dash: str, markers: bool = False) -> Spec:
     """The mean over seeds of one point. Hovering shows the ends of the band and the number of seeds."""
+    hover = "%{y:.4g}"
+    if part["seeds"].max() > 1:
+        hover += _BAND_HOVER
     return point_trace(
         look,
         point,
@@ -233,14 +242,15 @@ def curve_line(part: Curve, look: Look, point: str, dash: str, markers: bool = F
         y=part["mean"],
         customdata=np.column_stack([part["low"], part["high"], part["seeds"]]),
         cliponaxis=False,
-        hovertemplate="%{y:.4g}" + _BAND_HOVER * bool(part["seeds"].max() > 1),
+        hovertemplate=hover,
         **line_style(look, dash, markers),
     )
 
 
 def line_style(look: Look, dash: str, markers: bool) -> Spec:
     """The properties of a trace that draw it as a curve."""
-    line, marker = {"color": look.colour, "dash": dash, "width": 1.9}, {"size": 6, "symbol": look.symbol}
+    line = {"color": look.colour, "dash": dash, "width": 1.9}
+    marker = {"size": 6, "symbol": look.symbol}
     return {"mode": "lines+markers" if markers else "lines", "line": line, "marker": marker}
 
 

@@ -49,11 +49,17 @@ from minrl.analysis.statistics.intervals import t_interval
 
 # The presets that each figure shows. Figure 3 shows `PAPER_PAIR`.
 FIGURE_1_VARIANTS = ("raft", "raftpp", "grpo", "ppo", "dpo", "reinforce", "reinforce_rej")
-_RATIO_AND_CLIP, _CLIP_HIGHER = ("raft", "raftpp_no_clip", "raftpp"), ("raftpp", "raftpp_clip_higher", "grpo")
+_RATIO_AND_CLIP = ("raft", "raftpp_no_clip", "raftpp")
+_CLIP_HIGHER = ("raftpp", "raftpp_clip_higher", "grpo")
 FIGURE_2_VARIANTS = tuple(dict.fromkeys((*_RATIO_AND_CLIP, *_CLIP_HIGHER)))
 FIGURE_4_VARIANTS = (
-    *("grpo", "reinforce", "reinforce_mean_zero", "reinforce_remove_all_correct", "reinforce_remove_all_wrong"),
-    *("reinforce_rej", "reinforce_rej_std"),
+    "grpo",
+    "reinforce",
+    "reinforce_mean_zero",
+    "reinforce_remove_all_correct",
+    "reinforce_remove_all_wrong",
+    "reinforce_rej",
+    "reinforce_rej_std",
 )
 # The panel for each metric of the digitised curves.
 _FIGURE_3_PANELS = {"entropy": ENTROPY, "kl_loss": KL}
@@ -74,7 +80,8 @@ def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     everything, runs = runs, runs.select(list(labels.values()))
     drawn, panel = drawn_looks(runs), held_out(runs)
     assert panel is not None  # figures are drawn only if their requirements are met
-    key, table = end_key(everything, panel.key), curves(runs, panel.key, x).assign(source=RUNS)
+    key = end_key(everything, panel.key)
+    table = curves(runs, panel.key, x).assign(source=RUNS)
     if key == panel.key:
         end = "Late in training"
     elif is_averaged(key):
@@ -94,7 +101,8 @@ def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     elif sets:
         notes.append(f"Accuracy pools the problems of {sets} held-out sets, whereas the paper averages over sets")
     notes.append(f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT[LLAMA]} and {SHORT[QWEN]}")
-    entries, text = [look.name for look in drawn.values()], curves_caption(runs, [table], *notes)
+    entries = [look.name for look in drawn.values()]
+    text = curves_caption(runs, [table], *notes)
     finding = difference_from(everything, reference(runs), labels.values()) if x is XAxis.step else ""
     heading = Heading("Held-out accuracy (the paper's figure 1)", finding)
     grid: Spec = {"column_widths": [0.62, 0.38], "horizontal_spacing": 0.25, "tall_first": True}
@@ -179,7 +187,8 @@ def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
     notes = [f"Solid: {accuracy.title.lower()}, left axis; dotted: entropy or KL, right axis"]
     if models:
         notes.append(f"{_source(3)}; the entropies of {SHORT[LLAMA]} show the order of methods, not a level in nats")
-    entries, text = [look.name for look in drawn.values()], caption(runs, *notes, band=False)
+    entries = [look.name for look in drawn.values()]
+    text = caption(runs, *notes, band=False)
     heading = Heading("RAFT++ and GRPO (the paper's figure 3)", levels(runs, LEVELS))
     figure = sheet([*TITLES, *titles], 2, 230, entries, text, heading, row_gap=TITLED_GAP, **TWO_AXES)
     tables = [overlay_panels(figure, runs, x, accuracy, KL).assign(source=RUNS)]
@@ -209,14 +218,19 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     """Reward, KL and entropy of Reinforce with one change each. If x is the step, the paper's curves follow."""
     labels = labels_of(runs, FIGURE_4_VARIANTS)
     runs = runs.select(list(labels.values()))
-    drawn, with_paper, panels = drawn_looks(runs), x is XAxis.step, _FIGURE_4_PANELS
+    drawn = drawn_looks(runs)
+    with_paper = x is XAxis.step
+    panels = _FIGURE_4_PANELS
     window, smoothed = smoothing(runs)
     of_runs = {metric: curves(runs, panel.key, x, window).assign(source=RUNS) for metric, panel in panels.items()}
-    notes = [smoothed, MEASURED_ON, *([f"{_source(4)}; {_FIGURE_4_LIMITS}"] if with_paper else [])]
+    notes = [smoothed, MEASURED_ON]
     titles = [panel.title for panel in panels.values()]
-    titles += [f"Paper, {SHORT[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")] if with_paper else []
+    if with_paper:
+        notes.append(f"{_source(4)}; {_FIGURE_4_LIMITS}")
+        titles += [f"Paper, {SHORT[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")]
     heading = Heading("Reinforce with one change each (the paper's figure 4)", levels(runs, LEVELS))
-    entries, text = [look.name for look in drawn.values()], curves_caption(runs, [*of_runs.values()], *notes)
+    entries = [look.name for look in drawn.values()]
+    text = curves_caption(runs, [*of_runs.values()], *notes)
     figure = sheet(titles, 3, 250, entries, text, heading, row_gap=TITLED_GAP)
     tables = []
     for column, (metric, panel) in enumerate(panels.items(), start=1):

@@ -101,19 +101,30 @@ class _PrintLayout:
     """Places the panels of a figure from `sheet` on a medium."""
 
     def __init__(self, grid: Grid, medium: Medium) -> None:
-        self.data, self.layout, self.medium = grid.data, grid.layout, medium
+        self.data = grid.data
+        self.layout = grid.layout
+        self.medium = medium
         self.columns = self.layout["meta"]["columns"]
         panels = _panels(grid)
         self.has_names = any(panel.name for panel in panels)
         self.titles = [panel.title for panel in panels[: self.columns]]
-        groups = groupby(panels, lambda it: () if self.has_names else (it.labels, "" if it.labels else it.x_title))
+        groups = groupby(panels, self._group_key)
         self.rows = [row for _, group in groups for row in self._panel_rows([*group])]
         self.fits = all(row.width >= _NARROWEST for row in self.rows)
         self.entries = [trace for trace in grid.data if _is_entry(trace)]
         name_width = medium.width - _LEGEND_MARK - 2 * _GAP
         self.entry_names = [_broken(trace["name"], name_width) for trace in self.entries]
         lines = paged(self.entry_names, lambda line: sum(_width(name) + _LEGEND_MARK for name in line) < medium.width)
-        self.legend = sum(_LEGEND_ROW + _TEXT * (max(map(_lines, line)) - 1) for line in lines) + _GAP * bool(lines)
+        self.legend = sum(_LEGEND_ROW + _TEXT * (max(map(_lines, line)) - 1) for line in lines)
+        if lines:
+            self.legend += _GAP
+
+    def _group_key(self, panel: _Panel) -> tuple[object, ...]:
+        """Neighbouring panels with the same key can share a row."""
+        if self.has_names:
+            return ()
+        x_title = "" if panel.labels else panel.x_title
+        return panel.labels, x_title
 
     def parts(self) -> list[Spec]:
         height = self.medium.height - self.legend - 2 * _EDGE
@@ -124,12 +135,14 @@ class _PrintLayout:
         share = 0.3 if self.medium.width > 2 * _NARROWEST * 3 else 0.55
         labels = [_broken(label, share * self.medium.width) for label in panels[0].labels]
         named = [*labels, *(panel.name for panel in panels if panel.name)]
-        left = max(map(_width, named), default=0) + _EDGE * (1 + bool(named))
+        edges = 2 * _EDGE if named else _EDGE
+        left = max(map(_width, named), default=0) + edges
         lines = max(_lines(_broken(self._y_title(panel.y), _HIGHEST * 0.8)) for panel in panels)
         before = _EDGE if labels else _Y_TICKS + _TEXT * lines
-        seconds = [_lines(_broken(self._y_title(each.second), _HIGHEST * 0.8)) for each in panels if each.second]
+        seconds = [_lines(_broken(self._y_title(panel.second), _HIGHEST * 0.8)) for panel in panels if panel.second]
         after = _Y_TICKS + _TEXT * max(seconds) + _EDGE if seconds else 1.5 * _GAP
-        width, across = self.medium.width - left, min(self.columns, len(panels))
+        width = self.medium.width - left
+        across = min(self.columns, len(panels))
         if not self.has_names:
             across = max(1, min(across, int(width // (before + _NARROWEST + after))))
             across = math.ceil(len(panels) / math.ceil(len(panels) / across))
@@ -149,12 +162,18 @@ class _PrintLayout:
 
     def _titles(self, row: _PanelRow, is_first: bool) -> list[str]:
         """In a figure with a row for each variant, each part has the titles of the columns."""
-        titles = self.titles * is_first if self.has_names else [panel.title for panel in row.panels]
+        if not self.has_names:
+            titles = [panel.title for panel in row.panels]
+        elif is_first:
+            titles = self.titles
+        else:
+            titles = []
         return [_broken(title, row.width + 2 * min(row.before, _GAP), bold=True) for title in titles]
 
     def _x_titles(self, row: _PanelRow, is_last: bool) -> list[str]:
         is_shown = is_last or row.is_last or bool(row.labels)
-        return [_broken(panel.x_title * is_shown, row.width + _GAP) for panel in row.panels]
+        titles = [panel.x_title if is_shown else "" for panel in row.panels]
+        return [_broken(title, row.width + _GAP) for title in titles]
 
     def _heights(self, rows: Sequence[_PanelRow]) -> list[tuple[float, float, float]]:
         """The space above the panels of each row, for them, and below them."""
@@ -170,9 +189,13 @@ class _PrintLayout:
         heights, width = self._heights(rows), self.medium.width
         height = math.ceil(self.legend + sum(map(sum, heights)) + 2 * _EDGE)
         layout = {
-            **{"width": width, "height": height, "annotations": [], "showlegend": bool(self.entries)},
+            "width": width,
+            "height": height,
+            "annotations": [],
+            "showlegend": bool(self.entries),
             "margin": {"l": 0, "r": 0, "t": 0, "b": 0, "autoexpand": False},
-            **{"template": _template(self.layout), "font": self.layout["font"] | {"size": FONT}},
+            "template": _template(self.layout),
+            "font": self.layout["font"] | {"size": FONT},
             "legend": {"orientation": "h", "x": 0, "y": 1, "yanchor": "top", "maxheight": 1, "tracegroupgap": 0}
             | {"traceorder": "grouped", "font": {"size": FONT}},
             "uniformtext": {"mode": "show", "minsize": FONT},
@@ -182,7 +205,8 @@ class _PrintLayout:
             domain = [1 - (top + above + inner) / height, 1 - (top + above) / height]
             self._place(layout, row, domain, row is rows[0], row is rows[-1])
             top += above + inner + below
-        first, shown = rows[0].panels[0], {panel.x for row in rows for panel in row.panels}
+        first = rows[0].panels[0]
+        shown = {panel.x for row in rows for panel in row.panels}
         layout["shapes"] = [each for each in self.layout.get("shapes", ()) if each["xref"] in shown]
         data = [each for each in self.data if not _is_entry(each) and each["xaxis"] in shown]
         data += [
@@ -194,7 +218,8 @@ class _PrintLayout:
     def _place(self, layout: Spec, row: _PanelRow, domain: list[float], is_first: bool, is_last: bool) -> None:
         """Adds the axes and texts of a row to `layout`."""
         note = {"showarrow": False, "borderpad": 0, "borderwidth": 0}
-        titles, x_titles = self._titles(row, is_first), self._x_titles(row, is_last)
+        titles = self._titles(row, is_first)
+        x_titles = self._x_titles(row, is_last)
         for place, panel in enumerate(row.panels):
             start = row.left + place * row.step + row.before
             x = _axis(self.layout[axis_key(panel.x)], x_titles[place], row.width / (3.4 * FONT))
@@ -202,7 +227,8 @@ class _PrintLayout:
             layout[axis_key(panel.x)] = x | {"showticklabels": is_last or not self.has_names, "tickangle": 0}
             title = _broken(self._y_title(panel.y) if place else panel.y_title, row.height)
             y = _axis(self.layout[axis_key(panel.y)], title, row.height / (1.6 * FONT))
-            y |= {"ticktext": row.labels} if row.labels else {}
+            if row.labels:
+                y["ticktext"] = row.labels
             layout[axis_key(panel.y)] = y | {"domain": domain, "showticklabels": not (row.labels and place)}
             if panel.second:
                 title = _broken(self._y_title(panel.second), row.height)
@@ -242,7 +268,8 @@ def _template(layout: Spec) -> Spec:
         axis = template["layout"][name]
         axis |= {"title": {"font": {"size": FONT}, "standoff": 5}, "tickfont": {"size": FONT}, "ticklen": 3}
         axis |= {"linewidth": 0.7, "tickwidth": 0.7, "gridwidth": 0.7, "zerolinewidth": 0.8}
-        axis |= {"exponentformat": "e"} if "exponentformat" in axis else {}
+        if "exponentformat" in axis:
+            axis["exponentformat"] = "e"
     return template
 
 

@@ -111,7 +111,9 @@ class _ResultLayout:
     """
 
     def __init__(self, content: Result, medium: Medium) -> None:
-        self.against_name, self.medium, self.font = content.against_name, medium, medium.font
+        self.against_name = content.against_name
+        self.medium = medium
+        self.font = medium.font
         self.is_wide = medium.width >= _WIDE * self.font
         self.rows = content.panels[0].rows
         name_width = medium.width * (0.27 if self.is_wide else 0.36)
@@ -135,7 +137,8 @@ class _ResultLayout:
         layout["margin"] = {"l": self.left, "r": self.right, "t": top, "b": bottom, "autoexpand": False}
         spec, inner, start = {"data": [], "layout": layout}, height - top - bottom, -top
         for group in groups:
-            first, last = start + self._head_height(group), start + self.height(group) - bottom
+            first = start + self._head_height(group)
+            last = start + self.height(group) - bottom
             for place, panel in enumerate(group.panels):
                 self._add_panel(spec, group, panel, place, [max(0.0, 1 - last / inner), min(1.0, 1 - first / inner)])
             start += self.height(group)
@@ -143,19 +146,32 @@ class _ResultLayout:
 
     def _add_panel(self, spec: Spec, group: _PanelGroup, panel: ResultPanel, place: int, domain: list[float]) -> None:
         """Each panel has a y axis in pixels, an x axis for the dots, and one in pixels for the numbers."""
-        layout, font, heights = spec["layout"], self.font, self._row_heights(group)
+        layout = spec["layout"]
+        font = self.font
+        heights = self._row_heights(group)
         number = 1 + sum(key.startswith("yaxis") for key in layout)
-        y, x, x_text = axis_name("y", number), axis_name("x", 2 * number - 1), axis_name("x", 2 * number)
-        middles = [end - each / 2 for end, each in zip(accumulate(heights), heights, strict=True)]
+        y = axis_name("y", number)
+        x = axis_name("x", 2 * number - 1)
+        x_text = axis_name("x", 2 * number)
+        middles = [end - height / 2 for end, height in zip(accumulate(heights), heights, strict=True)]
         share = self.right_of_names / group.across
-        text = max(sum(column.width(font) for column in self._columns(group, each)) for each in group.panels)
-        width = max(share - text - _GAP * font * (group.across > 1), 3 * font)
+        text = max(sum(column.width(font) for column in self._columns(group, member)) for member in group.panels)
+        gap = _GAP * font if group.across > 1 else 0.0
+        width = max(share - text - gap, 3 * font)
         start, split, end = (min(1.0, (place * share + edge) / self.right_of_names) for edge in (0, width, share))
         scale = _scale(panel, width, font)
         layout[axis_key(y)] = {
-            **{"domain": domain, "anchor": x, "range": [sum(heights), 0], "fixedrange": True, "showline": False},
-            **{"tickvals": middles, "ticktext": self._labels(group), "showticklabels": place == 0, "ticks": ""},
-            **{"showgrid": False, "ticklabelstandoff": round(font / 3)},
+            "domain": domain,
+            "anchor": x,
+            "range": [sum(heights), 0],
+            "fixedrange": True,
+            "showline": False,
+            "tickvals": middles,
+            "ticktext": self._labels(group),
+            "showticklabels": place == 0,
+            "ticks": "",
+            "showgrid": False,
+            "ticklabelstandoff": round(font / 3),
         }
         layout[axis_key(x)] = {"domain": [start, split], "anchor": y, "gridcolor": GRID, "tickangle": 0, **scale}
         hidden = {"anchor": y, "visible": False, "fixedrange": True}
@@ -178,14 +194,16 @@ class _ResultLayout:
     def _columns(self, group: _PanelGroup, panel: ResultPanel) -> list[_Column]:
         """The main panel has intervals, and means if there is space. The others have only differences."""
         word = "mean" if any(len(row.dots) > 1 for row in panel.rows) else "value"
-        means = _Column([word] * group.is_main, [[row.mean_text] for row in panel.rows], False)
+        means_heading = [word] if group.is_main else []
+        means = _Column(means_heading, [[row.mean_text] for row in panel.rows], False)
         if not any(row.difference for row in panel.rows):
             return [means]
         if not group.is_main:
             return [_Column([], [[_starred(row) if row.effect is not None else ""] for row in panel.rows], True)]
         heading = f"minus {self.against_name}"
         if self.is_wide:
-            heading += " (95%\N{NO-BREAK SPACE}interval)" * any(row.p is not None for row in panel.rows)
+            if any(row.p is not None for row in panel.rows):
+                heading += " (95%\N{NO-BREAK SPACE}interval)"
             cells = [[_starred(row, row.interval)] for row in panel.rows]
         else:
             cells = [
@@ -201,7 +219,8 @@ class _ResultLayout:
         if not group.is_main:
             return wrapped(panel.title, width, self.font, bold=True)
         width += self.left - self.edge - sum(column.width(self.font) for column in self._columns(group, panel))
-        return wrapped(panel.title + f" ({panel.unit})" * bool(panel.unit), width, self.font, bold=True)
+        title = f"{panel.title} ({panel.unit})" if panel.unit else panel.title
+        return wrapped(title, width, self.font, bold=True)
 
     def _head_height(self, group: _PanelGroup) -> float:
         texts = [self._title(group, panel) for panel in group.panels]
@@ -209,20 +228,28 @@ class _ResultLayout:
         return (LINE * max(map(len, texts)) + 0.5) * self.font
 
     def _labels(self, group: _PanelGroup) -> list[str]:
-        """The names of the rows. In the main panel, each is followed by its mark."""
+        """The names of the rows, each followed by its mark."""
         faint = f'<br><span style="color:{FAINT_INK}">{{}}</span>'
         return [
-            _joined(name) + "".join(faint.format(as_plotly_text(line)) for line in mark * group.is_main)
-            for name, mark in zip(self.names, self.marks, strict=True)
+            _joined(name) + "".join(faint.format(as_plotly_text(line)) for line in mark)
+            for name, mark in zip(self.names, self._shown_marks(group), strict=True)
         ]
+
+    def _shown_marks(self, group: _PanelGroup) -> list[list[str]]:
+        """The lines of each row's mark. Only the main panel shows marks."""
+        if group.is_main:
+            return self.marks
+        return [[] for _ in self.marks]
 
     def _row_heights(self, group: _PanelGroup) -> list[float]:
         is_close = not group.is_main or len(self.rows) > _MANY
-        space = (0.2 if is_close else 0.8) + (0 if self.medium.is_print else 0.3 if is_close else 0.9)
+        space = 0.2 if is_close else 0.8
+        if not self.medium.is_print:
+            space += 0.3 if is_close else 0.9
         cells = [column.cells for column in self._columns(group, group.panels[0])]
         lines = [
-            max(len(name) + len(mark) * group.is_main, *map(len, numbers))
-            for name, mark, *numbers in zip(self.names, self.marks, *cells, strict=True)
+            max(len(name) + len(mark), *map(len, numbers))
+            for name, mark, *numbers in zip(self.names, self._shown_marks(group), *cells, strict=True)
         ]
         return [(LINE * count + space) * self.font for count in lines]
 
@@ -257,7 +284,9 @@ def _marks(panel: ResultPanel, middles: Sequence[float], size: float, width: flo
     ]
     is_plain = [dot.kind == "complete" for _, dot, _ in placed]
     runs = {
-        **{"name": "runs", "x": values, "y": [y for *_, y in placed]},
+        "name": "runs",
+        "x": values,
+        "y": [y for *_, y in placed],
         "hovertext": [_hover(f"{row.name}, {dot.text}") for row, dot, _ in placed],
         "marker": {
             "color": [COLOURS[row.side] if dot.kind in ("complete", "unused") else INK for row, dot, _ in placed],
@@ -268,7 +297,9 @@ def _marks(panel: ResultPanel, middles: Sequence[float], size: float, width: flo
     }
     several = [(row, middle) for row, middle in zip(panel.rows, middles, strict=True) if len(row.dots) > 1]
     means = {
-        **{"name": "means", "x": [row.mean for row, _ in several], "y": [middle for _, middle in several]},
+        "name": "means",
+        "x": [row.mean for row, _ in several],
+        "y": [middle for _, middle in several],
         "hovertext": [_hover(f"{row.name}, mean: {row.mean_text}") for row, _ in several],
         "marker": {"symbol": "line-ns", "size": 1.35 * size, "line": {"width": size / 5, "color": INK}},
     }
@@ -286,8 +317,14 @@ def _lanes(values: Sequence[float], reach: float) -> list[int]:
 
 def _numbers(column: _Column, rows: Sequence[VariantRow], at: float, middles: Sequence[float]) -> Spec:
     return {
-        **{"type": "scatter", "mode": "text", "name": "numbers", "hoverinfo": "skip", "cliponaxis": False},
-        **{"x": [at] * len(rows), "y": middles, "textposition": "middle right"},
+        "type": "scatter",
+        "mode": "text",
+        "name": "numbers",
+        "hoverinfo": "skip",
+        "cliponaxis": False,
+        "x": [at] * len(rows),
+        "y": middles,
+        "textposition": "middle right",
         "text": [*map(_joined, column.cells)],
         "textfont": {"color": [COLOURS[row.side] if row.side and column.is_difference else INK for row in rows]},
     }
@@ -322,7 +359,10 @@ def _tick_labels(ticks: Sequence[float], step: float) -> list[str]:
 
 
 def _starred(row: VariantRow, interval: str = "") -> str:
-    return f"{row.difference} {interval}".strip() + "*" * bool(row.side)
+    text = f"{row.difference} {interval}".strip()
+    if row.side:
+        text += "*"
+    return text
 
 
 def _joined(lines: Sequence[str]) -> str:

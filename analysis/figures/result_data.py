@@ -123,7 +123,8 @@ class Result:
 
 def result_of(comparisons: Comparisons, against: str) -> Result:
     """The result at equal steps, with the variant `against` as the baseline."""
-    runs, names = comparisons.runs, variant_names(comparisons.variants)
+    runs = comparisons.runs
+    names = variant_names(comparisons.variants)
     is_compared = len(names) > 1 and not is_tuning(runs)
     by_endpoint = _rankings(comparisons, against, is_compared)
     main = {*map(comparisons.endpoint, headlines(runs))}
@@ -132,21 +133,28 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
         measured = comparisons.measured(endpoint)
         rows = _ranked_rows(comparisons, endpoint, ranked, names) if is_compared else _point_rows(comparisons, endpoint)
         panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
-    order = {row.label: place for panel in panels[:1] for place, row in enumerate(panel.rows)}
-    panels = [replace(each, rows=tuple(sorted(each.rows, key=lambda row: order[row.label]))) for each in panels]
-    notes = run_notes_of([each.difference for ranked in by_endpoint.values() for each in ranked])
+    if panels:
+        order = {row.label: place for place, row in enumerate(panels[0].rows)}
+        panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]
+    notes = run_notes_of([entry.difference for ranked in by_endpoint.values() for entry in ranked])
     finding = _unfinished(runs) or (finding_of(comparisons, against) if is_compared and panels else "")
     return Result(against, names[against], tuple(panels), finding, _key(panels, names[against]), tuple(notes))
 
 
 def in_percent(result: Result) -> Result:
     """The panels of shares in percent, like the table for a paper. The finding and the notes stay as they are."""
-    shares = [it for it in result.panels if it.unit == SHARE and all(abs(row.mean or 0) <= 1 for row in it.rows)]
-    decimals = 1 + any(0 < (row.half or 0) < 0.001 for panel in shares for row in panel.rows)
-    panels = [
-        replace(it, unit="%", rows=tuple(_row_in_percent(row, decimals) for row in it.rows)) if it in shares else it
-        for it in result.panels
+    shares = [
+        panel for panel in result.panels if panel.unit == SHARE and all(abs(row.mean or 0) <= 1 for row in panel.rows)
     ]
+    has_narrow_interval = any(0 < (row.half or 0) < 0.001 for panel in shares for row in panel.rows)
+    decimals = 2 if has_narrow_interval else 1
+    panels = []
+    for panel in result.panels:
+        if panel in shares:
+            rows = tuple(_row_in_percent(row, decimals) for row in panel.rows)
+            panels.append(replace(panel, unit="%", rows=rows))
+        else:
+            panels.append(panel)
     return replace(result, panels=tuple(panels))
 
 
@@ -160,7 +168,8 @@ def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
         texts |= {"interval": f"({text(row.low)} to {text(row.high)})", "margin": f"{PLUS_MINUS} {text(row.half)}"}
     elif row.interval:
         texts["interval"] = f"({row.spread} {PLUS_MINUS} {text(row.half)})"
-    numbers = {name: it and 100 * it for name in ("mean", "effect", "low", "high", "half") for it in [vars(row)[name]]}
+    shares = {name: getattr(row, name) for name in ("mean", "effect", "low", "high", "half")}
+    numbers = {name: 100 * share for name, share in shares.items() if share is not None}
     dots = tuple(replace(dot, value=100 * dot.value) for dot in row.dots)
     return VariantRow(**(vars(row) | texts | numbers | {"dots": dots}))
 
@@ -233,14 +242,14 @@ def _with_difference(row: VariantRow, ranked: Ranked) -> VariantRow:
     row = replace(row, effect=difference.effect, difference=with_minus(written(difference, difference.effect, DIGITS)))
     if not difference.is_tested:
         text = spread(difference, DIGITS)
-        return (
-            replace(row, interval=f"({text})", half=difference.half_width, spread=spread_kind(difference))
-            if text
-            else row
-        )
+        if not text:
+            return row
+        return replace(row, interval=f"({text})", half=difference.half_width, spread=spread_kind(difference))
     ends = (difference.low, difference.high, difference.half_width)
-    low, high, half = (written(difference, it, DIGITS, "") for it in ends)
-    side: Side = "" if not ranked.is_clear else "above" if difference.effect > 0 else "below"
+    low, high, half = (written(difference, value, DIGITS, "") for value in ends)
+    side: Side = ""
+    if ranked.is_clear:
+        side = "above" if difference.effect > 0 else "below"
     row = replace(row, low=difference.low, high=difference.high, p=ranked.p, side=side, half=difference.half_width)
     return replace(row, interval=with_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
 
@@ -249,27 +258,40 @@ def _dots(
     comparisons: Comparisons, endpoint: str, against: str | None = None, run_accounts: Sequence[Account] = ()
 ) -> dict[str, list[tuple[Dot, str]]]:
     """The runs that have a value, each with its point, by variant. run_accounts: from the comparisons."""
-    runs, scale = comparisons.runs, comparisons.scale(endpoint)
+    runs = comparisons.runs
+    scale = comparisons.scale(endpoint)
     condition = statuses(comparisons.histories, comparisons.measured(endpoint))
     condition |= {str(run.run_id): run.condition for run in run_accounts}
     unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
     of_accounts = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}
     collapses = of_accounts if run_accounts else comparisons.collapses.by_run
-    names, points = _run_names(runs), dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
+    names = _run_names(runs)
+    points = dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
     by_variant: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
     for variant, dots in by_variant.items():
         for run, value in comparisons.values(variant, endpoint, against).items():
             if not isfinite(value):
                 continue
-            (seed, name), collapse = names[str(run)], collapses.get(str(run))
-            kind: Kind = "unused" if run in unused else "complete"
-            kind = "collapsed" if collapse else "failed" if condition[str(run)] in FAILED else kind
-            facts = [
-                str(condition[str(run)]) if condition[str(run)] != Status.complete else "",
-                f"{accounts.COLLAPSED} ({collapse.words})" if collapse else "",
-                "not used in the difference" if run in unused else "",
-            ]
-            dot = Dot(str(run), seed, float(value), kind, "", name, tuple(filter(None, facts)))
+            seed, name = names[str(run)]
+            collapse = collapses.get(str(run))
+            status = condition[str(run)]
+            kind: Kind
+            if collapse:
+                kind = "collapsed"
+            elif status in FAILED:
+                kind = "failed"
+            elif run in unused:
+                kind = "unused"
+            else:
+                kind = "complete"
+            facts = []
+            if status != Status.complete:
+                facts.append(str(status))
+            if collapse:
+                facts.append(f"{accounts.COLLAPSED} ({collapse.words})")
+            if run in unused:
+                facts.append("not used in the difference")
+            dot = Dot(str(run), seed, float(value), kind, "", name, tuple(facts))
             dots.append((dot.with_value(dot.value, with_minus(number(value, scale, DIGITS))), points[run]))
     return by_variant
 
@@ -297,13 +319,18 @@ def _key(panels: Sequence[ResultPanel], against: str) -> str:
     """Explains the marks that these panels have, and no others."""
     rows = [row for panel in panels for row in panel.rows]
     kinds = {dot.kind for row in rows for dot in row.dots}
-    parts = ["Dot: one run", *["line: mean"] * any(len(row.dots) > 1 for row in rows)]
-    parts += [f"dotted line: {against}"] * any(row.is_baseline and row.dots != () for row in rows)
+    parts = ["Dot: one run"]
+    if any(len(row.dots) > 1 for row in rows):
+        parts.append("line: mean")
+    if any(row.is_baseline and row.dots for row in rows):
+        parts.append(f"dotted line: {against}")
     parts += [words for kind, words in _SYMBOLS.items() if kind in kinds]
     sentences = ["; ".join(parts)]
     if any(row.effect is not None for row in rows):
-        is_tested = any(row.p is not None for row in rows)
-        sentences.append(f"Numbers: difference from {against}" + ", with its 95% interval" * is_tested)
+        numbers = f"Numbers: difference from {against}"
+        if any(row.p is not None for row in rows):
+            numbers += ", with its 95% interval"
+        sentences.append(numbers)
     sentences += [words for kind, words in _SPREADS.items() if any(row.spread == kind for row in rows)]
     if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
         sentences.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")

@@ -35,10 +35,13 @@ _HEIGHT, _GAP = 104, 18  # pixels
 
 def spaghetti(runs: Runs, x: XAxis) -> Drawing:
     """One row per point, one column per metric. With several base models, each has its own dash."""
-    drawn, panels = drawn_looks(runs), (ACCURACY, ENTROPY, kl_panel(runs))
+    drawn = drawn_looks(runs)
+    panels = (ACCURACY, ENTROPY, kl_panel(runs))
     shared_bases = [] if own_bases(runs) else bases(runs)
     dashes = {base: DASHES[place % len(DASHES)] for place, base in enumerate(shared_bases)}
-    note = "Thin: single runs" + "".join(f", base {base} {dash}" for base, dash in dashes.items() if len(dashes) > 1)
+    note = "Thin: single runs"
+    if len(dashes) > 1:
+        note += "".join(f", base {base} {dash}" for base, dash in dashes.items())
     titles = [f"{panel.title}, {panel.unit}" for panel in panels] + [""] * (len(panels) * (len(drawn) - 1))
     text = caption(runs, note, MEASURED_ON)
     heading = Heading("Every run by itself", _finding(runs))
@@ -46,8 +49,11 @@ def spaghetti(runs: Runs, x: XAxis) -> Drawing:
     figure = sheet(titles, len(panels), _HEIGHT, [], text, heading, **grid)
     dash_of, tables = _dash_of(runs, dashes), []
     for column, panel in enumerate(panels, start=1):
-        single, mean = run_curves(runs, panel.key, x), curves(runs, panel.key, x)
-        y_range, runs_of, mean_of = _range(single, mean, panel), by_point(single), by_point(mean)
+        single = run_curves(runs, panel.key, x)
+        mean = curves(runs, panel.key, x)
+        y_range = _range(single, mean, panel)
+        runs_of = by_point(single)
+        mean_of = by_point(mean)
         for row, (point, look) in enumerate(drawn.items(), start=1):
             if point in mean_of:
                 _add_single(figure, runs_of[point], look, dash_of, row, column)

@@ -33,8 +33,10 @@ def too_few(runs: Runs) -> str | None:
 def seed_spread(runs: Runs, x: XAxis) -> Drawing:
     """One panel per metric, one line per point."""
     drawn, panels = drawn_looks(runs), compared(runs)
-    text, heading = caption(runs, NOTE, band=False, paired=True), Heading("Spread between seeds", _finding(runs))
-    titles, entries = [for_figure(panel.title) for panel in panels], [look.name for look in drawn.values()]
+    text = caption(runs, NOTE, band=False, paired=True)
+    heading = Heading("Spread between seeds", _finding(runs))
+    titles = [for_figure(panel.title) for panel in panels]
+    entries = [look.name for look in drawn.values()]
     figure = sheet(titles, 2, 270, entries, text, heading)
     data = spreads(runs, panels, x)
     for panel, (row, column) in zip(panels, figure.cells, strict=False):

@@ -175,7 +175,8 @@ def _free_colour(taken: Collection[Look], preset: Look | None) -> str:
 
 def _free_dash(colour: str, taken: Collection[Look]) -> str:
     """The dash that is least used with this colour, then with colours like it, then with any colour."""
-    same, alike = [look.dash for look in taken if look.colour == colour], _dashes_like(colour, taken)
+    same = [look.dash for look in taken if look.colour == colour]
+    alike = _dashes_like(colour, taken)
     dashes = Counter(look.dash for look in taken)
     return min(DASHES, key=lambda dash: (same.count(dash), alike.count(dash), dashes[dash]))
 

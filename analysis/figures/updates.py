@@ -45,7 +45,8 @@ def updates(runs: Runs) -> Drawing:
 
 def updates_drawing(explanation: Explanation) -> Drawing:
     """One row for each variant. The bars of the kinds add up to the whole update."""
-    total, variants = sum(explanation.responses.values()), explanation.variants
+    total = sum(explanation.responses.values())
+    variants = explanation.variants
     kinds = {
         kind: Look(f"{kind} ({count / total:.0%})", colour, "solid")
         for (kind, count), colour in zip(explanation.responses.items(), _COLOURS, strict=True)
@@ -55,10 +56,12 @@ def updates_drawing(explanation: Explanation) -> Drawing:
         f"first-order effect of one step with Adam's scaling. Lines are 95% intervals over {explanation.batches} "
         "batches. A run moves less, so compare the rows."
     )
-    if hidden := {name: each["not_shown"] for name, each in variants.items() if each["not_shown"]}:
+    if hidden := {name: variant["not_shown"] for name, variant in variants.items() if variant["not_shown"]}:
         caption += f" *Not shown: {few([*dict.fromkeys(chain.from_iterable(hidden.values()))], 5)}."
-    titles, entries = [title for title, _ in _PANELS.values()], [look.name for look in (*kinds.values(), _TOTAL)]
-    heading, height = Heading("Which responses do the work?", explanation.sentence), max(120, _ROW * len(variants))
+    titles = [title for title, _ in _PANELS.values()]
+    entries = [look.name for look in (*kinds.values(), _TOTAL)]
+    heading = Heading("Which responses do the work?", explanation.sentence)
+    height = max(120, _ROW * len(variants))
     grid: Spec = {"left": NAMES, "shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.03}
     figure = sheet(titles, len(_PANELS), height, entries, caption, heading, **grid)
     data = explanation.table[explanation.table["quantity"].isin([*_PANELS])]
@@ -70,7 +73,12 @@ def updates_drawing(explanation: Explanation) -> Drawing:
         figure.update_xaxes(title_text=unit, zeroline=True, zerolinecolor=INK, row=1, col=column)
     figure.update_layout(barmode="relative", bargap=0.3)
     variant_looks = looks([*variants])
-    names = ["<br>".join(wrap(variant_looks[name].name + "*" * (name in hidden), _LETTERS)) for name in variants]
+    names = []
+    for name in variants:
+        label = variant_looks[name].name
+        if name in hidden:
+            label += "*"
+        names.append("<br>".join(wrap(label, _LETTERS)))
     figure.update_yaxes(tickvals=[*range(len(names))], ticktext=names, range=[len(names) - 0.5, -0.5], showgrid=False)
     add_legend(figure, kinds | {ALL: _TOTAL}, areas=True)
     return Drawing("updates", figure, data.reset_index(drop=True))
@@ -79,8 +87,11 @@ def updates_drawing(explanation: Explanation) -> Drawing:
 def _places(rows: pd.DataFrame) -> Spec:
     """Each quantity and kind has one row for each variant, in their order."""
     return {
-        **{"x": 100 * rows["value"], "y": [*range(len(rows))], "customdata": 100 * rows["half_width"]},
-        **{"showlegend": False, "hovertemplate": "%{x:.2f} ± %{customdata:.2f}"},
+        "x": 100 * rows["value"],
+        "y": [*range(len(rows))],
+        "customdata": 100 * rows["half_width"],
+        "showlegend": False,
+        "hovertemplate": "%{x:.2f} ± %{customdata:.2f}",
     }
 
 

@@ -181,7 +181,8 @@ def one_per_step(steps: Ints, values: Floats) -> Series:
     """
     if has_several_per_step(steps):
         starts = np.flatnonzero(np.diff(steps, prepend=steps[0] - 1))
-        steps, values = steps[starts], np.add.reduceat(values, starts) / np.diff(starts, append=len(steps))
+        values = np.add.reduceat(values, starts) / np.diff(starts, append=len(steps))
+        steps = steps[starts]
     order = np.argsort(steps, kind="stable")
     last = order[np.diff(steps[order], append=np.iinfo(np.int64).max) != 0]
     is_in_order = (np.diff(steps) < 0).sum() <= len(steps) / 4

@@ -30,7 +30,8 @@ def read_baseline(path: Path) -> Runs:
         cells = [_cell(path, number, run, has_bases) for number, run in enumerate(content["runs"])]
         if not cells or len({cell.run_id for cell in cells}) < len(cells):
             raise ValueError("it has no run, or a seed twice")
-        names, described = dict(content["names"]), {name: content.get(name) for name in DESCRIBED}
+        names = dict(content["names"])
+        described = {name: content.get(name) for name in DESCRIBED}
         plan: dict[str, Any] = {"benchmarks": dict(content["benchmarks"]), "names": names}
         plan |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
         plan["stated"] = {
@@ -63,7 +64,8 @@ def _problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:
 def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> StudyCell:
     metrics = {}
     for key, curve in stored["metrics"].items():
-        steps, values = np.array(curve["steps"], dtype=np.int64), np.array(curve["values"], dtype=np.float64)
+        steps = np.array(curve["steps"], dtype=np.int64)
+        values = np.array(curve["values"], dtype=np.float64)
         if steps.ndim != 1 or steps.shape != values.shape or not len(steps) or (np.diff(steps) <= 0).any():
             raise ValueError(f"{key} needs one value for each step, in their order")
         metrics[key] = steps, values

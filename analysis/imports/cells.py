@@ -101,4 +101,8 @@ def _similar_names(runs: RunNames, key: Callable[[str], str]) -> list[list[str]]
 
 def axis_name(column: str) -> str:
     """Renames a column whose name the run table already uses: ``model`` becomes ``model_name``."""
-    return "model_name" if column == "model.path" else f"{column}_name" if column in _RESERVED else column
+    if column == "model.path":
+        return "model_name"
+    if column in _RESERVED:
+        return f"{column}_name"
+    return column

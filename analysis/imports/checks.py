@@ -117,7 +117,7 @@ def _other_rankings(cells: Sequence[StudyCell]) -> Iterable[str]:
     for cell in cells:
         metrics = cell.run.metrics
         for setting, name in cell.run.settings.items():
-            prefix = f"{setting.removeprefix('accuracy.')}/" * (name not in metrics)
+            prefix = "" if name in metrics else f"{setting.removeprefix('accuracy.')}/"
             if setting.startswith("accuracy.") and (main := prefix + name) in metrics:
                 for other in accuracies_in([key.removeprefix(prefix) for key in metrics if key.startswith(prefix)]):
                     pair = metrics[main][1][-1], metrics[prefix + other][1][-1]
@@ -146,7 +146,8 @@ def _unused_columns(cells: Sequence[StudyCell]) -> Iterable[str]:
     unlisted: list[str] = []
     for why, names in by_reason.items():
         if why == Skip.EMPTY:
-            yield f"left out the column{'s' * (len(names) > 1)} {few(names, 12)}: {why}"
+            noun = "columns" if len(names) > 1 else "column"
+            yield f"left out the {noun} {few(names, 12)}: {why}"
         elif len(by_reason) < MOST_NAMED or any(map(is_result, names)):
             yield f"{why}: such cells count as missing"
         else:

@@ -85,8 +85,10 @@ def _reported_failures(cells: Sequence[StudyCell], is_cut: bool) -> dict[str, st
     for cell in (cell for cell in cells if cell.state == "done"):
         planned = cell.run.settings.get("max_steps", "")
         is_short = cell.run.has_curves and planned.isdecimal() and cell.run.last_step < NEARLY * int(planned)
-        if word := reported_state(cell) or "unfinished" * (is_short and not is_cut):
+        if word := reported_state(cell):
             by_run[cell.run_id] = word
+        elif is_short and not is_cut:
+            by_run[cell.run_id] = "unfinished"
     return by_run
 
 
@@ -95,7 +97,9 @@ def _evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict
 
     The run table cannot provide them, because it only has settings with one value in each variant.
     """
-    tests = (is_part_of_score, counts_training, *((counts_problems, sets_evaluation) * with_numbers))
+    tests = [is_part_of_score, counts_training]
+    if with_numbers:
+        tests += [counts_problems, sets_evaluation]
     all_names = {name for cell in cells for name in cell.run.settings}
     names = {name for name in all_names if any(test(name) for test in tests)}
     unlimited = {name: "none" for name in names if name.startswith("limit.")}
@@ -212,7 +216,9 @@ def _with_summaries(
         logged = [values_by_step(run[key]) if key in run else {} for run in metrics]
         candidates = ((name, unit) for name in columns for unit in (1, 100) if name != key)
         fitting = [(name, unit) for name, unit in candidates if _is_mean_of(logged, scores, name, unit)]
-        for at, run in enumerate(scores) if fitting else ():
+        if not fitting:
+            continue
+        for at, run in enumerate(scores):
             if added := _scores_of_summary(run, key, logged[at], fitting):
                 extended[at][key] = {**run.get(key, {}), **added}
     return extended

@@ -80,7 +80,8 @@ _CORE_REWARD = re.compile(r"val-core/(?P<set>.+)/reward/mean(?:@|_at_)(?P<k>\d+)
 _VERL_ACC = re.compile(r"val-(?:core|aux)/(?P<set>.+)/acc/mean(?:@|_at_)(?P<k>\d+)")
 _PASS1 = re.compile(r"(?:eval/)?eval_(?P<set>.+)_pass1")  # OpenRLHF: the mean reward
 _AGENT_REWARD = re.compile(r"(train/agg/all/[^/]+)/reward/mean")  # prime-rl
-_VERL_SCORE, _VERL_REWARD = "critic/score/mean", "critic/rewards/mean"  # before and after the KL penalty
+_VERL_SCORE = "critic/score/mean"  # before the KL penalty
+_VERL_REWARD = "critic/rewards/mean"  # after the KL penalty
 # Settings and metrics that show that a trainer drops groups before it logs: tinker-cookbook, OpenRLHF and verl.
 _FILTER_SETTING = re.compile(r"(remove_constant_reward_groups|dynamic_filtering(_enable)?|filter_groups[./]enable)$")
 _FILTER_METRIC = re.compile(r"dynamic_filtering_pass_rate$|/filter_groups/")
@@ -197,7 +198,8 @@ def _runs_by_layout(runs: Sequence[LoggedRun]) -> dict[tuple[str, ...], list[Log
 
 def _names_by_metric(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
     """For each metric, minrl's names for it in all runs. A run without a translation adds the logged name."""
-    layouts, filtered = _runs_by_layout(runs), _after_filter(runs)
+    layouts = _runs_by_layout(runs)
+    filtered = _after_filter(runs)
     shares, rewards = _shares_and_rewards(runs, {key for layout in layouts for key in layout})
     held_out = _held_out(layouts, shares, rewards)
     meanings: dict[str, set[str]] = defaultdict(set)
@@ -211,7 +213,8 @@ def _names_by_metric(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
                 continue  # later versions log it in addition
             elif plain in _CONDITIONS and not all(map(_CONDITIONS[plain], members)):
                 name = key
-            for ours in {_kl_of(run, key) for run in members} if plain == "kl" else {name}:
+            translated = {_kl_of(run, key) for run in members} if plain == "kl" else {name}
+            for ours in translated:
                 meanings[key].add(key if key in filtered and ours.startswith(_OF_ALL_SAMPLES) else ours)
     return meanings
 

@@ -61,7 +61,9 @@ class Sources:
     @property
     def others(self) -> list[Runs]:
         """The runs that are already read."""
-        return [*([] if self.study is None else [self.study]), *self.baselines]
+        if self.study is None:
+            return list(self.baselines)
+        return [self.study, *self.baselines]
 
     @property
     def label(self) -> str:
@@ -97,11 +99,13 @@ def find_sources(
     A sweep or an imported study wins over a folder of the same name. Raises `ConfigError` for a name that is not found,
     for sources that form no study, and for reading options without a source to which they apply.
     """
-    options, baseline_files = options or ReadOptions(), [*filter(is_baseline_file, sources)]
+    options = options or ReadOptions()
+    baseline_files = [*filter(is_baseline_file, sources)]
     sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
     names = [(source, sorter.own_name(source)) for source in sources if source not in baseline_files]
     sweeps = tuple(name for _, name in names if name is not None)
-    foreign, flags = [source for source, name in names if name is None], options.arguments()
+    foreign = [source for source, name in names if name is None]
+    flags = options.arguments()
     arguments = (*sweeps, *map(public, foreign), *flags, *baseline_files)
     opened = Sources(sweeps, runs_dir, tracking_uri, warnings=tuple(sorter.warnings), arguments=arguments)
     if foreign:

@@ -39,5 +39,9 @@ class ReadOptions:
         named = ("variant", "seed", "pattern", "step", "until", "experiment", "kind")
         values = [(name, value) for name in named if (value := getattr(self, name)) is not None]
         pairs = [*values, *(("axis", axis) for axis in self.axes)]
-        flags = ["--newest"] * self.newest + ["--accept-draft"] * self.accept_draft
-        return [text for name, value in pairs for text in (f"--{name}", str(value))] + flags
+        arguments = [text for name, value in pairs for text in (f"--{name}", str(value))]
+        if self.newest:
+            arguments.append("--newest")
+        if self.accept_draft:
+            arguments.append("--accept-draft")
+        return arguments

@@ -47,7 +47,7 @@ def read(sources: Sequence[str], options: ReadOptions, name: str, command: str, 
     draft = {
         "doubts": doubts,
         "description": as_short_yaml(content, detected),
-        "command": f"minrl describe {arguments}" * bool(content),
+        "command": f"minrl describe {arguments}" if content else "",
     }
     plan = {IMPORTED: {**detected.study.plan[IMPORTED], "draft": draft}}
     return replace(detected, study=replace(detected.study, plan=plan))
@@ -73,7 +73,12 @@ def describe(
     Raises `ConfigError` if the files form no study, and if the study file exists and `force` is not set.
     """
     detected = read_study(sources, options, "study", "describe")
-    target = Path(shown(detected.root / NAME)) if out is None else out / NAME if out.is_dir() else out
+    if out is None:
+        target = Path(shown(detected.root / NAME))
+    elif out.is_dir():
+        target = out / NAME
+    else:
+        target = out
     if target.suffix not in (".yaml", ".yml") or (target.exists() and not force):
         cause = "exists: edit it, or give --force to replace it" if target.exists() else "must end in .yaml"
         raise ConfigError(f"{target} {cause}")

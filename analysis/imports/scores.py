@@ -63,7 +63,8 @@ def is_problem_text(name: str) -> bool:
 
 def of_shards(shards: Sequence[Scores]) -> Scores:
     """The scores of all shards. If each shard numbers its problems from the start, only their positions are left."""
-    ids, values = np.concatenate([shard.ids for shard in shards]), np.concatenate([shard.values for shard in shards])
+    ids = np.concatenate([shard.ids for shard in shards])
+    values = np.concatenate([shard.values for shard in shards])
     if matched_by(ids) == "position" or (len({*ids}) < len(ids) and all(map(str.isdigit, ids))):
         return Scores(np.array(position_ids(len(ids)), object), values)
     places, problems = pd.factorize(ids)
@@ -102,7 +103,8 @@ def _need_other_ids(lasts: Sequence[Scores]) -> bool:
     Row numbers are no evidence that two different prompts are the same problem, so they count only if a run has no
     texts.
     """
-    lacking, others = [last.other_ids is None for last in lasts], [last.fallback_ids for last in lasts]
+    lacking = [last.other_ids is None for last in lasts]
+    others = [last.fallback_ids for last in lasts]
     if all(lacking) or _overlap([last.ids for last in lasts]) or not _overlap(others):
         return False
     are_counted = all(map(str.isdigit, others[0])) and max(map(int, others[0])) <= len(others[0])

@@ -20,13 +20,19 @@ def cells_table(cells: Sequence[StudyCell]) -> TextTable:
     seeds = sorted({cell.seed for cell in cells})
     if all(cell.is_alone for cell in cells):
         return TextTable(["variant", "last step"], [(cell.point, cell.run.last_step) for cell in cells], "lr")
-    shown, further = seeds[:MOST_SEEDS], set(seeds[MOST_SEEDS:])
+    shown = seeds[:MOST_SEEDS]
+    further = set(seeds[MOST_SEEDS:])
     rows = []
     for point, runs in lists_by_key((cell.point, cell) for cell in sorted(cells, key=lambda cell: cell.label)).items():
         last_steps = {cell.seed: cell.run.last_step for cell in runs}
-        steps = [str(last_steps.get(seed, "-")) for seed in shown]
-        rows.append([point, *steps, *[str(len(last_steps.keys() & further))] * bool(further)])
-    return TextTable(["last step", *(f"seed {seed}" for seed in shown), *["further seeds"] * bool(further)], rows, "lr")
+        row = [point, *(str(last_steps.get(seed, "-")) for seed in shown)]
+        if further:
+            row.append(str(len(last_steps.keys() & further)))
+        rows.append(row)
+    head = ["last step", *(f"seed {seed}" for seed in shown)]
+    if further:
+        head.append("further seeds")
+    return TextTable(head, rows, "lr")
 
 
 def metric_lines(study: Imported) -> Iterator[str]:
@@ -57,7 +63,10 @@ def _seeds(cells: Sequence[StudyCell]) -> list[str]:
     if cells and cells[0].is_alone:
         return ["one run each"]
     seeds = sorted({cell.seed for cell in cells if cell.has_seed})
-    parts = [f"seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}"] if seeds else []
+    parts = []
+    if seeds:
+        noun = "seeds" if len(seeds) > 1 else "seed"
+        parts.append(f"{noun} {seed_range(seeds)}")
     if numbered := sum(not cell.has_seed for cell in cells):
         parts.append(f"{plural(numbered, 'run')} without a seed" if seeds else "no seeds")
     return parts

@@ -60,7 +60,9 @@ class StudyCell:
 
     @property
     def run_id(self) -> str:
-        return self.label + MARK * self.is_reference
+        if self.is_reference:
+            return self.label + MARK
+        return self.label
 
 
 @dataclass(frozen=True)

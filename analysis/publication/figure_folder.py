@@ -50,7 +50,8 @@ def draw(
 ) -> DrawnFigures:
     """Raises `ConfigError` for an unknown variant, setting or metric, and for runs that cannot be compared."""
     runs = slices.at(runs, at) if at else runs
-    against, labels = against and find_variant([runs], against), find_variants([runs], variants)
+    against = against and find_variant([runs], against)
+    labels = find_variants([runs], variants)
     if labels is not None:
         if against is not None and against not in labels:
             raise ConfigError(f"--against {against} is not among --variants {','.join(labels)}: add it there")
@@ -67,8 +68,12 @@ def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list
     folders = []
     for runs in sweeps:
         archive = [Path(runs.source).stem] if runs.source.endswith(".zip") and not is_imported(runs) else []
-        default = Path(runs_dir, *archive, runs.sweep, "figures")
-        folder = default if out is None else out / runs.sweep if len(sweeps) > 1 else out
+        if out is None:
+            folder = Path(runs_dir, *archive, runs.sweep, "figures")
+        elif len(sweeps) > 1:
+            folder = out / runs.sweep
+        else:
+            folder = out
         if folder in folders:
             raise ConfigError(
                 f"the figures of two sweeps would both be written to {folder}: draw one at a time, with --out"

@@ -35,7 +35,11 @@ def _text(text: str) -> Styled:
 
 
 def _raised(marks: str) -> str:
-    return r"\*" if marks == "*" else f"<sup>{marks}</sup>" if marks else ""
+    if not marks:
+        return ""
+    if marks == "*":
+        return r"\*"
+    return f"<sup>{marks}</sup>"
 
 
 def _markdown_cell(cell: TableCell) -> tuple[str | Styled, ...]:
@@ -77,7 +81,9 @@ def _tabular(table: PaperTable) -> Iterator[str]:
     """Differences are below their levels, or next to them if there is only one endpoint."""
     has_levels = any(cell.level for row in table.rows for cell in row.cells)
     is_stacked = has_levels and len(table.headings) > 1
-    headings = [*table.headings, *["Difference"] * (has_levels and not is_stacked)]
+    headings = list(table.headings)
+    if has_levels and not is_stacked:
+        headings.append("Difference")
     yield r"\resizebox{\ifdim\width>\linewidth\linewidth\else\width\fi}{!}{%"
     yield rf"\begin{{tabular}}{{@{{}}lc{'r' * len(headings)}}}"
     yield r"\toprule"
@@ -85,11 +91,13 @@ def _tabular(table: PaperTable) -> Iterator[str]:
     yield r"\midrule"
     for at, row in enumerate(table.rows):
         if is_stacked:
-            yield from [r"\addlinespace[2pt]"] * bool(at)
+            if at > 0:
+                yield r"\addlinespace[2pt]"
             yield from _stacked(row)
         else:
-            levels = [_level(cell) for cell in row.cells if has_levels]
-            differences = [_difference(cell) or "--" * (not has_levels) for cell in row.cells]
+            levels = [_level(cell) for cell in row.cells] if has_levels else []
+            placeholder = "" if has_levels else "--"
+            differences = [_difference(cell) or placeholder for cell in row.cells]
             yield _line([for_latex(row.name) + _superscript(row.marks), for_latex(row.count), *levels, *differences])
     yield r"\bottomrule"
     yield r"\end{tabular}}"
@@ -98,11 +106,15 @@ def _tabular(table: PaperTable) -> Iterator[str]:
 def _stacked(row: TableRow) -> Iterator[str]:
     """A long name continues in the line of the differences."""
     first, *rest = _wrapped(row.name, max(_NAME, len(row.name) // 2 + 3))
-    names = [for_latex(first), rf"\quad {for_latex(' '.join(rest))}" if rest else ""]
-    names[bool(rest)] += _superscript(row.marks)
-    yield _line([names[0], for_latex(row.count), *map(_level, row.cells)])
+    upper = for_latex(first)
+    lower = ""
+    if rest:
+        lower = rf"\quad {for_latex(' '.join(rest))}" + _superscript(row.marks)
+    else:
+        upper += _superscript(row.marks)
+    yield _line([upper, for_latex(row.count), *map(_level, row.cells)])
     if rest or any(cell.difference for cell in row.cells):
-        yield _line([names[1], "", *map(_difference, row.cells)])
+        yield _line([lower, "", *map(_difference, row.cells)])
 
 
 def _wrapped(text: str, width: int) -> list[str]:

@@ -18,8 +18,14 @@ _BLOCK = re.compile(r"^(\d+(?=[.)](?: |$))|(?=#|[-+]+(?: |$)))")  # starts a lis
 _ASCII = {
     **{each: f"\\{each}" for each in "_%&#${}"},
     **{each: f"{{{each}}}" for each in "[]*"},  # after \\ they would be its arguments
-    **{"\\": r"\textbackslash{}", "^": r"\textasciicircum{}", "~": r"\textasciitilde{}", "`": r"\textasciigrave{}"},
-    **{"<": r"\textless{}", ">": r"\textgreater{}", "|": r"\textbar{}", '"': r"\texttt{\char34}"},
+    "\\": r"\textbackslash{}",
+    "^": r"\textasciicircum{}",
+    "~": r"\textasciitilde{}",
+    "`": r"\textasciigrave{}",
+    "<": r"\textless{}",
+    ">": r"\textgreater{}",
+    "|": r"\textbar{}",
+    '"': r"\texttt{\char34}",
 }
 _LETTERS = {"ß": "ss", "æ": "ae", "Æ": "AE", "œ": "oe", "Œ": "OE", "ø": "o", "Ø": "O", "ł": "l", "Ł": "L"}
 _ACCENTS = dict(
@@ -34,20 +40,20 @@ _MATH = {
         unicodedata.lookup(f"GREEK {'SMALL' if name.islower() else 'CAPITAL'} LETTER {name.replace('mbd', 'md')}"): name
         for name in _GREEK.split()
     },
-    **{
-        "±": "pm",
-        "\N{MULTIPLICATION SIGN}": "times",
-        "→": "rightarrow",
-        "≤": "leq",
-        "≥": "geq",
-        "\N{MICRO SIGN}": "mu",
-    },
+    "±": "pm",
+    "\N{MULTIPLICATION SIGN}": "times",
+    "→": "rightarrow",
+    "≤": "leq",
+    "≥": "geq",
+    "\N{MICRO SIGN}": "mu",
 }
 _COMMANDS = {
     **_ASCII,
     **{each: f"\\{name}{{}}" for each, name in _LETTERS.items()},
     **{each: f"$\\{name}$" for each, name in _MATH.items()},
-    **{"\N{MINUS SIGN}": "$-$", "\N{EN DASH}": "--{}", "\N{EM DASH}": "---{}"},
+    "\N{MINUS SIGN}": "$-$",
+    "\N{EN DASH}": "--{}",
+    "\N{EM DASH}": "---{}",
 }
 _LIGATURE = "-',"  # two of them become another character
 

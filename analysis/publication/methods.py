@@ -88,7 +88,9 @@ def _values(table: pd.DataFrame, key: str) -> str:
 
 
 def _design(results: Results) -> Iterator[str]:
-    comparisons, names, native = results.comparisons, results.names, _trained_by_minrl(results)
+    comparisons = results.comparisons
+    names = results.names
+    native = _trained_by_minrl(results)
     others = [variant for variant in names if variant != results.against]
     yield f"We compared {_named(results, others)} with the baseline {names[results.against]}."
     if results.untrained is not None:
@@ -111,18 +113,24 @@ def _described(table: pd.DataFrame, name: str) -> str:
 
 
 def _seeds(results: Results) -> Iterator[str]:
-    runs, table = results.comparisons.runs, _trained(results)
-    seedless, groups = without_seed(runs), dict[str, list[str]]()
+    runs = results.comparisons.runs
+    table = _trained(results)
+    seedless = without_seed(runs)
+    groups = dict[str, list[str]]()
     if seedless and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
         seedless = {*table.index}
     for variant, rows in table.groupby("variant", sort=False):
         seeds = {*map(int, rows["seed"])}
-        named = "" if seedless & {*rows.index} else f" (seed{'s' * (len(seeds) > 1)} {seed_range(seeds)})"
+        noun = "seeds" if len(seeds) > 1 else "seed"
+        named = "" if seedless & {*rows.index} else f" ({noun} {seed_range(seeds)})"
         groups.setdefault(plural(len(rows), "run") + named, []).append(str(variant))
     if len(groups) == 1 and len(next(iter(groups.values()))) == len({*results.names} - {results.untrained}):
         yield f"{_each_variant(results).capitalize()} has {next(iter(groups))}."
     else:
-        counts = [f"{count} of {'each of ' * (len(of) > 1)}{_named(results, of)}" for count, of in groups.items()]
+        counts = []
+        for count, variants in groups.items():
+            of = "of each of" if len(variants) > 1 else "of"
+            counts.append(f"{count} {of} {_named(results, variants)}")
         yield f"The study has {'; '.join(counts)}."
     if _values(_trained_by_minrl(results), BASE_SEED) and (number := len(bases(runs))) != 1:
         start = "Each seed has its own base model" if own_bases(runs) else f"The runs start from {number} base models"
@@ -132,13 +140,14 @@ def _seeds(results: Results) -> Iterator[str]:
 
 
 def _budget(results: Results) -> Iterator[str]:
-    comparisons, native = results.comparisons, _trained_by_minrl(results)
+    comparisons = results.comparisons
+    native = _trained_by_minrl(results)
     if steps := _values(native, "trainer.steps"):
         prompts, responses = (_values(native, key) for key in ("rollout.prompts_per_step", "rollout.n"))
-        batch = (
-            f", with {prompts} prompts per step and {responses} responses per prompt" if prompts and responses else ""
-        )
-        varies = ", depending on its settings" * (" or " in steps + batch)
+        batch = ""
+        if prompts and responses:
+            batch = f", with {prompts} prompts per step and {responses} responses per prompt"
+        varies = ", depending on its settings" if " or " in steps + batch else ""
         yield f"{_subject(results, native)} had a budget of {steps} training steps{batch}{varies}."
         if "algorithm.rejected" in native and len(dynamic := native[native["algorithm.rejected"] == "resample"]):
             yield f"Dynamic sampling adds further prompts for {_named(results, dynamic['variant'])}."
@@ -146,7 +155,8 @@ def _budget(results: Results) -> Iterator[str]:
     others = _trained(results).drop(index=native.index)
     if len(others) and not comparisons.runs.has_one_step:
         last = comparisons.histories.last[others.index].dropna()
-        yield from [f"{_subject(results, others)} has values up to step {_span(last)}."] if len(last) else []
+        if len(last):
+            yield f"{_subject(results, others)} has values up to step {_span(last)}."
     if comparisons.budget is not XAxis.step:
         yield (
             f"We compared runs{comparisons.budget.at_equal}: at the largest amount that the compared runs have all "
@@ -165,32 +175,39 @@ def _span(values: pd.Series[float], separator: str = "") -> str:
 
 
 def _endpoints(results: Results) -> Iterator[str]:
-    comparisons, main, columns = results.comparisons, results.main, results.columns
+    comparisons = results.comparisons
+    main = results.main
+    columns = results.columns
     has_mean = any(column.endpoint == MEAN for column in columns)
-    others = [it for it in columns if not it.is_headline and not (has_mean and it.endpoint in results.benchmark_names)]
+    others = [column for column in columns if not column.is_headline]
+    if has_mean:
+        others = [column for column in others if column.endpoint not in results.benchmark_names]
     if main:
         verb = "endpoint is" if len(main) == 1 else "endpoints are"
         yield f"The main {verb} {listed(_endpoint(results, column) for column in main)}."
     if others:
-        yield f"We {'also ' * bool(main)}report {listed(_endpoint(results, column) for column in others)}."
+        verb = "also report" if main else "report"
+        yield f"We {verb} {listed(_endpoint(results, column) for column in others)}."
     if has_mean:
         named = listed(_benchmark(results, name) for name in comparisons.benchmarks)
         yield f"The benchmarks are {named}. Each has the same weight in the mean."
     yield from _evaluation(results, (main or columns)[0])
     of = "steps" if comparisons.budget is XAxis.step else "budget"
     for word, quarter in ((EARLY, "first"), (LATE, "last")):
-        if any(each.definition.when == word for each in results.differences):
+        if any(difference.definition.when == word for difference in results.differences):
             yield f"{word.capitalize()} values are means over the {quarter} quarter of the {of}."
 
 
 def _endpoint(results: Results, column: Column) -> str:
     """The description, with the name that another tool has logged it under."""
-    comparisons, measured = results.comparisons, results.comparisons.measured(column.endpoint)
+    comparisons = results.comparisons
+    measured = comparisons.measured(column.endpoint)
     key = full_key(measured.key, comparisons.runs.logged)
     logged = [theirs for theirs, ours in comparisons.names.items() if ours == key != theirs]
-    return f"the {'metric ' * (measured.words == key)}{measured.words}" + (
-        f" (logged as {listed(logged, 'or')})" if logged else ""
-    )
+    text = f"the metric {key}" if measured.words == key else f"the {measured.words}"
+    if logged:
+        text += f" (logged as {listed(logged, 'or')})"
+    return text
 
 
 def _benchmark(results: Results, name: str) -> str:
@@ -251,11 +268,16 @@ def _tuned(results: Results) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
 
 def _tuning(results: Results) -> Iterator[str]:
     for record, rows in _tuned(results):
-        over, seeds = record["over"], record.get("seeds")
+        over = record["over"]
+        seeds = record.get("seeds")
         is_all = {*rows["variant"]} == {*_trained(results)["variant"]}
         grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in over.items())
-        on = f", on separate runs with seed{'s' * (len(seeds) > 1)} {seed_range(seeds)}" if seeds else ""
-        yield f"For {_each_variant(results) if is_all else _named(results, rows['variant'])}, we tuned {grid}{on}."
+        on = ""
+        if seeds:
+            noun = "seeds" if len(seeds) > 1 else "seed"
+            on = f", on separate runs with {noun} {seed_range(seeds)}"
+        variants = _each_variant(results) if is_all else _named(results, rows["variant"])
+        yield f"For {variants}, we tuned {grid}{on}."
         for key in (key for key in over if key in rows):
             by_value: dict[str, list[str]] = {}
             for variant, part in rows.groupby("variant", sort=False):
@@ -290,11 +312,11 @@ def _failures(results: Results) -> Iterator[str]:
 
 def _collapses(results: Results) -> Iterator[str]:
     column = (results.main or results.columns)[0]
-    runs = [run for each in results.differences for run in each.accounts]
+    runs = [run for difference in results.differences for run in difference.accounts]
     without = [
-        f"{size(rest)} instead of {size(each.difference)} for {results.names[rest.of]}"
-        for each in column.ranked
-        if (rest := each.difference.without_collapsed) is not None
+        f"{size(rest)} instead of {size(ranked.difference)} for {results.names[rest.of]}"
+        for ranked in column.ranked
+        if (rest := ranked.difference.without_collapsed) is not None
     ]
     collapses = results.comparisons.collapses
     if any(run.collapse and run.used for run in runs):
@@ -302,11 +324,15 @@ def _collapses(results: Results) -> Iterator[str]:
     elif any(run.collapse for run in runs):
         return
     elif collapses.falls or (collapses.is_checked and not _trained(results)["point"].is_unique):
-        ends = ["its own peak"] * bool(collapses.falls) + ["the other runs of its variant"]
-        ends = ends[:1] if _trained(results)["point"].is_unique else ends
+        ends = []
+        if collapses.falls:
+            ends.append("its own peak")
+        if not _trained(results)["point"].is_unique:
+            ends.append("the other runs of its variant")
         yield f"No complete run collapsed, that is, ended far below {' or '.join(ends)}."
     if without:
-        half = f" ({PLUS_MINUS} half of the 95% interval)" * any(it.difference.is_tested for it in column.ranked)
+        is_tested = any(ranked.difference.is_tested for ranked in column.ranked)
+        half = f" ({PLUS_MINUS} half of the 95% interval)" if is_tested else ""
         yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {listed(without)}{half}."
 
 
@@ -321,20 +347,24 @@ def _cautions(results: Results) -> Iterator[str]:
 
 def _not_recorded(results: Results) -> Iterator[str]:
     """What authors must add from their own records."""
-    runs, table, native = results.comparisons.runs, _trained(results), _trained_by_minrl(results)
+    runs = results.comparisons.runs
+    table = _trained(results)
+    native = _trained_by_minrl(results)
     others = table.drop(index=native.index)
     plan = (runs.plan or {}).get(IMPORTED) or {}
     is_renumbered = plan.get("has_seeds", True) and table["variant"].is_unique  # single runs with different seeds
-    missing = ["the seeds"] * bool(without_seed(runs) and not is_renumbered)
+    missing = []
+    if without_seed(runs) and not is_renumbered:
+        missing.append("the seeds")
     missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(native, name)]
     if len(others) or not _values(native, "trainer.steps"):
         missing.append("the training budget" if runs.has_one_step else "the number of samples in a step")
-    missing += ["the size of the evaluation"] * (
-        len(others) > 0 and not any(it.over_problems for it in results.differences)
-    )
+    if len(others) and not any(difference.over_problems for difference in results.differences):
+        missing.append("the size of the evaluation")
     if missing:
         whose = f" for {_named(results, others['variant'])}" if len(others) and len(native) else ""
         yield f"Not recorded by minrl{whose}: {listed(missing)}."
     tuned = {variant for _, part in _tuned(results) for variant in part["variant"]}
     if untuned := {*table["variant"]} - tuned:
-        yield f"No tuning of hyperparameters is recorded{f' for {_named(results, untuned)}' if tuned else ''}."
+        whose = f" for {_named(results, untuned)}" if tuned else ""
+        yield f"No tuning of hyperparameters is recorded{whose}."

@@ -80,7 +80,8 @@ class _Digits:
             return ""
         if self.decimals is None:
             return number(value, self.scale, 3, sign)
-        return f"{Decimal(value).scaleb(2 * self.is_share):{sign}.{self.decimals}f}"  # it rounds as the share does
+        exponent = 2 if self.is_share else 0
+        return f"{Decimal(value).scaleb(exponent):{sign}.{self.decimals}f}"  # it rounds as the share does
 
 
 @dataclass
@@ -113,14 +114,16 @@ def _digits(results: Results) -> list[_Digits]:
     """Scores are in percent with one decimal, or with two if an interval would otherwise look like none."""
     formats = []
     for column in results.columns:
-        first, key = column.ranked[0].difference, results.comparisons.measured(column.endpoint).key
-        largest = max((abs(it) for name in results.names for it in results.values(name, column)), default=0.0)
+        first = column.ranked[0].difference
+        key = results.comparisons.measured(column.endpoint).key
+        largest = max((abs(value) for name in results.names for value in results.values(name, column)), default=0.0)
         is_share = first.unit == SHARE and largest <= 1
         is_score = column.endpoint in (MEAN, *results.benchmark_names) or is_accuracy(meaning(key))
         is_percent = is_share or (is_score and LARGE <= first.scale <= 100)
-        halves = [each.difference.half_width * (100 if is_share else 1) for each in column.ranked]
+        factor = 100 if is_share else 1
+        halves = [ranked.difference.half_width * factor for ranked in column.ranked]
         formats.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in halves)))
-    decimals = 1 + any(is_narrow for *_, is_narrow in formats)
+    decimals = 2 if any(is_narrow for *_, is_narrow in formats) else 1
     return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in formats]
 
 
@@ -147,7 +150,11 @@ def _footnote(ranked: Ranked) -> str:
         return f"Not significant, because the difference depends on {difference.doubt}."
     if difference.untested is not None:
         return f"No test: {difference.failure.reason if difference.failure else difference.untested}."
-    return _PROBLEMS if difference.over_problems else _REPEATS if isfinite(difference.repeat_range) else ""
+    if difference.over_problems:
+        return _PROBLEMS
+    if isfinite(difference.repeat_range):
+        return _REPEATS
+    return ""
 
 
 def _count(results: Results, variant: str) -> str:
@@ -155,7 +162,12 @@ def _count(results: Results, variant: str) -> str:
     if results.comparisons.budget is XAxis.step:
         counts = {len(results.values(variant, column)) for column in results.columns}
     else:
-        counts = {each.counts[each.of != variant] for each in results.differences if variant in (each.of, each.against)}
+        counts = set()
+        for difference in results.differences:
+            if difference.of == variant:
+                counts.add(difference.counts[0])
+            elif difference.against == variant:
+                counts.add(difference.counts[1])
     return DASH.join(map(str, dict.fromkeys((min(counts - {0}, default=0), max(counts)))))
 
 
@@ -175,24 +187,35 @@ def _heading(results: Results, column: Column, digits: _Digits) -> str:
     if _has_benchmarks(results) and column.endpoint in (MEAN, *results.benchmark_names):
         return results.benchmark_names.get(column.endpoint, "Mean")
     unit = column.ranked[0].difference.unit
-    unit = "%" if digits.is_share else "" if unit == SHARE else unit
+    if digits.is_share:
+        unit = "%"
+    elif unit == SHARE:
+        unit = ""
     words = _words(column)  # the name of a logged metric stays as it is
     is_described = _definition(column).when or _definition(column) in ENDPOINTS.values()
-    return (words[0].upper() + words[1:] if is_described else words) + (f" ({unit})" if unit else "")
+    if is_described:
+        words = words[0].upper() + words[1:]
+    return f"{words} ({unit})" if unit else words
 
 
 def _title(results: Results, digits: Sequence[_Digits]) -> str:
     compared = f"compared with {results.names[results.against]}{results.comparisons.budget.at_equal}"
     if not _has_benchmarks(results):
         return f"Variants {compared}."
-    pairs = [each for each in zip(results.columns, digits, strict=True) if each[0].endpoint in results.benchmark_names]
-    shares = [results.benchmark_names[column.endpoint] for column, each in pairs if each.is_share]
-    unit = " in percent" if len(shares) == len(pairs) else f" ({listed(shares)} in percent)" if shares else ""
+    pairs = [pair for pair in zip(results.columns, digits, strict=True) if pair[0].endpoint in results.benchmark_names]
+    shares = [results.benchmark_names[column.endpoint] for column, notation in pairs if notation.is_share]
+    if len(shares) == len(pairs):
+        unit = " in percent"
+    elif shares:
+        unit = f" ({listed(shares)} in percent)"
+    else:
+        unit = ""
     first = _definition(pairs[0][0])
     words = first.named(first.when, "scores of averaged weights" if is_averaged(first.key) else "scores").words
-    has_mean = any(column.endpoint == MEAN for column in results.columns)
-    mean = " The mean gives each benchmark the same weight." * has_mean
-    return sentence(f"{words} on {len(pairs)} benchmarks{unit}, {compared}") + mean
+    title = sentence(f"{words} on {len(pairs)} benchmarks{unit}, {compared}")
+    if any(column.endpoint == MEAN for column in results.columns):
+        title += " The mean gives each benchmark the same weight."
+    return title
 
 
 def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
@@ -201,18 +224,20 @@ def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
     tests = [
         name
         for method, name in TESTS.items()
-        if any(it.is_tested and it.method is method for it in results.differences)
+        if any(difference.is_tested and difference.method is method for difference in results.differences)
     ]
     level = "mean over runs (standard deviation)" if any(cell.spread for cell in cells) else "value"
-    first = f"its {level}, followed by " * any(cell.level for cell in cells)
+    first = f"its {level}, followed by " if any(cell.level for cell in cells) else ""
     interval = f", {PLUS_MINUS} half of the pointwise 95% confidence interval ({listed(tests, 'or')})" if tests else ""
     yield f"Each variant has {first}its difference from {results.names[results.against]}{interval}."
     if tests:
         yield f"*: significant at 5%{correction(results)}."
-        if any(each.n and each.method is Method.numbers for each in results.differences):
+        if any(difference.n and difference.method is Method.numbers for difference in results.differences):
             yield f"A test needs {LEAST} runs on each side."
-    elif all(each.untested is None for each in results.differences if each.n):
-        yield f"{SINGLE if are_single([each for it in results.columns for each in it.ranked]) else TOO_FEW}."
+    elif all(difference.untested is None for difference in results.differences if difference.n):
+        all_ranked = [ranked for column in results.columns for ranked in column.ranked]
+        reason = SINGLE if are_single(all_ranked) else TOO_FEW
+        yield f"{reason}."
     if any(not cell.level and not cell.difference for cell in cells):
         yield f"{DASH}: no value."
 
@@ -221,17 +246,20 @@ def correction(results: Results) -> str:
     """`` after Holm's correction for ...``, to follow the level of the tests."""
     joint = [column for column in results.columns if column.family > 1]
     alone = [column for column in results.columns if column.family == 1]
-    sizes = {sum(bool(each.difference.n) for each in column.ranked) for column in alone}
+    sizes = {sum(1 for ranked in column.ranked if ranked.difference.n) for column in alone}
     if joint:
-        size = sum(bool(each.difference.n) for column in joint for each in column.ranked)
+        size = sum(1 for column in joint for ranked in column.ranked if ranked.difference.n)
         where = "on the benchmarks and their mean" if _has_benchmarks(results) else f"in {listed(map(_words, joint))}"
-        others = ", and separately for each other endpoint" * bool(alone)
+        others = ", and separately for each other endpoint" if alone else ""
         return f" after Holm's correction for all {size} comparisons {where}{others}"
     several = len(alone) > 1
     if max(sizes) < 2:
-        return ", without correction for the number of endpoints" * several
-    count = f"{max(sizes)} " * (len(sizes) == 1)
-    return f" after Holm's correction for the {count}comparisons" + ", separately for each endpoint" * several
+        return ", without correction for the number of endpoints" if several else ""
+    count = f"{max(sizes)} " if len(sizes) == 1 else ""
+    text = f" after Holm's correction for the {count}comparisons"
+    if several:
+        text += ", separately for each endpoint"
+    return text
 
 
 def _limits(results: Results) -> Iterator[str]:

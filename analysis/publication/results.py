@@ -103,12 +103,15 @@ class Results:
         """Sentences on the runs that the user has selected, and on the settings that differences are averaged over."""
         runs = self.comparisons.runs
         conditions = [f"{key} = {as_written(value)}" for key, value in runs.held.items()]
-        conditions += [f"seeds {self.seeds}"] if self.seeds else []
+        if self.seeds:
+            conditions.append(f"seeds {self.seeds}")
         axes = [f"{axis} = {', '.join(map(as_written, values))}" for axis, values in averaged_axes(runs).items()]
-        return [
-            *([f"Only runs with {' and '.join(conditions)} are used."] if conditions else []),
-            *([f"Results are means over {'; '.join(axes)}."] if axes else []),
-        ]
+        sentences = []
+        if conditions:
+            sentences.append(f"Only runs with {' and '.join(conditions)} are used.")
+        if axes:
+            sentences.append(f"Results are means over {'; '.join(axes)}.")
+        return sentences
 
 
 def sentence(text: str) -> str:

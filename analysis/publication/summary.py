@@ -36,16 +36,18 @@ _VERDICTS = {
 
 def summary_of(results: Results) -> str:
     """The finding, the table, what readers must know about the runs, and the next step."""
-    comparisons, columns = results.comparisons, results.columns
+    comparisons = results.comparisons
+    columns = results.columns
     names = {variant: variant for variant in comparisons.variants}
     columns = [*results.main, *(column for column in columns if not column.is_headline)]
     head, rows = beside_rows(columns, names)
-    main = [each for column in results.main or columns[:1] for each in column.ranked]
+    main_columns = results.main or columns[:1]
+    main = [ranked for column in main_columns for ranked in column.ranked]
     notes = [*results.warnings, *run_notes(columns), changes(comparisons, results.against), *results.selection]
     legend = "Differences from the baseline"
     if comparisons.budget is XAxis.step:
         legend = "First row: the baseline's level. Below: differences from it"
-    if any(each.is_tested for each in results.differences):
+    if any(difference.is_tested for difference in results.differences):
         legend += f", {PLUS_MINUS} half of the 95% interval. *: significant at 5%{correction(results)}"
     return _document(
         f"{comparisons.runs.sweep}: compared with {results.against}",
@@ -59,26 +61,34 @@ def summary_of(results: Results) -> str:
 
 def gate_summary(gate: Gate) -> str:
     """The verdict, a row for each requirement, the reasons, and the next step."""
-    record, first = gate.record, gate.differences[0]
+    record = gate.record
+    first = gate.differences[0]
     pairs = [*zip(record["comparisons"], gate.differences, strict=True)]
     head = ["Requirement", "Result", f"{first.of} minus {first.against}", "95% interval", "Runs"]
-    compared = [difference for each, difference in pairs if not each["incomplete"]]
+    compared = [difference for entry, difference in pairs if not entry["incomplete"]]
     notes = [
-        *(f"not complete: {line}" for each, _ in pairs for line in each["incomplete"]),
+        *(f"not complete: {line}" for entry, _ in pairs for line in entry["incomplete"]),
         *(line for difference in compared for line in (*difference.notes, *collapse_lines([difference]))),
         *(f"cannot be checked: {line}" for difference in compared if (line := unchecked(difference.conditions))),
-        *(_alarm(each, difference) for each, difference in pairs),
+        *(_alarm(entry, difference) for entry, difference in pairs),
         *(f"warning: {line}" for line in record["warnings"]),
     ]
-    is_tested = any(difference.is_tested for difference in compared)
-    one_sided = "The test is one-sided at 5%, so it can decide although the two-sided interval includes the margin."
+    closing = []
+    if record["next_step"]:
+        closing.append(f"Next: {record['next_step']['text']}")
+    legend = list(method_lines(compared))
+    if any(difference.is_tested for difference in compared):
+        legend.append(
+            "The test is one-sided at 5%, so it can decide although the two-sided interval includes the margin."
+        )
+    legend.append(f"Exit code {gate.exit_code}.")
     return _document(
         f"Gate {_GATE[gate.exit_code]}: {first.of} compared with {first.against}",
         "",
         _table(head, [_requirement(*pair) for pair in pairs], "llr"),
         notes,
-        [record["next_step"] and f"Next: {record['next_step']['text']}"],
-        [*method_lines(compared), one_sided * is_tested, f"Exit code {gate.exit_code}."],
+        closing,
+        legend,
     )
 
 
@@ -116,13 +126,19 @@ def _document(
 ) -> str:
     """All texts but the table are plain."""
     items = [f"- {for_github(line)}" for line in dict.fromkeys(notes) if line]
-    folded = "\n".join(items[MOST_NOTES:])
+    heading = f"### {for_github(title)}".removesuffix("#")
+    if title.endswith("#"):
+        heading += r"\#"
+    folded = ""
+    if further := items[MOST_NOTES:]:
+        listing = "\n".join(further)
+        folded = f"<details><summary>Further notes: {len(further)}</summary>\n\n{listing}\n\n</details>"
     blocks = [
-        f"### {for_github(title)}".removesuffix("#") + r"\#" * title.endswith("#"),
+        heading,
         for_github(finding),
         table,
         "\n".join(items[:MOST_NOTES]),
-        folded and f"<details><summary>Further notes: {len(items) - MOST_NOTES}</summary>\n\n{folded}\n\n</details>",
+        folded,
         for_github(" ".join(filter(None, closing))),
         f"<sub>{for_github(' '.join(filter(None, legend)))}</sub>",
     ]

@@ -34,13 +34,18 @@ def write_page(folder: Path, page: Path, on_card: bool) -> None:
 
 def text(folder: Path, on_card: bool) -> str:
     """The page. Without results in the folder, it lists what will be measured."""
-    machine, outcomes = read_machine(folder / "machine.json"), folder / "outcomes.json"
+    machine = read_machine(folder / "machine.json")
+    outcomes = folder / "outcomes.json"
     if machine is None or not outcomes.is_file():
         asked = "\n".join(f"- {title}" for title in TITLES.values())
         return f"{HEAD}\n\n{NOTHING} Planned measurements:\n\n{asked}\n"
     ended = json.loads(outcomes.read_text())
     sections = [section(title, folder / f"{part}.json", ended[part]) for part, title in TITLES.items() if part in ended]
-    return "\n\n".join([HEAD, *([] if on_card else [ON_A_CPU]), machine.told(), *sections]) + "\n"
+    paragraphs = [HEAD]
+    if not on_card:
+        paragraphs.append(ON_A_CPU)
+    paragraphs += [machine.told(), *sections]
+    return "\n\n".join(paragraphs) + "\n"
 
 
 def section(title: str, kept: Path, outcome: dict[str, str]) -> str:

@@ -73,14 +73,18 @@ def main() -> None:
 
 
 def run_parts(given: argparse.Namespace, carried: str) -> None:
-    deadline, outcomes = time.monotonic() + 60 * given.minutes, {}
+    deadline = time.monotonic() + 60 * given.minutes
+    outcomes = {}
     path = os.pathsep.join(filter(None, [str(ROOT), carried, os.environ.get("PYTHONPATH", "")]))
     for name in given.parts or PARTS:
-        kept, left = given.folder / f"{name}.json", deadline - time.monotonic()
+        kept = given.folder / f"{name}.json"
+        left = deadline - time.monotonic()
         kept.unlink(missing_ok=True)
         limit = min(PARTS[name].seconds * (1 if given.device == "cuda" else PATIENCE), left)
         command = [sys.executable, "-m", f"benchmarks.gpu.{PARTS[name].module}", "--device", given.device]
-        command += ["--json", str(kept), "--seconds", f"{limit:.0f}", *(["--tiny"] if given.tiny else [])]
+        command += ["--json", str(kept), "--seconds", f"{limit:.0f}"]
+        if given.tiny:
+            command.append("--tiny")
         outcome = Outcome(name, State.left_out, 0.0, "no time was left")
         if limit >= LEAST_S:
             outcome = run(name, command, limit, {"PYTHONPATH": path})
@@ -101,7 +105,9 @@ def device_name() -> str | None:
 
 def unpack(wheels: Path | None, folder: Path) -> None:
     """Unpacks wheels, which are archives of files for site-packages. This also works without pip."""
-    for wheel in sorted(wheels.glob("*.whl")) if wheels else []:
+    if wheels is None:
+        return
+    for wheel in sorted(wheels.glob("*.whl")):
         with zipfile.ZipFile(wheel) as opened:
             opened.extractall(folder)
 

@@ -118,7 +118,8 @@ def random_model(config: ModelConfig, device: str = "cpu") -> PreTrainedModel:
     """
     tokenizer = character_tokenizer()
     described = architecture(config, config.vocab_size or len(tokenizer))
-    described.eos_token_id, described.pad_token_id = tokenizer.eos_token_id, tokenizer.pad_token_id
+    described.eos_token_id = tokenizer.eos_token_id
+    described.pad_token_id = tokenizer.pad_token_id
     with torch.random.fork_rng(), torch.device(device):
         torch.manual_seed(0)
         built = AutoModelForCausalLM.from_config(described, attn_implementation="sdpa", dtype=torch.float32)

@@ -21,15 +21,26 @@ VARIANTS = ("grpo", "reinforce", "raftpp", "reinforce_rej")
 AT_A_TIME = 6
 STEP = keys.timing("step")
 SMALL_TASK = [  # one head of size 32, because vLLM's CPU build supports no smaller ones
-    *("model.hidden_size=32", "model.num_layers=1", "model.num_heads=1", "model.intermediate_size=64"),
-    *("model.base.skill_steps=5", "model.base.habit_steps=1", "rollout.prompts_per_step=4"),
-    *("rollout.max_response_length=4", "evaluation.problems=4", "evaluation.record_problems=1"),
-    *("trainer.updates_per_step=1", "optim.warmup_updates=0"),
+    "model.hidden_size=32",
+    "model.num_layers=1",
+    "model.num_heads=1",
+    "model.intermediate_size=64",
+    "model.base.skill_steps=5",
+    "model.base.habit_steps=1",
+    "rollout.prompts_per_step=4",
+    "rollout.max_response_length=4",
+    "evaluation.problems=4",
+    "evaluation.record_problems=1",
+    "trainer.updates_per_step=1",
+    "optim.warmup_updates=0",
 ]
 
 
 def overrides(steps: int, tiny: bool) -> list[str]:
-    return ["rollout=native", f"trainer.steps={steps}", *(SMALL_TASK if tiny else [])]
+    settings = ["rollout=native", f"trainer.steps={steps}"]
+    if tiny:
+        settings += SMALL_TASK
+    return settings
 
 
 def gpus(device: str) -> dict[str, float]:
@@ -82,7 +93,8 @@ def main() -> None:
         return
     steps, seeds, variants = (1, 1, VARIANTS[:2]) if given.tiny else (10, 3, VARIANTS)
     with tempfile.TemporaryDirectory() as scratch:
-        folder, reserved = Path(scratch), [f"resources.{key}={value}" for key, value in gpus(given.device).items()]
+        folder = Path(scratch)
+        reserved = [f"resources.{key}={value}" for key, value in gpus(given.device).items()]
         settings = ["scale=tiny", f"algorithm={VARIANTS[0]}", *overrides(steps, given.tiny), *reserved]
         _, alone = run("single", folder, "train", *settings)
         kept.add("a step of one trial alone", median(alone), "s")

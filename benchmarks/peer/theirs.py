@@ -63,7 +63,10 @@ class Turns(TrainerCallback):  # type: ignore[misc]
     """Waits for its turn before each sampling phase, and reports the previous round. Stops when the input ends."""
 
     def __init__(self, trainer: Metered, updates: int, tell: Callable[[Answer], None], hear: Callable[[], bool]):
-        self._trainer, self._updates, self._tell, self._hear = trainer, updates, tell, hear
+        self._trainer = trainer
+        self._updates = updates
+        self._tell = tell
+        self._hear = hear
         self._begun = False
 
     def on_step_begin(self, args: Any, state: Any, control: Any, **named: Any) -> None:

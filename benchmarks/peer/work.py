@@ -74,7 +74,8 @@ def never_ending(model: PreTrainedModel) -> PreTrainedModel:
     the softmax ignores. This only makes sense for random weights, because it would ruin a trained model.
     """
     end = int(model.config.eos_token_id)
-    head, embedding = model.get_output_embeddings().weight, model.get_input_embeddings().weight
+    head = model.get_output_embeddings().weight
+    embedding = model.get_input_embeddings().weight
     with torch.no_grad():
         embedding[:, 0] = CONSTANT
         for layer in model.model.layers:
@@ -142,7 +143,9 @@ class Stories:
         rng = random.Random(seed)
         made: dict[str, str] = {}
         while len(made) < count:
-            a, b, kind = rng.randint(2, 20), rng.randint(2, 9), rng.randrange(len(STORIES))
+            a = rng.randint(2, 20)
+            b = rng.randint(2, 9)
+            kind = rng.randrange(len(STORIES))
             told = STORIES[kind].format(who=rng.choice(NAMES), what=rng.choice(THINGS), a=a, b=b, c=a + b)
             made[told] = str((a + b, a, a * b)[kind])
         return [

@@ -32,8 +32,20 @@ PAGE = Path(__file__).parents[1] / "page"  # the files of the page that shows th
 DOCUMENTS: Mapping[str, Callable[..., Document]] = {
     document.__name__: document
     for document in (
-        *(overview, summary, board, curves, seeds, differences, contrast, samples, solved, changes),
-        *(claims, figure, settings, history),
+        overview,
+        summary,
+        board,
+        curves,
+        seeds,
+        differences,
+        contrast,
+        samples,
+        solved,
+        changes,
+        claims,
+        figure,
+        settings,
+        history,
     )
 }
 

@@ -60,8 +60,13 @@ def _cell(row: TrialRow, shown: Session, said: Sequence[str]) -> Cell:
     if reason is not None:
         reason = reason.replace(f"{shown.runs_dir}{os.sep}", "")
     return {
-        **{"standing": str(row.standing), "step": row.step, "steps": row.steps, "accuracy": row.accuracy},
-        **{"seconds_left": row.seconds_left if running else None, "doing": row.doing, "reason": reason},
+        "standing": str(row.standing),
+        "step": row.step,
+        "steps": row.steps,
+        "accuracy": row.accuracy,
+        "seconds_left": row.seconds_left if running else None,
+        "doing": row.doing,
+        "reason": reason,
         "alarms": [*said],
     }
 
@@ -78,8 +83,13 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
     for row in completeness(runs).to_dict("records"):
         value = accuracy.get(row["trial_id"])
         cell = {
-            **{"standing": row["standing"], "step": row["step"], "steps": _known(row["steps"]), "doing": None},
-            **{"accuracy": _known(value), "seconds_left": None, "reason": _known(row["reason"])},
+            "standing": row["standing"],
+            "step": row["step"],
+            "steps": _known(row["steps"]),
+            "doing": None,
+            "accuracy": _known(value),
+            "seconds_left": None,
+            "reason": _known(row["reason"]),
             "alarms": said.get(str(row["trial_id"]), []),
         }
         cells.append((str(row["point"]), int(row["seed"]), cell))

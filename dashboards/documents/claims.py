@@ -15,8 +15,19 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.dashboards.documents.session import Session, Snapshot
 
 COLUMNS = [
-    *("claim", "statement", "verdict", "label", "sentence", "next_step"),
-    *("comparison", "unit", "effect", "low", "high", "p_holm", "n"),
+    "claim",
+    "statement",
+    "verdict",
+    "label",
+    "sentence",
+    "next_step",
+    "comparison",
+    "unit",
+    "effect",
+    "low",
+    "high",
+    "p_holm",
+    "n",
 ]
 
 

@@ -7,6 +7,7 @@ from typing import Any
 from minrl.analysis.compare.beside import run_notes_of
 from minrl.analysis.compare.contrast import contrast as contrasted
 from minrl.analysis.compare.contrast import in_order, sentence
+from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.methods import method_lines
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.x_axis import XAxis, budget_named
@@ -29,27 +30,33 @@ def contrast(shown: Session, of: str, against: str | None = None, budget: str = 
     seen.runs.check([of])
     equal = budget_named(budget)
     comparisons = seen.comparisons if equal is XAxis.step else seen.comparisons.at_budget(equal)
-    found = contrasted(comparisons, of, chosen)
-    keys = differing(seen.settings, of, chosen)
-    headline = next(iter(found.values()))
-    notes = [*run_notes_of([*found.values()]), *collapses_in_points([headline])]
+    by_endpoint = contrasted(comparisons, of, chosen)
+    settings = differing(seen.settings, of, chosen)
+    headline = next(iter(by_endpoint.values()))
+    notes = [*run_notes_of([*by_endpoint.values()]), *collapses_in_points([headline])]
     return {
         "of": of,
         "against": chosen,
-        "sentence": sentence(found, sizes=False),
-        "notes": [*notes, *method_lines(found.values())],
-        "settings": [{"key": each.key, "first": each.first, "second": each.second} for each in keys],
-        "rows": [
-            {
-                **{"endpoint": each.definition.words, "unit": notation.unit, "n": each.n},
-                **dict(zip(("effect", "low", "high"), numbers((each.effect, each.low, each.high)), strict=True)),
-                "spread": notation.spread(each),
-                "p": each.p if each.is_tested else None,
-                "runs": each.marks,
-                "text": [notation.number(value, "+") for value in (each.effect, each.low, each.high)],
-            }
-            for name in in_order(found)
-            if name in found
-            for each, notation in [(found[name], Notation(found[name]))]
-        ],
+        "sentence": sentence(by_endpoint, sizes=False),
+        "notes": [*notes, *method_lines(by_endpoint.values())],
+        "settings": [{"key": setting.key, "first": setting.first, "second": setting.second} for setting in settings],
+        "rows": [_row(by_endpoint[name]) for name in in_order(by_endpoint) if name in by_endpoint],
+    }
+
+
+def _row(difference: PairedDifference) -> dict[str, Any]:
+    notation = Notation(difference)
+    values = (difference.effect, difference.low, difference.high)
+    effect, low, high = numbers(values)
+    return {
+        "endpoint": difference.definition.words,
+        "unit": notation.unit,
+        "n": difference.n,
+        "effect": effect,
+        "low": low,
+        "high": high,
+        "spread": notation.spread(difference),
+        "p": difference.p if difference.is_tested else None,
+        "runs": difference.marks,
+        "text": [notation.number(value, "+") for value in values],
     }

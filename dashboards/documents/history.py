@@ -27,8 +27,12 @@ def _told(past: Past, here: bool) -> dict[str, Any]:
             found.setdefault(row.label, []).append(accuracy)
     means = [fmean(each) for each in found.values()]
     return {
-        **{"name": past.name, "submitted": past.date, "about": past.about, "notes": [*past.notes]},
+        "name": past.name,
+        "submitted": past.date,
+        "about": past.about,
+        "notes": [*past.notes],
         "states": dict(Counter(str(row.standing) for row in past.rows)),
         "accuracy": [min(means), max(means)] if means else None,
-        **{"shown": here, "problem": past.problem},
+        "shown": here,
+        "problem": past.problem,
     }

@@ -55,8 +55,12 @@ def overview(shown: Session) -> dict[str, Any]:
         "smoothing": _smoothing(runs, noisy),
         "points": [
             {
-                **{"id": point, "variant": str(variant_of[point])},
-                **{"name": look.name, "colour": look.colour, "dash": look.dash, "runs": int(counts[point])},
+                "id": point,
+                "variant": str(variant_of[point]),
+                "name": look.name,
+                "colour": look.colour,
+                "dash": look.dash,
+                "runs": int(counts[point]),
             }
             for point, look in looks(runs.points).items()
             if point in counts

@@ -110,6 +110,9 @@ def _told(found: Sections, logged: Collection[str]) -> list[dict[str, Any]]:
 
 def _panel(panel: Panel) -> dict[str, Any]:
     return {
-        **{"metric": panel.key, "title": panel.title, "unit": panel.unit, "markers": panel.markers},
+        "metric": panel.key,
+        "title": panel.title,
+        "unit": panel.unit,
+        "markers": panel.markers,
         "zero": panel.range_mode == "tozero",
     }

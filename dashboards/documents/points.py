@@ -43,7 +43,10 @@ class Notation:
 
     def level(self, value: float) -> str:
         """A variant's value: ``28.0%`` for an accuracy."""
-        return self.number(value) + PERCENT * (self.is_points and not isnan(value))
+        text = self.number(value)
+        if self.is_points and not isnan(value):
+            text += PERCENT
+        return text
 
     def spread(self, difference: PairedDifference) -> str:
         """``repeats ± 3.1``: what stands in for the interval of a test; "" if nothing does."""

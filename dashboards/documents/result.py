@@ -48,40 +48,74 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     then the others, largest difference first.
     """
     comparisons = seen.comparisons
-    runs, ranked = comparisons.runs, column.ranked if column else ()
-    variants = dict.fromkeys([against, *(each.difference.of for each in ranked), *comparisons.variants])
-    notation = Notation.of(each.difference for each in ranked) if ranked else None
-    differences = {it.difference.of: notation.size(it.difference) + " *" * it.is_clear for it in ranked if notation}
+    runs = comparisons.runs
+    ranked = column.ranked if column else ()
+    variants = dict.fromkeys([against, *(entry.difference.of for entry in ranked), *comparisons.variants])
+    notation = Notation.of(entry.difference for entry in ranked) if ranked else None
+    differences = _starred_sizes(ranked, notation) if notation else {}
     endpoint = comparisons.endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
     evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *EVALUATED_AFTER) else None
-    measured, scale = comparisons.measured(endpoint), comparisons.scale(endpoint)
+    measured = comparisons.measured(endpoint)
+    scale = comparisons.scale(endpoint)
     before, newest = _before_and_newest(runs, evaluated[0] if evaluated else measured.key)
     is_final = is_imported(runs) and runs.has_one_step
     has_before = not is_imported(runs) or (bool(before.keys() - {base_variant(runs)}) and not is_final)
     level = notation.level if notation else lambda value: number(value, scale, 3)
-    lines = [
-        [
-            names[variant],
-            *[level(before.get(variant, math.nan))] * has_before,
-            _after(comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), level),
-            *([differences.get(variant, "")] if ranked else []),
-        ]
+    after = {
+        variant: _after(comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), level)
         for variant in variants
-    ]
+    }
+    lines = []
+    for variant in variants:
+        line = [names[variant]]
+        if has_before:
+            line.append(level(before.get(variant, math.nan)))
+        line.append(after[variant])
+        if ranked:
+            line.append(differences.get(variant, ""))
+        lines.append(line)
+
     ended = endpoint in EVALUATED_AFTER
-    what = measured.words if runs.has_one_step and not ended else measured.subject
-    when = "" if is_final else f" {'before and ' * has_before}{'after' if ended else 'late in'} training"
-    title = f"{what.capitalize() if endpoint in (*ENDPOINTS, MEAN) else what}{when}"
-    head = ["variant", *["before"] * has_before, "value" if is_final else "after" if ended else "late"]
-    head += [f"minus {names[against]}" + ", points" * notation.is_points] if notation else []
-    notes = [PROVISIONAL] if any(line[1 + has_before].startswith("(") for line in lines) else []
-    notes += method_lines([each.difference for each in ranked], names)
-    notes += condition_lines(each.difference for each in ranked)
+    title = measured.words if runs.has_one_step and not ended else measured.subject
+    if endpoint in (*ENDPOINTS, MEAN):
+        title = title.capitalize()
+    if not is_final:
+        if has_before:
+            title += " before and"
+        title += " after training" if ended else " late in training"
+
+    head = ["variant"]
+    if has_before:
+        head.append("before")
+    if is_final:
+        head.append("value")
+    elif ended:
+        head.append("after")
+    else:
+        head.append("late")
+    if notation:
+        unit = ", points" if notation.is_points else ""
+        head.append(f"minus {names[against]}{unit}")
+
+    notes = [PROVISIONAL] if any(text.startswith("(") for text in after.values()) else []
+    notes += method_lines([entry.difference for entry in ranked], names)
+    notes += condition_lines(entry.difference for entry in ranked)
     method = " ".join(notes)
-    if column and any(each.difference.is_tested for each in ranked):
+    if column and any(entry.difference.is_tested for entry in ranked):
         notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
     texts = {"title": title, "note": " ".join(notes), "method": method}
     return {**texts, "variants": [*variants], "head": head, "rows": lines}
+
+
+def _starred_sizes(ranked: Sequence[Ranked], notation: Notation) -> dict[str, str]:
+    """The difference of each variant as text, with a star if it is significant."""
+    sizes = {}
+    for entry in ranked:
+        text = notation.size(entry.difference)
+        if entry.is_clear:
+            text += " *"
+        sizes[entry.difference.of] = text
+    return sizes
 
 
 def _before_and_newest(runs: Runs, key: str) -> tuple[Mapping[str, float], Mapping[str, float]]:

@@ -50,7 +50,10 @@ def samples(shown: Session, step: str | None = None, seed: str | None = None) ->
     of = seeds[0] if seed is None else whole(seed, "seed")
     heldout = seen.runs.runs["heldout"].max()
     return {
-        **{"steps": steps, "seeds": seeds, "step": chosen, "seed": of},
+        "steps": steps,
+        "seeds": seeds,
+        "step": chosen,
+        "seed": of,
         "heldout": None if pd.isna(heldout) else int(heldout),
         "problems": _problems(seen, of, chosen, steps[0]),
     }
@@ -79,11 +82,11 @@ def _steps(seen: Snapshot) -> Sequence[Sequence[int]]:
 def _table(seen: Snapshot, seed: int, step: int) -> pd.DataFrame:
     """The responses, with the point of each. A trial that two sweeps share counts once."""
     recorded = [runs for runs, steps in zip(seen.sources, _steps(seen), strict=True) if step in steps]
-    tables = [
-        found.assign(point=point_names(found, [axis for axis in runs.axes if axis != BASE_SEED]))
-        for runs in recorded or seen.sources
-        for found in [read_samples([runs], [seed], step)]
-    ]
+    tables = []
+    for runs in recorded or seen.sources:
+        responses = read_samples([runs], [seed], step)
+        axes = [axis for axis in runs.axes if axis != BASE_SEED]
+        tables.append(responses.assign(point=point_names(responses, axes)))
     return pd.concat(tables, ignore_index=True).drop_duplicates(["point", "base", "problem_id", "sample_index"])
 
 
@@ -119,8 +122,11 @@ def _response(row: Mapping[Any, Any]) -> dict[str, Any]:
     pieces = _listed(row.get("pieces"))
     told = [*map(str, pieces)] if len(pieces) == len(row["logprobs"]) else []
     return {
-        **{"text": row["response"], "verdict": row["verdict"], "finish": row["finish_reason"]},
-        **{"kept": bool(row["kept"]), "pieces": told},
+        "text": row["response"],
+        "verdict": row["verdict"],
+        "finish": row["finish_reason"],
+        "kept": bool(row["kept"]),
+        "pieces": told,
         **{name: row[name] for name in ("reward", "advantage")},
         "score": numbers([row["score"]])[0] if row.get("score") is not None else None,
         "parts": {name: numbers([value])[0] for name, value in keys.parts_in(row).items()},

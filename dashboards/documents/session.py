@@ -98,7 +98,9 @@ class Session:
         self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
         self._own, self._study = sources.own, sources.others
         self.sent = False  # whether the page is a file for other users, which must not name folders of this machine
-        self._accept_differences, self._against, self._metrics = accept_differences, against, metrics
+        self._accept_differences = accept_differences
+        self._against = against
+        self._metrics = metrics
         self.tracking_uri = tracking_uri or default_uri(runs_dir)
         self._archives: dict[str, list[Runs]] = {}
         self._memories: defaultdict[str, Memory] = defaultdict(Memory)

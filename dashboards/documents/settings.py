@@ -34,7 +34,8 @@ def settings(shown: Session) -> dict[str, Any]:
         "code": [
             {
                 "commit": str(each["git_commit"])[:12] + (" (changed since)" if each["git_dirty"] is True else ""),
-                **{"hardware": str(each["hardware"]), "runs": int(each["count"])},
+                "hardware": str(each["hardware"]),
+                "runs": int(each["count"]),
             }
             for each in made
         ],

@@ -65,10 +65,12 @@ def summary(shown: Session) -> dict[str, Any]:
 def _of(seen: Snapshot) -> dict[str, Any]:
     mind = [*_warnings(seen)]
     try:
-        tested = [each for each in judged(seen) if each["verdict"] in TESTED]
+        tested = [claim for claim in judged(seen) if claim["verdict"] in TESTED]
     except ConfigError as error:
+        tested = []
         is_draft = bool(drafts.questions(seen.sources))  # its first warning says so
-        mind, tested = [*mind, *[f"Claims could not be tested: {_first_line(error)}"] * (not is_draft)], []
+        if not is_draft:
+            mind.append(f"Claims could not be tested: {_first_line(error)}")
     columns = _columns(seen)
     names = variant_names(seen.comparisons.variants)
     result = _in_points(seen, result_of(seen.comparisons, seen_against(seen)))
@@ -87,7 +89,7 @@ def _of(seen: Snapshot) -> dict[str, Any]:
         "mind": mind,
         "beside": _beside(seen, names, pictured, answer["method"]),
         "not_shown": not_shown(seen.comparisons, [column.endpoint for column in columns], hint) if columns else None,
-        "verdicts": sorted(tested, key=lambda each: TESTED.index(each["verdict"])),
+        "verdicts": sorted(tested, key=lambda claim: TESTED.index(claim["verdict"])),
         "results": _results(seen, columns, pictured),
     }
 
@@ -143,8 +145,11 @@ def _findings(
     is_single = bool(columns) and are_single(columns[0].ranked)
     others = () if is_single else ("entropy_late", "kl_late")
     main = [column for column in columns if column.is_headline]
-    lines = sentences([each.ranked for each in main], names, sizes=False)
-    yield from [" ".join(lines) or f"{SINGLE}."] if is_single else lines
+    lines = sentences([column.ranked for column in main], names, sizes=False)
+    if is_single:
+        yield " ".join(lines) or f"{SINGLE}."
+    else:
+        yield from lines
     for column in columns:
         if column.endpoint in others and not column.is_headline:
             yield sentences([column.ranked], names, sizes=False)[0]
@@ -163,13 +168,22 @@ def _beside(seen: Snapshot, names: Mapping[str, str], pictured: Collection[str],
     others = [column for column in columns[1:] if column.endpoint not in pictured]
     if not others:
         return None
-    against, marked = seen_against(seen), marks(columns)
-    variants = [against, *(each.of for each in _differences(columns[0]))]
+    against = seen_against(seen)
+    marked = marks(columns)
+    variants = [against, *(difference.of for difference in _differences(columns[0]))]
     headings, cells = zip(*(_column(column, against) for column in others), strict=True)
-    rows = [[names[of], *(each[of] for each in cells), *[marked.get(of, "")] * bool(marked)] for of in variants]
+    head = ["variant", *headings]
+    if marked:
+        head.append(MARKS)
+    rows = []
+    for variant in variants:
+        row = [names[variant], *(by_variant[variant] for by_variant in cells)]
+        if marked:
+            row.append(marked.get(variant, ""))
+        rows.append(row)
     return {
         "title": f"Other metrics: every variant minus {names[against]}",
-        "head": ["variant", *headings, *[MARKS] * bool(marked)],
+        "head": head,
         "rows": rows,
         "note": " ".join(line for line in note(others).splitlines() if line not in method),
         "marked": bool(marked),
@@ -218,22 +232,27 @@ def _results(seen: Snapshot, columns: Sequence[Column], pictured: Collection[str
         text = _with_points(text, points, found)
     return {
         "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy at the end, by set",
-        **{"head": ["variant", *text.head[1:]], "rows": text.rows, "note": text.note},
+        "head": ["variant", *text.head[1:]],
+        "rows": text.rows,
+        "note": text.note,
         "first": bool(columns) and columns[0].endpoint == MEAN,
     }
 
 
 def _difference_column(table: TableText) -> int:
     """The last column, except for that of the runs."""
-    return len(table.head) - 1 - (table.head[-1] == "runs")
+    last = len(table.head) - 1
+    return last - 1 if table.head[last] == "runs" else last
 
 
 def _with_points(table: TableText, points: Sequence[str], differences: Differences) -> TableText:
     """Writes the difference of the benchmarks' mean in points. points: the point of each row."""
-    place, mean = _difference_column(table), next(name for _, name in differences)
-    of_mean = {point: each.difference for (point, name), each in differences.items() if name == mean}
+    place = _difference_column(table)
+    mean = next(name for _, name in differences)
+    of_mean = {point: ranked.difference for (point, name), ranked in differences.items() if name == mean}
     notation = Notation.of(of_mean.values())
-    column = [table.head[place] + ", points" * notation.is_points]
+    unit = ", points" if notation.is_points else ""
+    column = [table.head[place] + unit]
     column += [notation.size(of_mean[point]) if point in of_mean else "" for point in points]
     cells = zip((table.head, *table.rows), column, strict=True)
     head, *rows = ([*row[:place], cell, *row[place + 1 :]] for row, cell in cells)

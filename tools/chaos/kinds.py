@@ -153,9 +153,10 @@ def _signal_all(place: Place, draw: random.Random, lasts: float) -> None:
     command = place.start()
     time.sleep(draw.uniform(0, lasts))
     number = draw.choice((signal.SIGTERM, signal.SIGUSR1, signal.SIGINT))
-    for process in _all_of(command) if command.running() else ():
-        with suppress(psutil.NoSuchProcess):
-            process.send_signal(number)
+    if command.running():
+        for process in _all_of(command):
+            with suppress(psutil.NoSuchProcess):
+                process.send_signal(number)
     code = command.wait(STOPPED_WITHIN_S * 2)
     if code not in (0, 128 + number, -number):
         raise WrongEndError(f"exit code {code} after {number.name}")

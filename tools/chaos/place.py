@@ -32,7 +32,8 @@ SWEEP_FILE = {
     "overrides": list(SETTINGS),
     "concurrency": 1,  # the cores are shared with another round
 }
-CUSTOM, CUSTOM_SWEEP = (("work", "custom.yaml", "--allow-command"), ("sweep", "custom.yaml", "--allow-command"))
+CUSTOM = ("work", "custom.yaml", "--allow-command")
+CUSTOM_SWEEP = ("sweep", "custom.yaml", "--allow-command")
 CUSTOM_FILE = {
     "name": "custom",
     "seeds": [0],
@@ -118,7 +119,8 @@ class Place:
 
 
 def _numbers(record: TrialRecord) -> Numbers:
-    status, lines = record.status(), record.metric_lines()
+    status = record.status()
+    lines = record.metric_lines()
     if status is None or status.state is not State.done:
         raise WrongEndError(f"{record.path.name} is {status and status.state}, not done")
     if len({line.step for line in lines}) != len(lines):
@@ -129,7 +131,8 @@ def _numbers(record: TrialRecord) -> Numbers:
     }
     is_custom = record.config().program.command is not None
     model = record.path / ("output/model.json" if is_custom else "policy/model.safetensors")
-    metrics |= {-1: dict(final_metrics(record))} if is_custom else {}
+    if is_custom:
+        metrics[-1] = dict(final_metrics(record))
     weights = hashlib.sha256(model.read_bytes()).hexdigest()
     return Numbers(metrics, weights)
 

@@ -79,7 +79,8 @@ def _finish(place: Place, expected: Mapping[str, Numbers]) -> tuple[str, str]:
     """Raises `WrongEndError` unless the same command, with the doctor's help where it is needed, ends as expected."""
     end, why = SAME, ""
     if place.start().wait() or place.start("doctor").wait():
-        end, why = DOCTOR, " | ".join(place.said.read_text(errors="replace").splitlines()[-2:])
+        end = DOCTOR
+        why = " | ".join(place.said.read_text(errors="replace").splitlines()[-2:])
         for arguments in (("doctor", "--fix"), place.command, ("doctor",)):
             if place.start(*arguments).wait():
                 raise WrongEndError(f"`minrl {arguments[0]}` failed after `minrl doctor --fix`")

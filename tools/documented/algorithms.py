@@ -63,7 +63,9 @@ def _parts(algorithm: AlgorithmConfig) -> list[str]:
     if algorithm.entropy_coeff:
         parts.append(f"entropy bonus {algorithm.entropy_coeff:g}")
     parts.append(f"`{algorithm.loss_agg_mode.value}`")
-    return parts + ["rejected counted"] * (algorithm.denominator is Denominator.all)
+    if algorithm.denominator is Denominator.all:
+        parts.append("rejected counted")
+    return parts
 
 
 def advantage(algorithm: AlgorithmConfig) -> str:

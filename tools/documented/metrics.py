@@ -29,9 +29,12 @@ def _rows(section: str) -> list[tuple[str, ...]]:
         return [(f"`{keys.timing(phase)}`", text) for phase, text in keys.PHASES.items()]
     known = texts("minrl/core/keys.py")
     named = [(name, value) for name, value in vars(keys).items() if name.isupper() and isinstance(value, str)]
-    return [
-        (f"`{value}{part}`", known[name].format(told))
-        for name, value in named
-        if value.startswith(f"{section}/")
-        for part, told in (PARTS.items() if value in BY_VERDICT else [("", "")])
-    ]
+    rows: list[tuple[str, ...]] = []
+    for name, key in named:
+        if not key.startswith(f"{section}/"):
+            continue
+        if key in BY_VERDICT:
+            rows += [(f"`{key}{suffix}`", known[name].format(statistic)) for suffix, statistic in PARTS.items()]
+        else:
+            rows.append((f"`{key}`", known[name].format("")))
+    return rows

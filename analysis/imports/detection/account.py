@@ -78,7 +78,8 @@ def _headline_line(study: Imported) -> str:
         example = "" if (name := theirs.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
         return f"headline: the mean over {few([*plan['benchmarks']], 8)}{example}{origin}{base}"
     main_keys = headline_keys(study)
-    origin *= any(key.endswith("accuracy") for key in main_keys)
+    if not any(key.endswith("accuracy") for key in main_keys):
+        origin = ""
     return f"headline: {few(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
 
 
@@ -185,6 +186,9 @@ def _with_command(note: Note, command: Sequence[str], options: ReadOptions) -> s
     if note.options and note.options[0] in user_options and len(note.options) > 1:
         at = user_options.index(note.options[0])
         del user_options[at : at + 2]
-    sources = note.sources or [public(source) if "://" in source else source for source in command[1:]]
-    arguments = [*sources, *([] if note.sources else user_options), *note.options]
+    if note.sources:
+        arguments = [*note.sources, *note.options]
+    else:
+        sources = [public(source) if "://" in source else source for source in command[1:]]
+        arguments = [*sources, *user_options, *note.options]
     return f"{note.text}. {note.other}: `minrl {command[0]} {shlex.join(arguments)}`"

@@ -137,7 +137,8 @@ def _is_trained(entry: Joined) -> bool:
 def _untrained(runs: Sequence[Joined]) -> str | None:
     """The variant that is the model before training, by its name and because it has no curves."""
     variants = {entry.variant for entry in runs}
-    shared, trained = shared_words(variants), {entry.variant for entry in runs if _is_trained(entry)}
+    shared = shared_words(variants)
+    trained = {entry.variant for entry in runs if _is_trained(entry)}
     words = {name: _words_of_model(name, shared) for name in variants - trained}
     candidates = (
         [name for name in words if words[name] & UNTRAINED and not any(map(names_method, words[name] - UNTRAINED))]
@@ -200,7 +201,8 @@ def _names_and_benchmarks(
     """
     runs = [cell.run for cell in cells]
     variants_by_key = sets_by_key((key, cell.variant) for cell in cells for key in cell.run.metrics)
-    logged, counts = [*variants_by_key], {key: len(variants) for key, variants in variants_by_key.items()}
+    logged = [*variants_by_key]
+    counts = {key: len(variants) for key, variants in variants_by_key.items()}
     main_keys = _main_per_benchmark({key: parts for key, parts in measured.items() if key in counts}, counts, True)
     names = dict(names)
     for benchmark, key in main_keys.items():

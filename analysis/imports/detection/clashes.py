@@ -49,7 +49,8 @@ def use_dimensions(family: Family, is_named: bool) -> None:
 
 def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: bool) -> None:
     """Makes it an axis if all variants have the same values, and otherwise a part of the variants or metrics."""
-    pairs, has_methods = [*zip(family.placed, values, strict=True)], any(map(names_method, {*values}))
+    pairs = [*zip(family.placed, values, strict=True)]
+    has_methods = any(map(names_method, {*values}))
     is_of_files = is_named and not any(part.names_runs for part in family.parts)
     if is_named and are_benchmarks(filter(None, {*values})) and not any(entry.benchmark for entry in family.placed):
         family.placed = [replace(entry, benchmark=value) for entry, value in pairs]
@@ -68,7 +69,8 @@ def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: b
 
 def _is_crossed(pairs: Sequence[tuple[Placed, str]]) -> bool:
     """Whether several variants have the same values, and no value is empty."""
-    by_variant, values = sets_by_key((entry.variant, value) for entry, value in pairs), {value for _, value in pairs}
+    by_variant = sets_by_key((entry.variant, value) for entry, value in pairs)
+    values = {value for _, value in pairs}
     return len(by_variant) > 1 and all(values) and all(of_variant == values for of_variant in by_variant.values())
 
 

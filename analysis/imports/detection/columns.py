@@ -68,7 +68,8 @@ class Frame:
             self._numbers[name] = numbers(self.table[name])
             if self._numbers[name] is None and is_result(name):
                 self._numbers[name] = verdicts(self.table[name])
-                self.in_words += [name] * (self._numbers[name] is not None)
+                if self._numbers[name] is not None:
+                    self.in_words.append(name)
         return self._numbers[name]
 
     def holds_numbers(self, name: str) -> bool:

@@ -222,7 +222,8 @@ def _match(family: Family, used: Sequence[Family], is_new_source: bool) -> Misma
     """
     if not family.metrics:
         return Mismatch.NO_RESULTS
-    study_variants, main = [*dict.fromkeys(variant for other in used for variant in other.variants)], used[0]
+    study_variants = [*dict.fromkeys(variant for other in used for variant in other.variants)]
+    main = used[0]
     names, placed = _renamed(family, study_variants)
     if not is_new_source and (why := _mismatch_of_files(family, used, names, study_variants)):
         return why
@@ -323,10 +324,13 @@ def _results(family: Family) -> frozenset[str]:
 def _same_variants(variants: Sequence[str], study_variants: Sequence[str]) -> dict[str, str]:
     """Matches names to the study's, ignoring separators and words that all names of one side have."""
     matched = {name: name for name in variants if name in study_variants}
-    family_words, study_words = shared_words(variants), shared_words(study_variants)
+    family_words = shared_words(variants)
+    study_words = shared_words(study_variants)
     one, other = map(_without_benchmarks, (family_words, study_words))
-    is_nested = one <= other or other <= one
-    for shared in (frozenset(), family_words | study_words) if is_nested else (frozenset[str](),):
+    ignored_words = [frozenset[str]()]
+    if one <= other or other <= one:
+        ignored_words.append(family_words | study_words)
+    for shared in ignored_words:
         new = _by_words((name for name in variants if name not in matched), shared)
         old = _by_words((name for name in study_variants if name not in matched.values()), shared)
         matched |= {names[0]: old[key][0] for key, names in new.items() if len(names) == 1 == len(old.get(key, ()))}

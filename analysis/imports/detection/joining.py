@@ -98,7 +98,8 @@ def _one_attempt(placed: Sequence[Placed], newest: bool, warnings: list[str]) ->
             chosen += [_best_attempt(rivals, newest, warnings), *of_slot[len(rivals) :]]
         else:
             chosen += of_slot
-            copied += [_label(of_slot[0])] if sum(entry.run.has_curves for entry in rivals) > 1 else []
+            if sum(entry.run.has_curves for entry in rivals) > 1:
+                copied.append(_label(of_slot[0]))
     if copied:
         warnings.append(f"logs that agree in every shared value count as one run: {few(copied, 4, '; ')}")
     return chosen
@@ -154,7 +155,12 @@ def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], i
         runs[place].run = _with_settings(runs[place].run, entry.run)
         of_training = entry.split.lower() in TRAINING or (is_training and not has_word(entry.split, HELD_OUT))
         for metric in entry.run.metrics:
-            split = "train" if of_training and metric in bare else entry.split if metric in ambiguous else ""
+            if of_training and metric in bare:
+                split = "train"
+            elif metric in ambiguous:
+                split = entry.split
+            else:
+                split = ""
             key = escape_all(join_names(entry.prefix, split, entry.benchmark, metric))
             if entry.benchmark:
                 measured[key] = escape_all(entry.benchmark), escape_all(join_names(entry.prefix, split, metric))
@@ -245,6 +251,10 @@ def _clash(first: Joined, second: Joined, key: str) -> bool:
 def _family_prefix(family: Family) -> str:
     """A word for the files of a family: what all their names contain."""
     names = [words_of(part.file.stem) for part in family.parts if part.file is not None]
-    shared = [word for word in (names[0] if names else ()) if all(word in words for words in names)]
-    title = family.parts[0].title
-    return escape_all("_".join(shared[:3] or [family.parts[0].kind]) + (f"_{title}" if title else ""))
+    shared = []
+    if names:
+        shared = [word for word in names[0] if all(word in words for words in names)]
+    prefix = "_".join(shared[:3] or [family.parts[0].kind])
+    if title := family.parts[0].title:
+        prefix += f"_{title}"
+    return escape_all(prefix)

@@ -80,7 +80,8 @@ class Name:
         values = [next(filter(None, match.groups()), match[0]) for _, match in matches]
         last_of_part = {at: match for (at, match), value in zip(matches, values, strict=True) if value == values[-1]}
         for at, match in last_of_part.items():
-            before, after = self.parts[at][: match.start()], self.parts[at][match.end() :].lstrip(_ENDS)
+            before = self.parts[at][: match.start()]
+            after = self.parts[at][match.end() :].lstrip(_ENDS)
             mark = joint or before[len(before.rstrip(_ENDS)) :][:1]
             if before.endswith(("(", "[")) and after.startswith((")", "]")):
                 before, after = before[:-1], after[1:].lstrip(_ENDS)
@@ -128,7 +129,8 @@ def _without_stamps(names: Sequence[Name]) -> None:
 def _without_ids(names: Sequence[Name]) -> list[Note]:
     """Removes the last word if it is different for every run, and the rest are variants with several seeds."""
     matches = [match for name in names if name.seed is not None and (match := _ID.fullmatch(name.text))]
-    stems, runs = {match[1] for match in matches}, {(name.text, name.seed) for name in names}
+    stems = {match[1] for match in matches}
+    runs = {(name.text, name.seed) for name in names}
     are_ids = len(matches) == len(names) and len({match[2] for match in matches}) == len(runs)
     if not are_ids or not 1 < len(stems) <= len(runs) / 2:
         return []
@@ -185,7 +187,8 @@ def _short_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
             name.parts, name.seed = copy.parts, int(number)
     shown = few([f"s{number}" for number in next(iter(by_stem.values()), [])], 4)
     if as_steps:
-        other, question = _pattern_option(names, _SHORT, "seed"), f"are {shown} in the names steps, or seeds?"
+        other = _pattern_option(names, _SHORT, "seed")
+        question = f"are {shown} in the names steps, or seeds?"
         return [Note(f"{shown} in the names count as steps", "If they are seeds", other, question=question)]
     if len(by_stem) == 1 and len({name.text for name in names}) == 1 < len(names):
         return [Note(f"{shown} in the names count as seeds", "If they are variants", AS_WRITTEN)]
@@ -197,9 +200,14 @@ def _pattern_option(names: Sequence[Name], number: re.Pattern[str], field_name: 
     for name in names:
         for at in reversed(range(len(name.raw))):
             if matches := [*number.finditer(name.raw[at])]:
-                match, part = matches[-1], name.raw[at]
-                mark = part[: match.end()].rstrip("0123456789")[max(0, match.start() - (number is _SHORT)) :]
-                mark = mark if match.start() or mark[:1] in tuple(_ENDS) else f"/{mark}"
+                match = matches[-1]
+                part = name.raw[at]
+                start = match.start()
+                if number is _SHORT:
+                    start = max(0, start - 1)
+                mark = part[: match.end()].rstrip("0123456789")[start:]
+                if match.start() == 0 and mark[:1] not in tuple(_ENDS):
+                    mark = f"/{mark}"
                 rest = "{}" if at + 1 < len(name.raw) or match.end() < len(part) else ""
                 return "--pattern", f"{{variant}}{mark}{{{field_name}}}{rest}"
     return AS_WRITTEN
@@ -262,7 +270,8 @@ def _without_shared(names: Sequence[Name]) -> None:
 def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
     """Reads a number at the end as the seed if all variants have the same small ones, or as evenly spaced steps."""
     trained = [name for name in names if _bare_number(name) or not has_word(name.text, BASELINES | {"sft"})]
-    ends, by_stem = [*filter(None, map(_bare_number, trained))], _by_stem(trained, _bare_number)
+    ends = [*filter(None, map(_bare_number, trained))]
+    by_stem = _by_stem(trained, _bare_number)
     if len(ends) < len(trained) or not any(len(numbers) > 1 for numbers in by_stem.values()):
         return []
     numbers = next(iter(by_stem.values()))
@@ -303,13 +312,20 @@ def _end_in_steps(names: Sequence[Name], by_stem: dict[str, list[int]]) -> bool:
 
 
 def _unused_numbers_note(names: Sequence[Name], numbers: Sequence[int]) -> Note:
-    shown, options = f"{few([*map(str, numbers)], 4)} in the names", _pattern_option(names, _BARE, "seed")
+    shown = f"{few([*map(str, numbers)], 4)} in the names"
+    options = _pattern_option(names, _BARE, "seed")
     return Note(f"{shown} count as parts of the variants", "If they are seeds", options)
 
 
 def _used_numbers_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: bool) -> Note:
-    shown, are_repeats = f"{few([*map(str, numbers)], 4)} in the names", any(name.is_numbered for name in names)
-    meaning = "repeats" if are_repeats else "seeds" if as_seeds else "steps"
+    shown = f"{few([*map(str, numbers)], 4)} in the names"
+    are_repeats = any(name.is_numbered for name in names)
+    if are_repeats:
+        meaning = "repeats"
+    elif as_seeds:
+        meaning = "seeds"
+    else:
+        meaning = "steps"
     are_usual = numbers[-1] - numbers[0] < len(numbers) or {*numbers} <= {0, 1, *USUAL_SEEDS}
     question = f"are {shown} seeds, or values of a setting?" if as_seeds and not are_repeats and not are_usual else ""
     return Note(f"{shown} count as {meaning}", "If they are not", AS_WRITTEN, question=question)
@@ -370,7 +386,8 @@ def by_pattern(names: Sequence[Name], pattern: str) -> bool:
         name.parts = [values.get("variant") or ""]
         name.seed = int(values["seed"]) if "seed" in values else name.seed
         name.step = int(values["step"]) if "step" in values else name.step
-        name.split, name.benchmark = values.get("split", ""), values.get("benchmark", name.benchmark)
+        name.split = values.get("split", "")
+        name.benchmark = values.get("benchmark", name.benchmark)
     return True
 
 

@@ -48,7 +48,8 @@ def sources(placed: Sequence[Placed], folder: Path, is_in_content: bool, last_st
             for other, other_paths in others
             if other_paths is not paths and any(form.match(p) is not None for p in other_paths)
         ]
-        entry |= {"ignore": overlaps} if overlaps else {}
+        if overlaps:
+            entry |= {"ignore": overlaps}
     return entries[0] if len(entries) == 1 else {"sources": entries}
 
 

@@ -51,11 +51,19 @@ class _Named:
 
     def placed(self, variant: str, seed: int | None, root: Path, has_splits: bool) -> Placed:
         """has_splits: a word such as ``eval`` in the path is the split."""
-        piece, path, inner = self.piece, self.path, self.inner
-        step = None if piece.has_steps else inner.step if inner.step is not None else path.step
+        piece = self.piece
+        path = self.path
+        inner = self.inner
+        if piece.has_steps:
+            step = None
+        elif inner.step is not None:
+            step = inner.step
+        else:
+            step = path.step
         split = piece.split or next((word for word in words_of(self.part.title) if word in SPLITS), "")
         split = split or (path.split if has_splits else "")
-        benchmark, label = piece.benchmark or inner.benchmark or path.benchmark, "/".join(inner.raw or path.raw)
+        benchmark = piece.benchmark or inner.benchmark or path.benchmark
+        label = "/".join(inner.raw or path.raw)
         is_numbered = piece.is_numbered or any(name.is_numbered and name.seed == seed for name in (inner, path))
         entry = Placed(piece, variant or self._default_variant(label, seed, root), seed, step, split, benchmark)
         return replace(entry, label=label, is_numbered=is_numbered and seed is not None, file=self.part.file)
@@ -186,10 +194,14 @@ def _names(
     are_paths: bool,
 ) -> list[Name]:
     """The name of each piece, taken apart; an empty one if it has none."""
-    keys = [
-        (parts_of(part, piece), *((None, None, "") if are_paths and part.names_runs else _of_content(piece)))
-        for part, piece in pieces
-    ]
+    keys: list[tuple[tuple[str, ...], int | None, int | None, str]] = []
+    for part, piece in pieces:
+        name_parts = parts_of(part, piece)
+        if are_paths and part.names_runs:
+            keys.append((name_parts, None, None, ""))
+        else:
+            seed, step, benchmark = _of_content(piece)
+            keys.append((name_parts, seed, step, benchmark))
     names = {key: Name(list(key[0]), key[1], key[2], benchmark=key[3]) for key in dict.fromkeys(keys) if key[0]}
     _take_apart(family, [*names.values()], any(piece.run.has_curves for _, piece in pieces), options, are_paths)
     return [names.get(key) or Name([]) for key in keys]
@@ -199,12 +211,14 @@ def _take_apart(family: Family, names: Sequence[Name], has_steps: bool, options:
     """Reads the names with the user's pattern, or else by their words. The shared top folder names no run."""
     if are_paths and len({name.raw for name in names}) > 1:
         for name in names:
-            name.parts, name.raw = name.parts[1:] or name.parts, name.raw[1:] or name.raw
+            name.parts = name.parts[1:] or name.parts
+            name.raw = name.raw[1:] or name.raw
     if options.pattern and by_pattern(names, options.pattern):
         family.used_options.add("--pattern")
     elif names:
         notes = read_names(names, has_steps, are_paths)
-        family.notes += notes if options.variant is None and options.seed is None else []
+        if options.variant is None and options.seed is None:
+            family.notes += notes
     if are_paths and len({name.raw for name in names}) == 1:
         for name in names:
             name.parts = name.parts[1:] or name.parts
@@ -274,7 +288,8 @@ def _variants(family: Family, named: Sequence[_Named], options: ReadOptions) -> 
 
 def _user_variants(family: Family, named: Sequence[_Named], name: str) -> list[str]:
     """The values of the column or setting that `--variant` names; nothing if no run has it."""
-    pieces, column = [entry.piece for entry in named], "name" if name == COLUMNS else name.lower()
+    pieces = [entry.piece for entry in named]
+    column = "name" if name == COLUMNS else name.lower()
     if all(piece.variant is not None for piece in pieces) and any(_setting(piece.run, [column]) for piece in pieces):
         family.used_options.add(f"--variant {name}")
         return [str(piece.variant) for piece in pieces]

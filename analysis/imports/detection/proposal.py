@@ -82,14 +82,16 @@ def _of_files(
     """The keys that lead from the files to the values. ``metrics`` has the main metric, without a name."""
     part = next(other for other in parts if other.file == placed[0].file)
     names_benchmarks = all(entry.benchmark == entry.run.name != "" for entry in placed)
-    variants, files = {entry.variant for entry in placed}, {entry.file for entry in placed}
+    variants = {entry.variant for entry in placed}
+    files = {entry.file for entry in placed}
     is_in_content = (part.names_runs or part.named_by is None or len(variants) > len(files)) and not names_benchmarks
     content = paths.sources(placed, folder, is_in_content, max(cell.run.last_step for cell in reading.study.cells))
     column, layout, spelled = _layout(part, placed, metrics)
     content = _merged(content, layout, _of_sheets(parts, placed))
     columns = {role: spelled.get(name, name) for role, name in part.columns.items()}
     columns |= {name: spelled[name] for name in spelled.keys() & part.pieces[0].dimensions.keys()}
-    columns |= {"benchmark": columns["run"]} if names_benchmarks and "run" in columns else {}
+    if names_benchmarks and "run" in columns:
+        columns["benchmark"] = columns["run"]
     content = _merged(content, _role_keys(part, placed, columns, content, is_in_content), *map(_repairs, parts))
     source = columns.get("value", column)
     return content | {
@@ -303,10 +305,15 @@ def _in_json(
     for role, name in columns.items():
         if name not in keys and (others := [key for key in _OTHER_KEYS.get(role, (f"{name}s",)) if key in keys]):
             spelled[name] = others[0]
-    spelled |= {} if is_bare else {name: name if name in keys else name.rpartition("/")[2] for name in value_columns}
+    if not is_bare:
+        spelled |= {name: name if name in keys else name.rpartition("/")[2] for name in value_columns}
     if "{run}" in rows:
         spelled |= {"name": "run", "group": "run"}
-    return {"rows": rows if any("." in key for key in rows) else ".".join(rows)} if rows else {}, spelled
+    if not rows:
+        return {}, spelled
+    if any("." in key for key in rows):
+        return {"rows": rows}, spelled
+    return {"rows": ".".join(rows)}, spelled
 
 
 def _keys_above(leaves: Sequence[list[str]], column: str) -> tuple[list[str], bool]:
@@ -331,7 +338,12 @@ def _with_placeholders(way: Sequence[str], placed: Sequence[Placed], of_metric: 
         role = next((role for role in values if key in values[role] and f"{{{role}}}" not in rows), None)
         number = re.fullmatch(r"(\D*)\d+", key) if role is None and key not in of_metric else None
         counter = "seed" if "seed" in key.lower() or not any(entry.has_steps for entry in placed) else "step"
-        rows.append(f"{{{role}}}" if role else f"{number[1]}{{{counter}}}" if number else key)
+        if role:
+            rows.append(f"{{{role}}}")
+        elif number:
+            rows.append(f"{number[1]}{{{counter}}}")
+        else:
+            rows.append(key)
     return rows
 
 

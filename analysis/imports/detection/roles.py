@@ -32,8 +32,26 @@ from minrl.core.tables import name_key
 ATTEMPT = "attempt"  # for --variant and --seed: how often the step counter has started again
 COLUMNS = "columns"  # for --variant: each column is a run
 RUNS = (
-    *("run_name", "name", "run", "experiment", "experiment_name", "exp_name", "exp", "label", "condition", "config"),
-    *("configuration", "setting", "arm", "model", "model_name", "model_id", "tag", "checkpoint", "run_id", "id"),
+    "run_name",
+    "name",
+    "run",
+    "experiment",
+    "experiment_name",
+    "exp_name",
+    "exp",
+    "label",
+    "condition",
+    "config",
+    "configuration",
+    "setting",
+    "arm",
+    "model",
+    "model_name",
+    "model_id",
+    "tag",
+    "checkpoint",
+    "run_id",
+    "id",
 )
 NOT_LOGGED = {"point", "timestamp", "runtime", "wall_time", "created", "date", "datetime", "relative_time_(process)"}
 _KEYS, _VALUES = ("key", "metric", "metric_name", "tag"), ("value", "metric_value")
@@ -43,8 +61,21 @@ _SPLITS = ("split", "type", "phase", "mode", "stage", "event", "kind", "subset",
 _FLAGS = ("eval", "is_eval", "is_val", "is_validation", "is_test")
 _BENCHMARKS = ("benchmark", "dataset", "task", "data_source", "eval_set", "test_set", "bench", "dataset_name")
 _PROBLEMS = (
-    *("problem", "problem_id", "problem_idx", "problem_index", "question_id", "qid", "doc_id", "example_id", "task_id"),
-    *("prompt_id", "unique_id", "instance_id", "question", "prompt", "input"),
+    "problem",
+    "problem_id",
+    "problem_idx",
+    "problem_index",
+    "question_id",
+    "qid",
+    "doc_id",
+    "example_id",
+    "task_id",
+    "prompt_id",
+    "unique_id",
+    "instance_id",
+    "question",
+    "prompt",
+    "input",
 )
 NUMBERED = ("idx", "index", "id", "uid", "sample_id", "i")
 _COUNTER = re.compile(
@@ -256,7 +287,11 @@ def _step_in(text: str) -> float | None:
     words = {*words_of(text)}
     if number:
         return float(number[1])
-    return 0.0 if words & BASELINES else np.nan if words & FINAL else None
+    if words & BASELINES:
+        return 0.0
+    if words & FINAL:
+        return np.nan
+    return None
 
 
 def _metrics(frame: Frame, roles: Roles, options: ReadOptions, is_log: bool) -> list[str]:

@@ -127,7 +127,12 @@ def _read_path(source: str, options: ReadOptions, contents: SourceContents, prog
     if not matches:
         raise ConfigError(f"{source} not found: give a file or a folder of logged runs, or the address of a server")
     folder = path if path.is_dir() else Path(os.path.commonpath([match.parent for match in matches]))
-    files = [file for match in matches for file in (_files(match, contents.skipped) if match.is_dir() else [match])]
+    files: list[Path] = []
+    for match in matches:
+        if match.is_dir():
+            files.extend(_files(match, contents.skipped))
+        else:
+            files.append(match)
     before = len(contents.parts)
     _Reader(contents, options, progress, is_named=path.is_file()).read(files, folder)
     if title is not None:
@@ -185,7 +190,8 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
         skipped |= {Path(place, name): "hidden folders" for name in sorted(hidden) if name not in _OF_TOOLS}
         folders[:] = sorted({*folders} - {*hidden, *_OF_TOOLS})
         skipped |= _links_and_hidden_tables(place, folders, names)
-        parent, listed = Path(place), (name for name in sorted(names) if not name.startswith((".", "~$")))
+        parent = Path(place)
+        listed = (name for name in sorted(names) if not name.startswith((".", "~$")))
         yield from (parent / name for name in listed if os.path.isfile(f"{place}/{name}"))
 
 
@@ -202,7 +208,10 @@ class _Reader:
     def __init__(
         self, contents: SourceContents, options: ReadOptions, progress: Progress | None, is_named: bool
     ) -> None:
-        self.contents, self.options, self.progress, self.is_named = contents, options, progress, is_named
+        self.contents = contents
+        self.options = options
+        self.progress = progress
+        self.is_named = is_named
         self.done = self.total = 0
 
     def read(self, files: Sequence[Path], folder: Path) -> None:
@@ -288,7 +297,10 @@ class _Reader:
         return sum(len(part.pieces) for part in best) > 1
 
     def _of_format(self, tool: Format, files: Sequence[Path]) -> None:
-        for together in [[file] for file in files] if tool is console.FORMAT else [files]:
+        batches: list[Sequence[Path]] = [files]
+        if tool is console.FORMAT:
+            batches = [[file] for file in files]
+        for together in batches:
             sheets, unused = tool.read(together)
             self.contents.skipped |= unused
             for sheet in self._counted(sheets):

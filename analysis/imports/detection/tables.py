@@ -68,7 +68,11 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
     if frame.left_out:
         roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
     pieces = list(_Splitter(sheet, frame, roles).pieces())
-    notes = [*dict.fromkeys([*(sheet.notes if roles.step else ()), *roles.notes, *[Repair.COUNTED] * sheet.is_counted])]
+    notes = list(sheet.notes) if roles.step else []
+    notes += roles.notes
+    if sheet.is_counted:
+        notes.append(Repair.COUNTED)
+    notes = list(dict.fromkeys(notes))
     part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
     columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
     return replace(
@@ -258,12 +262,16 @@ def _count_through_epochs(frame: Frame, roles: Roles) -> None:
         return
     if len(frame.distinct(epoch)) > len(frame) / 2 or not conflicts(frame, roles) or conflicts(frame, roles, [epoch]):
         return
-    steps, epochs = roles.steps.copy(), frame.floats(epoch)
+    steps = roles.steps.copy()
+    epochs = frame.floats(epoch)
     for rows in rows_by(frame.groups(roles.identity)):
         if (np.diff(epochs[rows]) < 0).any():  # several passes over the batch of one step
             return
         for at in np.flatnonzero((np.diff(epochs[rows]) > 0) & (np.diff(roles.steps[rows]) < 0)) + 1:
-            steps[rows[at:]] += roles.steps[rows[at - 1]] + (roles.steps[rows[at]] == 0)
+            earlier_steps = roles.steps[rows[at - 1]]
+            if roles.steps[rows[at]] == 0:
+                earlier_steps += 1
+            steps[rows[at:]] += earlier_steps
     roles.steps = steps
     roles.notes.append(f"{roles.step} starts again in each {epoch}, so steps are counted through")
     roles.edits.keys["step"] = ROW
@@ -351,7 +359,8 @@ class _Splitter:
         if repeated:
             self._note_repeats(series)
             is_averaged = any(_is_averaged(key, *curve, self.sheet.is_log) for key, curve in series.items())
-        name, settings = fixed.get(self.roles.run or "", ""), {**self.sheet.settings, **fixed}
+        name = fixed.get(self.roles.run or "", "")
+        settings = {**self.sheet.settings, **fixed}
         return LoggedRun(name, self.frame.source, settings, metrics, unused=self.unused, is_averaged=is_averaged)
 
     def _places(self, rows: Ints) -> dict[str, Ints]:
@@ -476,7 +485,9 @@ class _ProblemRows:
     def _scores(self, rows: Ints, steps: Ints, values: Floats) -> ByStep:
         by_step: dict[int | None, Scores] = {}
         for at in rows_by(steps):
-            step, codes, has_value = int(steps[at[0]]), self._codes[rows[at]], ~np.isnan(values[at])
+            step = int(steps[at[0]])
+            codes = self._codes[rows[at]]
+            has_value = ~np.isnan(values[at])
             if not has_value.any():
                 continue
             results = values[at][has_value]

@@ -71,7 +71,7 @@ def time_of(file: Path) -> str:
 def sheets_of(evaluations: Sequence[Evaluation], files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     """The sheets, and the reasons for those of `files` that are not used, or are used only in part."""
     evaluations = [result for result in evaluations if result.totals or result.responses]
-    votes = Counter((result.benchmark, name) for result in evaluations for name in result.accuracies[:1])
+    votes = Counter((result.benchmark, result.accuracies[0]) for result in evaluations if result.accuracies)
     counts = Counter((result.benchmark, name) for result in evaluations for name in result.accuracies)
     sheets: list[Sheet] = []
     older: dict[Path, list[str]] = defaultdict(list)
@@ -145,8 +145,12 @@ def _run_paths(runs: Collection[tuple[Path, str]]) -> dict[tuple[Path, str], Pat
     paths = {}
     for place, model in runs:
         parts, step = split[model]
-        has_step = bool(step) and step in place.parts
-        paths[place, model] = place.joinpath(*(names[parts] if is_needed else ()), "" if has_step else step)
+        path = place
+        if is_needed:
+            path = path.joinpath(*names[parts])
+        if step and step not in place.parts:
+            path /= step
+        paths[place, model] = path
     return paths
 
 

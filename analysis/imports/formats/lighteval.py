@@ -60,25 +60,34 @@ def _evaluations(file: Path, details: Mapping[tuple[Path, str], Mapping[str, Pat
     """One for each task. The average over a task's subtasks replaces them, and the average over all is left out."""
     content = object_in(file)
     model = str(mapping(content.get("config_general")).get("model_name") or "")
-    folder, added = file.parent, ("results", *Path(model.strip("/")).parts)
+    folder = file.parent
+    added = ("results", *Path(model.strip("/")).parts)
     if folder.parts[-len(added) :] == added:
         folder = folder.parents[len(added) - 1]
     results = {key: mapping(row) for key, row in mapping(content.get("results")).items() if key != "all"}
     members: dict[str, list[str]] = defaultdict(list)
     for key in results:
         average = re.sub(r":[^|]*", _AVERAGE, key, count=1)
-        members[average if average in results else key] += [key] * (_AVERAGE not in key)
+        subtasks = members[average if average in results else key]  # creates the entry, even if it stays empty
+        if _AVERAGE not in key:
+            subtasks.append(key)
     names = {key: _task(key)[0].removesuffix(_AVERAGE) for key in members}
     counts = Counter(names.values())
-    place, time = place_of(file, folder), time_of(file)
+    place = place_of(file, folder)
+    time = time_of(file)
     detail_files = details.get((folder, time), {})
     for key, tasks in members.items():
         shots = _task(key)[1]
         name = names[key] if counts[names[key]] == 1 else key.replace(_AVERAGE, "").replace("|", "_")
         totals = {metric: value for metric, value in numbers(results[key]).items() if not metric.endswith("_stderr")}
         used = {task: detail_files[task] for task in tasks if task in detail_files}
-        rows = [row for task, path in used.items() for row in _responses(path, f"{_task(task)[0]}/" * (task != key))]
-        settings = {"shots": shots} | ({"subtasks": str(len(tasks))} if _AVERAGE in key else {})
+        rows: list[Row] = []
+        for task, path in used.items():
+            prefix = "" if task == key else f"{_task(task)[0]}/"
+            rows.extend(_responses(path, prefix))
+        settings = {"shots": shots}
+        if _AVERAGE in key:
+            settings["subtasks"] = str(len(tasks))
         accuracies = accuracies_in(totals)
         yield Evaluation(file, place, model, time, name, totals, accuracies, rows, [*used.values()], settings)
 

@@ -84,7 +84,8 @@ def _evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Evaluation
 
 def _setup(content: Row, task: str) -> dict[str, object]:
     """What else decides the meaning of a task's result. Long texts are given by their hash."""
-    config, run = mapping(mapping(content.get("configs")).get(task)), mapping(content.get("config"))
+    config = mapping(mapping(content.get("configs")).get(task))
+    run = mapping(content.get("config"))
     if not config:
         return {}
     generation = (mapping(config.get("generation_kwargs")), run.get("gen_kwargs") or "")
@@ -146,7 +147,12 @@ def _responses(file: Path, prefix: str, filters: Sequence[str]) -> list[Row]:
         problem = f"{prefix}{line.get('doc_id')}"
         place = seen[problem]
         seen[problem] += 1
-        by_order = filters[place] if place < len(filters) else f"filter_{place + 1}" if place else "none"
+        if place < len(filters):
+            by_order = filters[place]
+        elif place > 0:
+            by_order = f"filter_{place + 1}"
+        else:
+            by_order = "none"
         values = numbers(line, without=("doc_id", "target"))
         row = rows.setdefault(problem, {"problem": problem})
         row |= {_name(key, str(line.get("filter", by_order))): value for key, value in values.items()}

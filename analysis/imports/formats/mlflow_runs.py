@@ -77,7 +77,8 @@ def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
         store.experiment = _experiment(store.experiments(), experiment, public(uri))
         stored, runs = store.all_runs(), {}
         for run, points in zip(stored, store.histories(stored, ("*",)), strict=True):
-            name, started = run.tags.get(_RUN_NAME) or run.run_id, int(run.started_ms or 0)
+            name = run.tags.get(_RUN_NAME) or run.run_id
+            started = int(run.started_ms or 0)
             runs[run.run_id] = LoggedRun(name, public(uri), dict(run.params), _series(points), started, tags=run.tags)
         return _with_parent_tag(runs)
 

@@ -16,7 +16,13 @@ from minrl.analysis.imports.formats.json_rows import Row, numbers, whole
 STEPS = ("global_step/max_steps", "global_step", "step")
 BOOKKEEPING = (  # of transformers, ms-swift and LLaMA-Factory
     *STEPS,
-    *("iteration", "current_steps", "total_steps", "epoch", "percentage", "elapsed_time", "remaining_time"),
+    "iteration",
+    "current_steps",
+    "total_steps",
+    "epoch",
+    "percentage",
+    "elapsed_time",
+    "remaining_time",
     "total_flos",
 )
 _PAIR = re.compile(r"'([^']+)': (?:np\.\w+\(|tensor\()?'?([^,'(){}\[\]]*)")
@@ -131,10 +137,13 @@ class PrintedDicts:
         return steps[: len(self._dicts)] if 0 <= lost <= most else []
 
     def _counted(self) -> list[int]:
-        steps = [0]
+        steps = []
+        step = 0
         for printed in self._dicts:
-            steps.append(steps[-1] + printed.is_training)
-        return steps[1:]
+            if printed.is_training:
+                step += 1
+            steps.append(step)
+        return steps
 
 
 def _is_logged(row: Row) -> bool:

@@ -48,7 +48,8 @@ def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
             if record.HasField("run"):
                 run = record.run
                 run_id, group = run.run_id.decode(), run.run_group.decode()
-                name, started = run.display_name.decode() or run_id, 1000 * run.start_time.seconds
+                name = run.display_name.decode() or run_id
+                started = 1000 * run.start_time.seconds
                 config |= _items(run.config.update)
             elif record.HasField("config"):
                 config |= _items(record.config.update)

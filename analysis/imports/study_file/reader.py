@@ -109,7 +109,8 @@ class _Reader:
             is_early = steps <= self._until
             ledger.exclude("until", int((~is_early).sum()))
             self._cut |= {*runs[~is_early].tolist()}
-            rows, roles = rows.only(is_early), {role: cells.only(is_early) for role, cells in roles.items()}
+            rows = rows.only(is_early)
+            roles = {role: cells.only(is_early) for role, cells in roles.items()}
             runs, steps = runs[is_early], steps[is_early]
         keys = {"run": runs, "part": self._part_numbers(source, rows, roles)}
         for role, numbers in (("problem", self._problems), ("response", self._responses)):
@@ -122,7 +123,8 @@ class _Reader:
                 if len(lacking := with_value["row"][roles[role].codes[with_value["row"]] < 0]):
                     raise rows.lacks(int(lacking.iloc[0]), role)
             self._values[metric.name].append(with_value)
-            self._by_position |= {metric.name} if source.roles.get("problem") == ROW and ROW not in rows else set()
+            if source.roles.get("problem") == ROW and ROW not in rows:
+                self._by_position.add(metric.name)
         self._sources.append((source, rows))
 
     def _run_numbers(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn], steps: Ints) -> Ints:
@@ -221,15 +223,21 @@ class _Reader:
         (first, one), (second, other) = (
             (self._sources[number], at) for number, at in duplicates[["source", "row"]].to_numpy()[:2]
         )
-        run, step = [*self._runs][int(duplicates["run"].iloc[0])], int(duplicates["step"].iloc[0])
-        key = run.variant + (f", seed {run.seed}" if run.seed is not None else "") + f" at step {step}" * (step >= 0)
+        run = [*self._runs][int(duplicates["run"].iloc[0])]
+        step = int(duplicates["step"].iloc[0])
+        key = run.variant
+        if run.seed is not None:
+            key += f", seed {run.seed}"
+        if step >= 0:
+            key += f" at step {step}"
         what = f"{first[1].where(one)} and {second[1].where(other)} both have {name} of {key}"
         if first is not second:
             return ConfigError(f"{what}: give the metric another name in one of the sources")
-        rows, values = first[1], {column for metric in first[0].metrics for column in operands(metric.formula)}
+        rows = first[1]
+        values = {column for metric in first[0].metrics for column in operands(metric.formula)}
         if differing := [column for column in rows.differing(one, other) if column not in values]:
             cells = " and ".join(repr(rows.cells(differing[0]).at(at)) for at in (one, other))
-            more = f", and in {few(differing[1:], 4)}" * (len(differing) > 1)
+            more = f", and in {few(differing[1:], 4)}" if len(differing) > 1 else ""
             return ConfigError(
                 f"{what}. They differ in {differing[0]} ({cells}){more}: choose rows with `where`, or name the column "
                 "as variant, seed, step, axis, condition or problem"
@@ -248,9 +256,12 @@ class _Reader:
         by_problem = values.groupby(_KEY[:4])["value"].agg(["mean", "size"])
         run, part, step, problem = (by_problem.index.get_level_values(at).to_numpy() for at in range(4))
         means, sizes = by_problem["mean"].to_numpy(), by_problem["size"].to_numpy()
-        runs, parts, ids = [*self._runs], [*self._parts], np.array([*map(_problem_id, self._problems)], object)
+        runs = [*self._runs]
+        parts = [*self._parts]
+        ids = np.array([*map(_problem_id, self._problems)], object)
         for start, end in spans(run, part):
-            read_run, key = self.loaded.runs[runs[run[start]]], MetricKey(name, *parts[part[start]])
+            read_run = self.loaded.runs[runs[run[start]]]
+            key = MetricKey(name, *parts[part[start]])
             has_problems = problem[start:end].max() >= 0
             by_step = [(start + a, start + b) for a, b in spans(step[start:end])] if has_problems else []
             series = step[start:end], means[start:end]

@@ -47,7 +47,8 @@ class Ledger:
 
     def exclude(self, key: str, rows: int, is_new: bool = False) -> None:
         """is_new: these rows are not yet counted as read."""
-        self.rows += rows * is_new
+        if is_new:
+            self.rows += rows
         self.excluded += Counter({key: rows})
 
 
@@ -92,10 +93,12 @@ def matching(source: Source, ledger: Ledger) -> dict[Path, dict[str, str]]:
     ignored = [pattern(os.path.normpath(entry), PATH, after=r"(?:/.+)?") for entry in source.ignore]
     files: dict[Path, dict[str, str]] = {}
     for template in map(os.path.normpath, source.files):
-        start, form = Path(*takewhile(is_literal, Path(template).parts)), pattern(template, PATH, after=inside)
+        start = Path(*takewhile(is_literal, Path(template).parts))
+        form = pattern(template, PATH, after=inside)
         unmatched, before = [], len(files)
         for name in _files_below(source.folder, start):
-            file, fields = Path(os.path.abspath(source.folder / name)), form.match(name)
+            file = Path(os.path.abspath(source.folder / name))
+            fields = form.match(name)
             if fields is None:
                 unmatched.append(name)
                 ledger.skipped.setdefault(file, UNMATCHED)
@@ -106,7 +109,8 @@ def matching(source: Source, ledger: Ledger) -> dict[Path, dict[str, str]]:
         if len(files) == before:
             alike = [name for name in unmatched if Path(name).suffix == Path(template).suffix] or unmatched
             hint = f"; there are {few(alike, 3)}" if alike else ""
-            raise ConfigError(f"files: {template} matches no {'further ' * bool(before)}file{hint}")
+            further = "further " if before else ""
+            raise ConfigError(f"files: {template} matches no {further}file{hint}")
     return dict(sorted(files.items()))
 
 
@@ -251,7 +255,8 @@ def _of_run(run: LoggedRun) -> pd.DataFrame:
 
 def _shaped(table: Table, source: Source) -> Table:
     """Spells the columns as the study file does, and applies `columns`."""
-    rows, spelled = table.rows.rename(columns=str), {name_key(name): name for name in source.named}
+    rows = table.rows.rename(columns=str)
+    spelled = {name_key(name): name for name in source.named}
     alike = Counter(map(name_key, rows.columns))
     rows = rows.rename(
         columns={

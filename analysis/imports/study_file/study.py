@@ -53,8 +53,10 @@ def read_described(description: Description, name: str, progress: Progress | Non
     names = _our_names(loaded, logged, wildcard_runs)
     plan |= {
         **_stated_metrics(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
-        **{"study_files": [*description.contents], "has_seeds": any(cell.has_seed for cell in cells)},
-        **{"base": untrained, "baseline": description.baseline and label_of(description.baseline)},
+        "study_files": [*description.contents],
+        "has_seeds": any(cell.has_seed for cell in cells),
+        "base": untrained,
+        "baseline": description.baseline and label_of(description.baseline),
         "warnings": [*study_warnings, *plan["warnings"], *name_notes(wildcard_runs)],
     }
     study = as_study(name, cells, settings, names, {key: value for key, value in plan.items() if value is not None})
@@ -66,7 +68,8 @@ def _our_names(loaded: Loaded, logged: Mapping[MetricKey, str], wildcard_runs: S
     """minrl's names for the accuracy, and for the metrics that a ``*`` has chosen, which `wildcard_runs` have."""
     accuracies = [key for key in logged if _is_accuracy(key, loaded.metrics[key.name])]
     held_out = {logged[key]: _accuracy_name(key) for key in accuracies}
-    taken, translated = {*logged.values(), *held_out.values()}, our_names(wildcard_runs) if loaded.by_wildcard else {}
+    taken = {*logged.values(), *held_out.values()}
+    translated = our_names(wildcard_runs) if loaded.by_wildcard else {}
     return {theirs: ours for theirs, ours in translated.items() if ours not in taken} | held_out
 
 
@@ -116,10 +119,11 @@ def _metric_names(loaded: Loaded) -> dict[MetricKey, str]:
     """The name of each metric. It has its benchmark or condition in front only if there are several."""
     metric_keys = sorted({key for run in loaded.runs.values() for key in (*run.curves, *run.finals)})
     parts = sets_by_key(((key.name, key.split), key.part) for key in metric_keys)
-    return {
-        key: escape_all("/".join(filter(None, (key.split, key.part * (len(parts[key.name, key.split]) > 1), key.name))))
-        for key in metric_keys
-    }
+    names = {}
+    for key in metric_keys:
+        part = key.part if len(parts[key.name, key.split]) > 1 else ""
+        names[key] = escape_all("/".join(filter(None, (key.split, part, key.name))))
+    return names
 
 
 def _is_accuracy(key: MetricKey, metric: Metric) -> bool:
@@ -177,7 +181,8 @@ def _stated_metrics(description: Description, loaded: Loaded, named: Mapping[Met
         return {"unit": OF_SHARES if metric.unit in (SHARE, PERCENT) else metric.unit, "better": metric.better}
 
     by_name = {name: stated(loaded.metrics[key.name]) for key, name in named.items()}
-    by_name |= {MEAN: stated(loaded.metrics[first])} if len(main) > 1 else {}
+    if len(main) > 1:
+        by_name[MEAN] = stated(loaded.metrics[first])
     chosen = (
         {"benchmarks": {escape_all(k): v for k, v in main.items()}} if len(main) > 1 else {"main": min(main.values())}
     )
@@ -185,10 +190,16 @@ def _stated_metrics(description: Description, loaded: Loaded, named: Mapping[Met
 
 
 def _details(study: Imported, description: Description, loaded: Loaded) -> Iterator[str]:
-    plan, first, ledger = study.plan["imported"], next(iter(loaded.metrics.values())), loaded.ledger
+    plan = study.plan["imported"]
+    first = next(iter(loaded.metrics.values()))
+    ledger = loaded.ledger
     origin = first.formula.removeprefix("{").removesuffix("}") if first.formula.count("{") == 1 else first.formula
-    over = f", the mean over {few([*plan['benchmarks']], 8)}" if "benchmarks" in plan else ""
-    yield f"headline: {first.name}{f' (from {origin})' * (origin != first.name)}{over}"
+    headline = f"headline: {first.name}"
+    if origin != first.name:
+        headline += f" (from {origin})"
+    if "benchmarks" in plan:
+        headline += f", the mean over {few([*plan['benchmarks']], 8)}"
+    yield headline
     excluded = "".join(f"; {count:,} excluded by {key}" for key, count in ledger.excluded.items())
     files = plural(len(ledger.read), "file")
     yield f"as {description.file} describes: {files} with {ledger.rows:,} rows, {ledger.used:,} used{excluded}"
@@ -202,4 +213,6 @@ def _skipped_files(ledger: Ledger) -> Iterator[str]:
     for key, files in lists_by_key(unread).items():
         names = [*map(shown, sorted(files, key=lambda file: file.suffix not in endings)[:3])]
         why = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
-        yield f"{plural(len(files), 'other file')} {why}: {', '.join(names)}{', ...' * (len(files) > len(names))}"
+        if len(files) > len(names):
+            names.append("...")
+        yield f"{plural(len(files), 'other file')} {why}: {', '.join(names)}"

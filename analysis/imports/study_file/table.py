@@ -51,7 +51,7 @@ class Rows:
         return f"{shown(self.file(row))} (row {self._frame.index[row]})"
 
     def lacks(self, row: int, role: str) -> ConfigError:
-        other = f", or write `{role}: null`" * (role in ("step", "benchmark"))
+        other = f", or write `{role}: null`" if role in ("step", "benchmark") else ""
         return ConfigError(
             f"{self.where(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{other}"
         )
@@ -64,7 +64,8 @@ class Rows:
 
     def with_column(self, name: str, cells: TextColumn) -> Rows:
         extended = copy(self)
-        extended._frame, extended._cells = self._frame.drop(columns=name, errors="ignore"), self._cells | {name: cells}
+        extended._frame = self._frame.drop(columns=name, errors="ignore")
+        extended._cells = self._cells | {name: cells}
         return extended
 
     def cells(self, name: str, key: str = "") -> TextColumn:
@@ -150,14 +151,16 @@ class Rows:
 
     def numbers(self, name: str, metric: str, rows: Mask, is_percent: bool) -> Floats:
         """The column in these rows, and NaN in others. is_percent: ``52%`` stays 52."""
-        column, is_plain = np.full(len(self), np.nan), name in self._frame.columns and name not in self._settings
+        column = np.full(len(self), np.nan)
+        is_plain = name in self._frame.columns and name not in self._settings
         if is_plain and not is_percent and (values := numbers(self._frame[name][rows])) is not None:
             column[rows] = values
             return column
         cells = self.cells(name, f"the metric {metric}")
         codes, used_codes = pd.factorize(cells.codes[rows])
+        suffix = "%" if is_percent else ""
         texts = pd.Series(
-            [cells.texts[at].removesuffix("%" * is_percent) if at >= 0 else None for at in used_codes], dtype=object
+            [cells.texts[at].removesuffix(suffix) if at >= 0 else None for at in used_codes], dtype=object
         )
         if (values := numbers(texts)) is None:
             bad = used_codes[next((at for at in range(len(used_codes)) if numbers(texts.iloc[at : at + 1]) is None), 0)]

@@ -68,7 +68,8 @@ def benchmark_frame(
     """`benchmark_table` with the columns `DIFFERENCE`, which are empty for the baseline and for step 0."""
     comparisons = Comparisons(sources, everyone(sources, against) if against else None, at, accept)
     against = reference(comparisons.runs, against)
-    table, differences = benchmark_table(comparisons), benchmark_differences(comparisons, against)
+    table = benchmark_table(comparisons)
+    differences = benchmark_differences(comparisons, against)
     rows = [_record(differences.get(cell), against) for cell in zip(table["point"], table["set"], strict=True)]
     return table.join(pd.DataFrame(rows, columns=DIFFERENCE))
 
@@ -99,27 +100,36 @@ def as_text(
     names: by point; by default the column method. intervals: whether levels get half of their interval.
     with_difference: adds the column with the mean's difference.
     """
-    scale, sets = scale_of(table["mean"]), dict(zip(table["set"], table["k"], strict=True))
-    against = next((each.difference.against for each in ranked.values()), "")
+    scale = scale_of(table["mean"])
+    sets = dict(zip(table["set"], table["k"], strict=True))
+    against = next((entry.difference.against for entry in ranked.values()), "")
     mean = next((name for _, name in ranked), None)
     has_runs = not is_imported(runs) or bool(table["runs"].max() > 1 or table["not_complete"].any())
-    has_stars = any(each.difference.is_tested for each in ranked.values())
+    has_stars = any(entry.difference.is_tested for entry in ranked.values())
     rows = []
     for (method, point), part in table.groupby(["method", "point"], sort=False):
         cells = {row["set"]: row for row in part.to_dict("records")}
         row = [str(method) if names is None else names.get(str(point), str(method))]
         for name in sets:
-            star = " *" if (each := ranked.get((str(point), name))) and each.is_clear else "  "
-            row.append(_with_interval(cells[name], scale, intervals) + star * has_stars)
+            text = _with_interval(cells[name], scale, intervals)
+            if has_stars:
+                entry = ranked.get((str(point), name))
+                text += " *" if entry and entry.is_clear else "  "
+            row.append(text)
         if mean is not None and with_difference:
-            row.append(size(each.difference) if (each := ranked.get((str(point), mean))) else "")
-        rows.append([*row, *[_run_count(part)] * has_runs])
+            of_mean = ranked.get((str(point), mean))
+            row.append(size(of_mean.difference) if of_mean else "")
+        if has_runs:
+            row.append(_run_count(part))
+        rows.append(row)
     with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean} - {0}) > 1
     head = [_heading(name, k if with_k and name != mean else 0, runs) for name, k in sets.items()]
-    head += [f"{mean} minus {against}"] * (mean is not None and with_difference) + ["runs"] * has_runs
-    return TableText(
-        ["method", *head], rows, _note(table, runs, against if has_stars else "", intervals, with_difference)
-    )
+    if mean is not None and with_difference:
+        head.append(f"{mean} minus {against}")
+    if has_runs:
+        head.append("runs")
+    note = _note(table, runs, against if has_stars else "", intervals, with_difference)
+    return TableText(["method", *head], rows, note)
 
 
 def _heading(name: str, k: int, runs: Runs) -> str:
@@ -130,8 +140,10 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_d
     """against: the baseline, if there are stars."""
     notes = []
     if table["runs"].max() > 1:
-        has_intervals = intervals and table["high"].notna().any()
-        notes.append("Means over runs" + f" {PLUS_MINUS} half of the 95% t interval" * bool(has_intervals) + ".")
+        if intervals and table["high"].notna().any():
+            notes.append(f"Means over runs {PLUS_MINUS} half of the 95% t interval.")
+        else:
+            notes.append("Means over runs.")
     if against:
         notes.append(f"*: differs from {against} after correction for the whole table (Holm, 5%).")
     if against and with_difference:

@@ -53,8 +53,10 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
 
 def heading_lines(runs: Runs, title: str) -> list[str]:
     """The lines of Markdown above a table: its title, and the model and task of the runs."""
-    of = describe(runs)
-    return [f"# {runs.sweep}: {title}", "", *([f"Runs of {of}.", ""] if of else [])]
+    lines = [f"# {runs.sweep}: {title}", ""]
+    if of := describe(runs):
+        lines += [f"Runs of {of}.", ""]
+    return lines
 
 
 def _paper_markdown() -> str:

@@ -79,7 +79,9 @@ def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     tables = {key: late_means(runs, key) for key in headings}
     of = described(runs.runs)
     title = "scores" if is_imported(runs) and runs.has_one_step else "means over the last quarter of the steps"
-    text = [f"# {runs.sweep}: {title}", *([f"Runs of {of}."] if of else [])]
+    text = [f"# {runs.sweep}: {title}"]
+    if of:
+        text.append(f"Runs of {of}.")
     text += [for_markdown(f"{line}.") for line in remarks(runs, reference(runs))]
     marked = {key: marks(runs, endpoint_of(METRIC + key)) for key in tables}
     is_single = is_single_import(runs)

@@ -24,7 +24,8 @@ def spread_markdown(runs: Runs) -> str | None:
         return None
     table = by_step.pivot_table(index="point", columns="x", values="sd")
     shown = np.linspace(0, len(table.columns) - 1, min(len(table.columns), MOST_STEPS)).round().astype(int)
-    table, seeds = table.iloc[:, shown], by_step.groupby("point")["seeds"].agg(["min", "max"])
+    table = table.iloc[:, shown]
+    seeds = by_step.groupby("point")["seeds"].agg(["min", "max"])
     lines = heading_lines(runs, "standard deviation of held-out accuracy between seeds")
     rows = []
     for point, look in looks(runs.points).items():

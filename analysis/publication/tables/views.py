@@ -49,7 +49,9 @@ def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View
     status = run_statuses(comparisons.histories)
     rows = zip(*(runs.runs[column] for column in ("run_id", "point", "seed")), strict=True)
     left = [f"{point}, seed {seed} ({status[run]})" for run, point, seed in rows if status[run] is not Status.complete]
-    lines = [*drafts.heading(comparisons.sources), *table.lines, *[f"Left out: {few(left, 6, '; ')}."] * bool(left)]
+    lines = [*drafts.heading(comparisons.sources), *table.lines]
+    if left:
+        lines.append(f"Left out: {few(left, 6, '; ')}.")
     return View(table.frame, lines)
 
 
@@ -74,7 +76,9 @@ def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.
 
 def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
     """The late mean of each run, over the steps of its own variant."""
-    histories, measured, by_run = comparisons.histories, comparisons.measured(endpoint), dict[str, float]()
+    histories = comparisons.histories
+    measured = comparisons.measured(endpoint)
+    by_run = dict[str, float]()
     for _, run_ids in comparisons.runs.runs.groupby("variant")["run_id"]:
         of_variant = histories.among(run_ids.tolist())
         by_run |= dict(zip(of_variant.run_ids, of_variant.values(measured), strict=True))
@@ -91,7 +95,11 @@ def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "")
 def _title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
     measured = comparisons.measured(endpoint)
     words = measured.curve_words if of_curve else measured.words
-    return words + (", in points" if measured.is_share else f", in {measured.unit}" * bool(measured.unit))
+    if measured.is_share:
+        return f"{words}, in points"
+    if measured.unit:
+        return f"{words}, in {measured.unit}"
+    return words
 
 
 def _gain(comparisons: Comparisons, metric: str) -> View:
@@ -129,7 +137,8 @@ def _best(comparisons: Comparisons, metric: str) -> View:
     best, end = values[np.arange(len(at)), at], _ends(comparisons, name)
     table = _complete(comparisons, best=best, step=np.where(np.isnan(best), np.nan, steps[at]), end=end)
     ways = {"runs": ("best", "count"), "best": ("best", "mean"), "step": ("step", "median"), "end": ("end", "mean")}
-    frame, text = table.groupby("point", sort=False).agg(**ways).reset_index(), partial(_text, comparisons, name)
+    frame = table.groupby("point", sort=False).agg(**ways).reset_index()
+    text = partial(_text, comparisons, name)
     rows = [
         [str(it), str(n), text(top), f"{step:g}", text(end)] for it, n, top, step, end in frame.itertuples(index=False)
     ]

@@ -31,9 +31,28 @@ from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
 CHANCES = {f"chance_{more}": more for more in MORE}  # the power of this many new seeds
 HALF_WIDTHS = {f"half_width_{more}": more for more in MORE}  # of their 95% interval
 VERDICT_COLUMNS = [
-    *("claim", "statement", "verdict", "sentence", "comparison", "effect", "low", "high", "unit", "n", "about"),
-    *("p_corrected", "p_holm", "units_needed", "units_needed_at_most"),
-    *("label", "shown", *CHANCES, "seeds_advised", "next_step", "stated_difference", *HALF_WIDTHS),
+    "claim",
+    "statement",
+    "verdict",
+    "sentence",
+    "comparison",
+    "effect",
+    "low",
+    "high",
+    "unit",
+    "n",
+    "about",
+    "p_corrected",
+    "p_holm",
+    "units_needed",
+    "units_needed_at_most",
+    "label",
+    "shown",
+    *CHANCES,
+    "seeds_advised",
+    "next_step",
+    "stated_difference",
+    *HALF_WIDTHS,
 ]
 
 

@@ -24,7 +24,8 @@ def literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
     for question, statements in disagreements(papers).items():
         body.append(f"<section><h3>{escape(question)}</h3>{_short_table(statements, column)}</section>")
     for each in papers.values():
-        title, paper = escape(each.catalogue.title), escape(each.catalogue.claims[0].paper)
+        title = escape(each.catalogue.title)
+        paper = escape(each.catalogue.claims[0].paper)
         body.append(f"<section><h2>{title}</h2><p class=faint>{paper}</p>")
         commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in _commands(each))
         body.append(f"{_table(each.statements.values(), column)}{commands}</section>")

@@ -124,10 +124,13 @@ def badge(status: ClaimStatus, label: str, progress: str = "") -> str:
 
 
 def _section(verdict: ClaimVerdict) -> str:
-    claim, result = verdict.claim, badge(verdict.status, verdict.label, progress(verdict))
+    claim = verdict.claim
+    result = badge(verdict.status, verdict.label, progress(verdict))
     about = [claim.where] if claim.where else []
-    about += [f"question: {claim.question.replace('_', ' ')}"] if claim.question else []
-    about += [f"runs of {verdict.of}"] if verdict.of else []
+    if claim.question:
+        about.append(f"question: {claim.question.replace('_', ' ')}")
+    if verdict.of:
+        about.append(f"runs of {verdict.of}")
     if not math.isnan(verdict.p):
         about.append(f"p {p_value(verdict.p)}, corrected for {verdict.family} claim{'s' if verdict.family > 1 else ''}")
     about += [f"{role}: {k} of {n} runs diverged" for role, (k, n) in verdict.diverged.items() if k]
@@ -147,12 +150,18 @@ def _findings(findings: Sequence[Finding]) -> str:
 
 def _row(finding: Finding) -> str:
     comparison = finding.request
-    words = escape(comparison.words) + (" <span class=faint>(the paper's picture)</span>" if comparison.picture else "")
+    words = escape(comparison.words)
+    if comparison.picture:
+        words += " <span class=faint>(the paper's picture)</span>"
     if not finding.n:
         return f"<tr><td>{words}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
     bases = [f"base {base}: {number(effect, finding, True)}" for base, effect in finding.pairs.by_base.items()]
-    has_bases = len(bases) > 1 and finding.pairs.samples is None
-    remarks = [", ".join(bases) + (" (they differ)" if finding.bases_differ else "")] if has_bases else []
+    remarks: list[str] = []
+    if len(bases) > 1 and finding.pairs.samples is None:
+        by_base = ", ".join(bases)
+        if finding.bases_differ:
+            by_base += " (they differ)"
+        remarks.append(by_base)
     remarks += finding.pairs.notes
     tested = comparison.test is not Kind.description
     cells = [

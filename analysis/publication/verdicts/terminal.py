@@ -95,7 +95,8 @@ def legend(verdicts: Sequence[ClaimVerdict]) -> str:
 def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
     """All claims with their tests in `width` columns, at least 80. p-values are shown if they fit."""
     wide = width >= WIDE
-    columns, names = _claim_columns(verdicts, wide), [Text(name, style="bold") for name, _ in _test_columns(wide)]
+    columns = _claim_columns(verdicts, wide)
+    names = [Text(name, style="bold") for name, _ in _test_columns(wide)]
     parts = [*_above(verdicts), _head(columns), _line(Text("test", style="bold"), names, _test_columns(wide), INDENT)]
     parts.append(Rule(style="dim"))
     for verdict in verdicts:
@@ -156,14 +157,17 @@ def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[Rend
 
 def _test_line(finding: Finding, wide: bool) -> RenderableType:
     comparison = finding.request
-    words = ("the picture: " if comparison.picture else "") + f"{comparison.endpoint_words}: {comparison.pair}"
+    words = f"{comparison.endpoint_words}: {comparison.pair}"
+    if comparison.picture:
+        words = f"the picture: {words}"
     cells = [
         Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
         Text(number(finding.effect, finding, signed=True)),
         Text(interval(finding)),
         Text(str(finding.n)),
-        *([Text(p_value(finding.p_two_sided))] if wide else []),
     ]
+    if wide:
+        cells.append(Text(p_value(finding.p_two_sided)))
     return _line(Text(words, style="dim"), cells, _test_columns(wide), INDENT)
 
 
@@ -177,7 +181,10 @@ def _line(
     row.add_column(ratio=1, overflow="fold")
     for place, (_, width) in enumerate(columns):
         row.add_column(width=width, justify="left" if place == 0 else "right", no_wrap=True)
-    row.add_row(*([lead or ""] if indent else []), words, *cells)
+    if indent:
+        row.add_row(lead or "", words, *cells)
+    else:
+        row.add_row(words, *cells)
     return row
 
 
