@@ -44,47 +44,144 @@ class Key(NamedTuple):
 
 
 OF_SOURCE = {
-    "files": Key('"logs/{variant}-s{seed}.csv"', "Paths from the study file's folder; one or a list.", _TEXTS),
-    "ignore": Key('["logs/old*"]', "Paths that match `files`, and are not read.", _TEXTS),
-    "format": Key("lm_eval", "`table`, `json`, `text`, or a tool as for `--kind`; default: by the file's name.", _TEXT),
-    "experiment": Key("gsm8k", "Of an MLflow store with several.", _TEXT),
-    "rows": Key('"{variant}.results"', "The path to the rows in JSON. A list of keys if they contain dots.", _TEXTS),
-    "lines": Key('"step {step} acc={acc}"', "The form of the lines with results in a text file.", _TEXT),
-    "columns": Key('"{variant}_acc"', "Makes a row of each such column, with its cell as `value`.", _TEXT),
-    "set": Key("{variant: base}", "Columns with one value for all rows.", _BY_NAME),
-    "parse": Key('{run: "{variant}-{seed}"}', "Splits a column into further columns.", _BY_NAME),
-    "where": Key("{language: en, k: [1, 4]}", "Uses only rows with these values. `null` is an empty cell.", _FILTER),
-    "exclude": Key('{run: "debug*"}', "Leaves out rows with any of these values.", _FILTER),
-    "variant": Key('"{loss}_lr{lr}"', "The column with the variant, or a text with several columns.", _TEXT),
-    "seed": Key("train_seed", "The seed of training. Runs with equal seeds form pairs.", _CELL),
-    "repeat": Key("run_id", "Tells apart repeated runs without seeds.", _TEXT),
-    "axis": Key("lr", "Settings at which each variant has its own runs; one or a list.", _TEXTS),
-    "step": Key("iteration", "Without it, a value belongs to the end of its run.", _CELL),
-    "benchmark": Key("task", "The set of problems. The main result is the mean over these sets.", _CELL),
-    "condition": Key("shots", "Ways in which one model was evaluated; one or a list. Shown like benchmarks.", _TEXTS),
-    "split": Key("phase", "Metrics get its value in front of their names, except for `held_out`.", _TEXT),
-    "held_out": Key("val", "The value of `split` with the results.", _TEXT),
-    "problem": Key("question_id", "The id or text of a problem. A run's value is the mean over problems.", _CELL),
-    "response": Key("sample", "Tells apart responses to one problem, whose mean counts.", _CELL),
+    "files": Key(
+        '"logs/{variant}-s{seed}.csv"',
+        "The files to read, as one path or a list of paths. Paths are relative to the folder of the study file, and "
+        "can contain placeholders and `*`.",
+        _TEXTS,
+    ),
+    "ignore": Key('["logs/old*"]', "minrl skips these paths, even if they match `files`.", _TEXTS),
+    "format": Key(
+        "lm_eval",
+        "The format of the files: `table`, `json`, `text`, or the name of a tool as for `--kind`. By default, minrl "
+        "infers the format from the file name.",
+        _TEXT,
+    ),
+    "experiment": Key("gsm8k", "If an MLflow store has several experiments, minrl reads the one of this name.", _TEXT),
+    "rows": Key(
+        '"{variant}.results"',
+        "The keys that lead to the rows in a JSON file, joined with dots. If a key itself contains a dot, write the "
+        "keys as a list.",
+        _TEXTS,
+    ),
+    "lines": Key(
+        '"step {step} acc={acc}"',
+        "The pattern of the lines with results in a text file. Each matching line becomes a row, and each placeholder "
+        "becomes a column.",
+        _TEXT,
+    ),
+    "columns": Key(
+        '"{variant}_acc"',
+        "A pattern of column names, for tables that have one column per variant, seed or benchmark. Each cell of a "
+        "matching column becomes its own row, with the cell's content in the column `value`.",
+        _TEXT,
+    ),
+    "set": Key(
+        "{variant: base}",
+        "Adds columns that have the same value in all rows. Use it for facts that the files do not contain.",
+        _BY_NAME,
+    ),
+    "parse": Key(
+        '{run: "{variant}-{seed}"}',
+        "Splits the text of a column with a pattern. Each placeholder becomes a new column.",
+        _BY_NAME,
+    ),
+    "where": Key(
+        "{language: en, k: [1, 4]}",
+        "Keeps only the rows that have one of the given values in each of these columns. `null` matches an empty cell.",
+        _FILTER,
+    ),
+    "exclude": Key(
+        '{run: "debug*"}', "Leaves out the rows that have one of the given values in any of these columns.", _FILTER
+    ),
+    "variant": Key(
+        '"{loss}_lr{lr}"',
+        "The column that names the variant, that is, the method or configuration to compare. To combine several "
+        "columns, write a text with their names in braces.",
+        _TEXT,
+    ),
+    "seed": Key(
+        "train_seed",
+        "The column with the training seed. minrl pairs the runs of different variants that have the same seed.",
+        _CELL,
+    ),
+    "repeat": Key("run_id", "The column that identifies the repeated runs of a variant, if they have no seeds.", _TEXT),
+    "axis": Key(
+        "lr",
+        "The column with a setting that you varied, such as the learning rate, or a list of such columns. Each variant "
+        "has separate runs for each value.",
+        _TEXTS,
+    ),
+    "step": Key(
+        "iteration",
+        "The column with the training step. Without such a column, each value counts as the final result of its run.",
+        _CELL,
+    ),
+    "benchmark": Key(
+        "task",
+        "The column that names the benchmark. If there are several benchmarks, the main result is their mean.",
+        _CELL,
+    ),
+    "condition": Key(
+        "shots",
+        "The column with an evaluation setting, such as the number of shots, or a list of such columns. Use it if one "
+        "model was evaluated in several ways: minrl shows each of them like a separate benchmark.",
+        _TEXTS,
+    ),
+    "split": Key(
+        "phase",
+        "The column that names the data split, such as `train` or `val`. It requires `held_out`. Metrics of all other "
+        "splits get the split as a prefix, as in `train/loss`.",
+        _TEXT,
+    ),
+    "held_out": Key(
+        "val", "The value in the `split` column that marks the held-out results. It requires `split`.", _TEXT
+    ),
+    "problem": Key(
+        "question_id",
+        "The column with the id or the text of a problem, if the files have results per problem. The result of a run "
+        "is then the mean over its problems.",
+        _CELL,
+    ),
+    "response": Key(
+        "sample",
+        "The column that identifies a response, if there are several responses to one problem. The result of a "
+        "problem is then the mean over its responses.",
+        _CELL,
+    ),
     "rename": Key(
         "{step: {final: 500}}",
-        "Replaces values of a column, or of one of the keys above.",
+        "Replaces values in a column. Give the name of the column, or a key such as `variant` or `step`, and map each "
+        "old value to its new value.",
         {"type": "object", "additionalProperties": _BY_NAME},
     ),
-    "repeats": Key("last", "Of several values with one key: `first`, `last` or `mean`.", {"enum": [*_REPEATS]}),
+    "repeats": Key(
+        "last",
+        "If several values have the same run, metric, step and problem, minrl uses the `first`, the `last` or their "
+        "`mean`. Without this key, such duplicates are an error.",
+        {"enum": [*_REPEATS]},
+    ),
     "metrics": Key(
         "{accuracy: correct / n}",
-        "The metrics, the main one first. `*` in a name keeps all such columns of numbers.",
+        "The metrics to read, each from a column or from a formula of columns. The first metric is the main result. A "
+        "name with `*` selects all numeric columns that match it.",
         {"anyOf": [_TEXTS, {"type": "object", "additionalProperties": _METRIC}]},
     ),
 }
 OF_STUDY = {
-    "baseline": Key("grpo", "The default of `--against`.", _TEXT),
-    "untrained": Key("base", "The variant that is the model before training. One result of it counts as exact.", _TEXT),
-    "until": Key("500", "Leaves out later steps.", {"type": "integer", "minimum": 0}),
+    "baseline": Key(
+        "grpo", "minrl compares the other variants with this one, unless you choose another with `--against`.", _TEXT
+    ),
+    "untrained": Key(
+        "base",
+        "The variant that is the model before training. If it has only one run, minrl treats its result as exact.",
+        _TEXT,
+    ),
+    "until": Key("500", "minrl leaves out all values after this step.", {"type": "integer", "minimum": 0}),
     "sources": Key(
         "[{files: a.csv}, {files: b.json}]",
-        "Several kinds of files, each with the keys above `baseline`. Keys outside apply to all.",
+        "A list with one entry for each kind of file. An entry can have any key except `baseline`, `untrained`, "
+        "`until` and `sources`. Keys outside the list are defaults for all entries.",
         {"type": "array", "minItems": 1},
     ),
 }
@@ -232,7 +329,9 @@ def schema() -> Schema:
     keys = {name: {"description": key.text, **key.schema} for name, key in KEYS.items()}
     source = {"type": "object", "properties": {name: keys[name] for name in OF_SOURCE}, "additionalProperties": False}
     return {
-        **{"$schema": "http://json-schema.org/draft-07/schema#", "title": "A study file of minrl", "type": "object"},
+        "$schema": "http://json-schema.org/draft-07/schema#",
+        "title": "A study file of minrl",
+        "type": "object",
         "properties": keys | {"sources": keys["sources"] | {"items": source}},
         "additionalProperties": False,
         "anyOf": [{"required": ["files", "metrics"]}, {"required": ["sources"]}],
@@ -273,7 +372,7 @@ def _check_keys(content: Any, allowed: Mapping[str, Any], what: str) -> None:
 
 def _expect(holds: bool, key: str, value: Any) -> None:
     if not holds:
-        hint = "; a text that begins with a brace needs quotes" * isinstance(value, dict)
+        hint = "; a text that begins with a brace needs quotes" if isinstance(value, dict) else ""
         raise ConfigError(f"{key} must look like `{key}: {KEYS[key].example}`, not like {value!r}{hint}")
 
 
@@ -284,7 +383,9 @@ def _text(content: Mapping[str, Any], key: str) -> str | None:
 
 def _texts(content: Mapping[str, Any], key: str) -> tuple[str, ...]:
     value = content.get(key)
-    texts = value if isinstance(value, list) else [] if value is None else [value]
+    if value is None:
+        return ()
+    texts = value if isinstance(value, list) else [value]
     _expect(all(isinstance(text, str) and text for text in texts), key, value)
     return tuple(texts)
 
@@ -305,7 +406,10 @@ def _source(content: Mapping[str, Any], folder: Path) -> Source:
     for key in ("files", "metrics"):
         if not content.get(key):
             raise ConfigError(f"{key} is missing: add a line such as `{key}: {KEYS[key].example}`")
-    rows, rename = _texts(content, "rows"), content.get("rename", {})
+    rows = _texts(content, "rows")
+    if not isinstance(content.get("rows"), list):
+        rows = tuple(part for path in rows for part in path.split("."))
+    rename = content.get("rename", {})
     _expect(isinstance(rename, dict), "rename", rename)
     _expect(content.get("repeats") in (None, *_REPEATS), "repeats", content.get("repeats"))
     if bool(content.get("split")) != bool(content.get("held_out")):
@@ -316,10 +420,9 @@ def _source(content: Mapping[str, Any], folder: Path) -> Source:
         _metrics(content["metrics"]),
         {role: _text(content, role) for role in ROLES if role in content},
         _texts(content, "ignore"),
-        *(_text(content, "format"), _text(content, "experiment")),
-        rows=rows
-        if isinstance(content.get("rows"), list)
-        else tuple(part for path in rows for part in path.split(".")),
+        format=_text(content, "format"),
+        experiment=_text(content, "experiment"),
+        rows=rows,
         lines=_text(content, "lines"),
         columns=_text(content, "columns"),
         constants=_mapping(content.get("set", {}), "set"),
@@ -342,7 +445,9 @@ def _metrics(content: Any) -> tuple[Metric, ...]:
 def _metric(name: str, content: Any) -> Metric:
     parts = content if isinstance(content, dict) else {"from": content}
     _check_keys(parts, _OF_METRIC, f"the metric {name}")
-    formula, unit, better = parts.get("from") or f"{{{name}}}", parts.get("unit") or "", parts.get("better")
+    formula = parts.get("from") or f"{{{name}}}"
+    unit = parts.get("unit") or ""
+    better = parts.get("better")
     _expect(bool(name) and isinstance(formula, str) and isinstance(unit, str), "metrics", {name: content})
     if not formula.strip() or not operands(formula):
         raise ConfigError(f"the metric {name} must come from a column, not from {formula!r}")
