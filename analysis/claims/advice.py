@@ -40,8 +40,11 @@ class Advice:
 
     def __init__(self, sources: Sequence[Runs], catalogue: Catalogue, options: str = "") -> None:
         """options: other options of `minrl claims` that a test of new seeds needs, each after a space."""
-        self._sources, self._extra_options = sources, options
-        self._roles, self._file, self._budget = catalogue.roles, catalogue.file, catalogue.budget
+        self._sources = sources
+        self._extra_options = options
+        self._roles = catalogue.roles
+        self._file = catalogue.file
+        self._budget = catalogue.budget
 
     def runs_for(self, claim: Claim, pairs: Sequence[Values]) -> str:
         """What to run for tests without runs: ``minrl sweep table1``, or the user's sweep with the missing variants.
@@ -69,18 +72,18 @@ class Advice:
         source = max(self._sources, key=lambda each: len(labels & _variants(each)))
         absent = dict.fromkeys(label for each in pairs for label in each.absent)
         lacking = [label for label in absent if label not in _variants(source)]
-        places = [
-            f"{key} = {value}"
-            for test, each in zip(claim.tests, pairs, strict=True)
-            for key, value in (test.at.items() if set(each.absent) - set(lacking) else ())
-        ]
+        places: list[str] = []
+        for test, values in zip(claim.tests, pairs, strict=True):
+            if set(values.absent) - set(lacking):  # the sweep has the variant, but not at these values of the axes
+                places += [f"{key} = {value}" for key, value in test.at.items()]
         text = f"{_command(source)}{_model_note(source)}"
         if lacking:
             text += f" with {', '.join(lacking)} among its variants"
         if places:
             text += f" {'and' if lacking else 'with'} {', '.join(dict.fromkeys(places))} among its axes"
         if (lacking or places) and claim.sweeps:
-            text += f" (as in the built-in sweep{'s' * (len(claim.sweeps) > 1)} {' and '.join(claim.sweeps)})"
+            noun = "sweeps" if len(claim.sweeps) > 1 else "sweep"
+            text += f" (as in the built-in {noun} {' and '.join(claim.sweeps)})"
         return text
 
     def more_seeds(self, verdict: ClaimVerdict) -> Commands | None:
@@ -115,17 +118,20 @@ class Advice:
 
         Without a `source`, only the command that tests them.
         """
-        source, ids = self.source(verdicts[0]), [each.claim.id for each in verdicts]
+        source = self.source(verdicts[0])
+        ids = [each.claim.id for each in verdicts]
         if source is None:
             options = self._options([])
             return Commands([Command(f"minrl claims NEW_RUNS --confirm {_joined(ids)}{options}")], before="train them")
         seeds = _new_seeds(source, more)
-        name, cost = confirmation_name(source.sweep, seeds), self.cost(source, self.variants(verdicts))
+        name = confirmation_name(source.sweep, seeds)
+        cost = self.cost(source, self.variants(verdicts))
         steps = [Command(self._confirm(source, ids, seeds), cost.training * more)]
         if (later := _reevaluated(source, verdicts)) is not None:
             responses, problems = later
             size = "" if responses == RESPONSES else f" --k {responses}"
-            size += f" --problems {problems}" if problems else ""
+            if problems:
+                size += f" --problems {problems}"
             steps.append(Command(f"minrl reevaluate {name}{size}", cost.response * responses * more))
         return Commands([*steps, Command(f"minrl claims {name}{self._options([name])}")])
 

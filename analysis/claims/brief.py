@@ -10,7 +10,7 @@ from minrl.analysis.claims.catalogue import Kind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.outlook import claims, rounded
 from minrl.analysis.claims.sentences import confirming, doubted, ended_early, holds_at, skewed, unusual
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, are_toys
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Outlook, are_toys
 from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.more_seeds import WORTH
@@ -44,35 +44,42 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
         not each.is_welch and len({*each.pairs.counts}) == 1 and len(each.pairs.by_base) in (1, each.n)
         for each in findings
     )
-    runs = f"{counts[0]} to " * (len(counts) > 1) + plural(counts[-1], "seed" if is_seeds else "run")
+    runs = plural(counts[-1], "seed" if is_seeds else "run")
+    if len(counts) > 1:
+        runs = f"{counts[0]} to {runs}"
     if not is_seeds:
         runs += " of each variant"
     if are_toys(kind for each in rows for kind in each.kinds):
         runs += " on the toy task"
-    is_one = counts == [1]
-    points = ["accuracy in points"] * any(each.deciding.request.measured.unit == SHARE for each in rows)
+    has_points = any(each.deciding.request.measured.unit == SHARE for each in rows)
     if all(each.has_few_units for each in rows):
-        return f"{runs} {'is' if is_one else 'are'} too few to test a claim{''.join(f' ({it})' for it in points)}."
+        verb = "is" if counts == [1] else "are"
+        key = " (accuracy in points)" if has_points else ""
+        return f"{runs} {verb} too few to test a claim{key}."
     decided = sum(word(each) != UNCLEAR for each in rows)
     # An interval may then suggest a verdict that the claim does not have.
     is_stricter = any(each.is_open and each.deciding.status is not ClaimStatus.undecided for each in rows)
-    how = ", after correction for related claims" * is_stricter
-    key = ", ".join([*points, f"{PLUS_MINUS} 95%"])
+    how = ", after correction for related claims" if is_stricter else ""
+    key = f"accuracy in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
     return f"{runs} decide {decided} of {plural(len(rows), 'claim')}{how} ({key})."
 
 
 def statement(verdict: ClaimVerdict) -> str:
     """The claim's text. Brackets add which of several tests its row shows, and the margin if it matters."""
-    test, tests = verdict.deciding.request, [each.request for each in verdict.findings]
-    about = [test.pair] * (len({each.pair for each in tests}) > 1)
-    about += [test.measured.words] * (len({each.measured.words for each in tests}) > 1)
+    test = verdict.deciding.request
+    tests = [each.request for each in verdict.findings]
+    about = []
+    if len({each.pair for each in tests}) > 1:
+        about.append(test.pair)
+    if len({each.measured.words for each in tests}) > 1:
+        about.append(test.measured.words)
     if len({str(each.at) for each in tests}) > 1:
         about += [f"{key.rsplit('.', 1)[-1]} = {value}" for key, value in test.at.items()]
     is_small = verdict.status in (ClaimStatus.irrelevant, ClaimStatus.partial)
     if test.relevant is not None and (is_small or test.test is not Kind.superiority):
         unit = test.measured.unit
         margin = f"{TIMES}{exp(test.relevant):.2f}" if unit == LOG_RATIO else rounded(test.relevant, unit)
-        about.append(f"{'within the ' * is_small}margin {margin}")
+        about.append(f"within the margin {margin}" if is_small else f"margin {margin}")
     return verdict.claim.statement + (f" [{'; '.join(about)}]" if about else "")
 
 
@@ -82,12 +89,13 @@ def difference(finding: Finding, effect: float | None = None) -> str:
     effect: formats this value instead of the finding's, without an interval.
     """
     unit = finding.request.measured.unit
-    value, (low, high) = finding.effect if effect is None else effect, finding.interval
+    value = finding.effect if effect is None else effect
+    low, high = finding.interval
     has_interval = effect is None and not isnan(low)
     if unit == LOG_RATIO:
         return f"{TIMES}{exp(value):.2f}" + (f" ({exp(low):.2f} to {exp(high):.2f})" if has_interval else "")
     half = (high - low) / 2 if has_interval else 0.0
-    interval = f" {PLUS_MINUS} {rounded(half, unit)}" * has_interval
+    interval = f" {PLUS_MINUS} {rounded(half, unit)}" if has_interval else ""
     return f"{rounded(value, unit, '+', half)}{interval} {'' if unit == SHARE else unit}".rstrip()
 
 
@@ -153,17 +161,20 @@ def next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, st
         text = outlook.next_step(first, ending="")
         return f"{text[:1].lower()}{text[1:]} (claim {first.claim.id}).", outlook.commands(first)
     plans = [(each, each.outlook) for each in open_ones if each.outlook]
-    # Most readers know an accuracy best, so it stands for the others.
-    verdict, plan = max(
-        plans, key=lambda it: (bool(it[1].seeds), it[1].test.measured.unit == SHARE, it[1].options[-1].chance)
-    )
+    verdict, plan = max(plans, key=lambda pair: _priority(pair[1]))
     gives = outlook.precision(verdict, [each for each in plan.options if each.seeds == plan.seeds] or plan.options[-1:])
-    gives += f" for claim {verdict.claim.id}" * (plan.seeds is None or len(plan.claims) > 1)
+    if plan.seeds is None or len(plan.claims) > 1:
+        gives += f" for claim {verdict.claim.id}"
     if verdict.confirms:
         return "report the intervals. Another confirmation would raise the error rate.", []
     if plan.seeds is None:
         why = "too wide for its margin" if plan.options[-1].chance < WORTH else "little more precise than now"
         return f"report the intervals. {gives}, {why}.", []
     commands = outlook.commands(verdict)
-    train = f" Train {listed(plan.variants)} first." * (len(commands) == 1)
+    train = f" Train {listed(plan.variants)} first." if len(commands) == 1 else ""
     return f"confirm {claims(plan.claims)}. {gives}.{train}", commands
+
+
+def _priority(plan: Outlook) -> tuple[bool, bool, float]:
+    """Ranks the outlooks for the next step. Most readers know an accuracy best, so it stands for the others."""
+    return bool(plan.seeds), plan.test.measured.unit == SHARE, plan.options[-1].chance

@@ -58,10 +58,13 @@ def note_former_verdicts(file: Path) -> None:
 
 def _margins(claims: Any) -> dict[str, dict[str, Any]]:
     """The smallest margin of each endpoint. Invalid entries are skipped here, and reported when the file is checked."""
+    if not isinstance(claims, list):
+        return {}
     margins: dict[str, float] = {}
-    for claim in claims if isinstance(claims, list) else ():
+    for claim in claims:
         for test in _tests(claim):
-            endpoint, margin = test.get("endpoint"), test.get("margin")
+            endpoint = test.get("endpoint")
+            margin = test.get("margin")
             if isinstance(endpoint, str) and isinstance(margin, int | float) and not isinstance(margin, bool):
                 margins[endpoint] = min(margin, margins.get(endpoint, margin))
     return {endpoint: {"difference": margin, "because": "the margin of a test"} for endpoint, margin in margins.items()}

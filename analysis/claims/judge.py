@@ -56,9 +56,14 @@ def verdicts_on(
     is_thorough: bool = False,
 ) -> list[ClaimVerdict]:
     """`judge`, with the next step for each undecided claim. is_thorough: also at other budgets and values of axes."""
-    sources, budgets = drafts.settled(sources, "a verdict"), COMPARED if is_thorough else ()
+    sources = drafts.settled(sources, "a verdict")
+    budgets = COMPARED if is_thorough else ()
     verdicts = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
-    options = (f" --about {about}" if about else "") + (" --accept-differences" if accept else "")
+    options = ""
+    if about:
+        options += f" --about {about}"
+    if accept:
+        options += " --accept-differences"
     return with_next_steps(verdicts, sources, catalogue, options)
 
 
@@ -122,19 +127,23 @@ def judge(
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
     measure_test = partial(measure, looks=looks_of(sources), about=about)
-    runs, options = with_untrained(pooled, catalogue.roles.values()), Options(unpaired, accept)
+    runs = with_untrained(pooled, catalogue.roles.values())
+    options = Options(unpaired, accept)
     verdicts_of = partial(_judge, runs, advice=Advice(sources, catalogue), measure_test=measure_test, families=families)
     verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(options, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and has_logged(runs, budget):
             others = verdicts_of(options, catalogue.at_budget(budget), plans=False)
             verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
-    for axis, values in averaged_axes(pooled).items() if by_value else ():
-        at_values = [(value, verdicts_of(options, at_value(catalogue, axis, value), plans=False)) for value in values]
-        verdicts = [
-            with_values(each, axis, [(value, others[row]) for value, others in at_values])
-            for row, each in enumerate(verdicts)
-        ]
+    if by_value:
+        for axis, values in averaged_axes(pooled).items():
+            at_values = [
+                (value, verdicts_of(options, at_value(catalogue, axis, value), plans=False)) for value in values
+            ]
+            verdicts = [
+                with_values(verdict, axis, [(value, others[row]) for value, others in at_values])
+                for row, verdict in enumerate(verdicts)
+            ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
         return verdicts
     with_zeros = verdicts_of(replace(options, after_stop="zero"), catalogue)
@@ -183,10 +192,15 @@ def _verdict(
 ) -> ClaimVerdict:
     """decided: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
     pairs = [finding.pairs for finding in findings]
-    status, p, p_opposite, level, doubt = ClaimStatus.not_tested, math.nan, math.nan, math.nan, None
+    status = ClaimStatus.not_tested
+    p = math.nan
+    p_opposite = math.nan
+    level = math.nan
+    doubt = None
     if decided is not None:
         decision, row = decided
-        status, p = decision.status(row), as_float(decision.p[row])
+        status = decision.status(row)
+        p = as_float(decision.p[row])
         level = as_float(decision.level[row])
         doubt = _doubt(findings, status, family)
         p_opposite = _opposite(findings, level)
@@ -241,13 +255,21 @@ def _finding(
     selection = selection_of(runs, catalogue, claim, test, options.accept)
     test = with_common_endpoint(runs, selection, test, options)
     pairs = values_of(runs, selection, test, options)
-    lacks_bases = pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST
-    if missing := str(pairs.failure or "the runs form no pairs, and have too few base models" * lacks_bases):
+    if missing := _obstacle(pairs):
         pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
     if not pairs.n:
         return Finding(test, pairs, ClaimStatus.not_tested)
     measured = measure_test(test, pairs)
     return Finding(test, pairs, decide([[(test, measured.estimate)]]).status(0), measured)
+
+
+def _obstacle(pairs: Values) -> str:
+    """Why these differences cannot test a claim; "" if nothing prevents it."""
+    if pairs.failure:
+        return str(pairs.failure)
+    if pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST:
+        return "the runs form no pairs, and have too few base models"
+    return ""
 
 
 def _opposite(findings: Sequence[Finding], level: float) -> float:

@@ -112,7 +112,8 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, PaperVerdicts]:
 
 
 def _on_named_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> PaperVerdicts:
-    untuned, tuned = _verdicts(catalogue, sources), _tuned_verdicts(catalogue, sources)
+    untuned = _verdicts(catalogue, sources)
+    tuned = _tuned_verdicts(catalogue, sources)
     both = untuned | tuned
     verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
     replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}

@@ -196,7 +196,8 @@ def rounded(value: float, unit: str, sign: str = "", half_width: float = 0.0) ->
 
     There are more decimals if `half_width`, or without one the value, would look like 0.
     """
-    scale, usual = 100 if unit == SHARE else 1, 1 if unit in (SHARE, STEPS, TOKENS) else 3
+    scale = 100 if unit == SHARE else 1
+    usual = 1 if unit in (SHARE, STEPS, TOKENS) else 3
     size = abs(half_width or value) * scale
     decimals = next((each for each in range(usual, usual + 4) if round(size, each)), usual)
     return f"{round(value * scale, decimals) + 0.0:{sign}.{decimals}f}"  # adding 0.0 removes the sign of -0.0

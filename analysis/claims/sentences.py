@@ -39,8 +39,12 @@ def explanation(verdict: ClaimVerdict) -> str:
         weakest = "weakest" if verdict.status in (ClaimStatus.supported, ClaimStatus.undecided) else "clearest"
         which = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
         parts = [f"{which}{fact(deciding)}."]
-    parts += filter(None, [confirming([verdict]), next_step(verdict)])
-    parts += [f"Runs: {verdict.marks}."] if verdict.marks else []
+    if confirmation := confirming([verdict]):
+        parts.append(confirmation)
+    if step := next_step(verdict):
+        parts.append(step)
+    if verdict.marks:
+        parts.append(f"Runs: {verdict.marks}.")
     parts += cautions(verdict)
     differing = deciding.bases_differ
     if differing is not None:
@@ -49,8 +53,8 @@ def explanation(verdict: ClaimVerdict) -> str:
         parts.append(f"This {ended_early(verdict)}.")
     parts += at_other_budgets(verdict)
     for axis, statuses in verdict.by_value.items():
-        it = "If all variants share one value, it" if axis in verdict.tuned else "It"
-        parts.append(f"{it} holds at {holds_at(statuses)} values of {axis}.")
+        opening = "If all variants share one value, it" if axis in verdict.tuned else "It"
+        parts.append(f"{opening} holds at {holds_at(statuses)} values of {axis}.")
     return " ".join(parts)
 
 
@@ -97,7 +101,11 @@ def _relation(finding: Finding) -> str:
     relevant = finding.request.relevant or 0.0
     if -relevant < low and high < relevant:
         return f"within {relevant:g} of"
-    return "above" if low > 0 else "below" if high < 0 else "not clearly different from"
+    if low > 0:
+        return "above"
+    if high < 0:
+        return "below"
+    return "not clearly different from"
 
 
 def _relevance(finding: Finding) -> str:
@@ -149,7 +157,8 @@ def method(verdicts: Sequence[ClaimVerdict]) -> str:
 def cautions(verdict: ClaimVerdict) -> list[str]:
     """What readers must know about the tests behind a verdict."""
     sentences = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
-    deciding, decided = verdict.deciding, verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
+    deciding = verdict.deciding
+    decided = verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
     sentences += unusual(verdict)
     if decided and deciding.n < FEW:
         runs = "runs on one side" if deciding.is_welch else "pairs of runs"
@@ -185,7 +194,12 @@ def number(value: float, finding: Finding, signed: bool = False) -> str:
     """The number with one digit for steps and four for other units; a dash for NaN."""
     if math.isnan(value):
         return "-"
-    sign = "\N{MINUS SIGN}" if value < 0 else "+" if signed else ""
+    if value < 0:
+        sign = "\N{MINUS SIGN}"
+    elif signed:
+        sign = "+"
+    else:
+        sign = ""
     return f"{sign}{_size(value, finding)}"
 
 
@@ -207,4 +221,10 @@ def corrected_p(verdict: ClaimVerdict) -> str:
 def p_value(p: float) -> str:
     if math.isnan(p):
         return "-"
-    return "<0.0001" if p < 0.0001 else f"{p:.4f}" if p < 0.01 else f"{p:.3f}" if p < 0.1 else f"{p:.2f}"
+    if p < 0.0001:
+        return "<0.0001"
+    if p < 0.01:
+        return f"{p:.4f}"
+    if p < 0.1:
+        return f"{p:.3f}"
+    return f"{p:.2f}"

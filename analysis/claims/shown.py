@@ -62,7 +62,8 @@ def headline(verdict: ClaimVerdict) -> str:
 def _text(finding: Finding, joint: Joint, article: str, with_budget: bool) -> str:
     """article: precedes the name of a test. with_budget: the endpoint names its budget."""
     test = finding.request if with_budget else replace(finding.request, budget=XAxis.step)
-    relevant, ends = test.relevant or 0.0, f"{_end(joint.low, test)} to {_end(joint.high, test)}"
+    relevant = test.relevant or 0.0
+    ends = f"{_end(joint.low, test)} to {_end(joint.high, test)}"
     if -relevant < joint.low and joint.high < relevant:
         relation = f"within {relevant:g} of"
     elif joint.direction:

@@ -120,10 +120,12 @@ def _plans(verdict: ClaimVerdict, source: Runs, cost: Cost) -> list[SeedPlan]:
     """The possible plans, each with enough seeds for a power of 80%."""
     pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
     improved = [finding.width for test, finding in pairs if test.endpoint in REEVALUATED]
-    offered = OFFERED if cost.response else (RESPONSES,)
-    several = (0, *(offered if any(improved) and not is_custom(source) else ()))
+    sizes = [0]
+    if any(improved) and not is_custom(source):
+        offered = OFFERED if cost.response else (RESPONSES,)
+        sizes.extend(offered)
     earlier = source.runs["seed"].nunique()  # `minrl reevaluate` evaluates the earlier seeds, too
-    return [plan for responses in several if (plan := plan_with(responses, verdict, source, cost, earlier))]
+    return [plan for responses in sizes if (plan := plan_with(responses, verdict, source, cost, earlier))]
 
 
 def plan_with(responses: int, verdict: ClaimVerdict, source: Runs, cost: Cost, earlier: int = 0) -> SeedPlan | None:
@@ -169,7 +171,8 @@ def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> N
     """
     if finding.width is None or finding.measured is None:
         return Noise()
-    parts, used = finding.width.parts, _Size(finding.width.responses, finding.width.problems)
+    parts = finding.width.parts
+    used = _Size(finding.width.responses, finding.width.problems)
     if responses:
         new = _Size(responses, problems or used.problems)
     else:

@@ -126,28 +126,14 @@ class Outlook:
         return replace(self, options=tuple(replace(it, seconds=seconds * it.seeds or None) for it in self.options))
 
 
-@dataclass(frozen=True)
-class ClaimVerdict:
-    """A claim with its result.
+@dataclass(frozen=True, kw_only=True)
+class _Result:
+    """A claim, its tests and the decision.
 
     p: of the best supported statement, corrected for all `family` claims of the question (`analysis.claims.decision`);
     NaN if the claim was not tested. p_opposite: of the claim's opposite.
-    needed: how many units a study needs to find the smallest relevant difference, by the observed spread and by its
-    upper bound. None if 10,000 are not enough or the spread is unknown. needed_if_reevaluated: the same with a more
-    precise evaluation, if that takes less time. Both are only for files: readers get `outlook`.
-    without_carrying: the verdict if diverged and stopped runs have accuracy 0 after their end, if it differs. The claim
-    then depends on runs that ended early.
-    diverged, stopped: for each role, the number of such runs and of all runs.
-    kinds: the models and tasks of the runs.
-    to_run: what creates the missing runs.
-    more_seeds: the commands that train and test more seeds, if any.
-    outlook: what more seeds would add to an undecided claim (`analysis.claims.outlook`).
-    confirms: the ids of all claims that the runs confirm (`analysis.claims.declared`); empty in an ordinary study.
     level: the level at which each statement about the claim is tested.
-    at_budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
-    by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
-    tuned: the settings that `minrl tune` has chosen for each variant.
-    unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
+    confirms: the ids of all claims that the runs confirm (`analysis.claims.declared`); empty in an ordinary study.
     doubt: why the claim does not have the verdict that the intervals alone would give.
     """
 
@@ -156,25 +142,69 @@ class ClaimVerdict:
     findings: tuple[Finding, ...]
     beside: tuple[Finding, ...]
     p: float
-    needed: tuple[int, int] | None
-    diverged: Mapping[str, tuple[int, int]]
-    stopped: Mapping[str, tuple[int, int]]
-    sweeps: tuple[str, ...]
-    kinds: tuple[Names, ...]
-    to_run: str
-    more_seeds: Commands | None
-    without_carrying: ClaimStatus | None = None
     p_opposite: float = math.nan
     family: int = 1
     level: float = math.nan
-    needed_if_reevaluated: int | None = None
-    outlook: Outlook | None = None
     confirms: tuple[int, ...] = ()
+    doubt: Doubt | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class _TestedRuns:
+    """The runs on which a claim is tested.
+
+    kinds: the models and tasks of the runs.
+    diverged, stopped: for each role, the number of such runs and of all runs.
+    tuned: the settings that `minrl tune` has chosen for each variant.
+    """
+
+    sweeps: tuple[str, ...]
+    kinds: tuple[Names, ...]
+    diverged: Mapping[str, tuple[int, int]]
+    stopped: Mapping[str, tuple[int, int]]
+    tuned: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Sensitivity:
+    """The verdicts that other ways of comparing the runs give.
+
+    without_carrying: the verdict if diverged and stopped runs have accuracy 0 after their end, if it differs. The claim
+    then depends on runs that ended early.
+    at_budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
+    by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
+    """
+
+    without_carrying: ClaimStatus | None = None
     at_budgets: Mapping[XAxis, ClaimVerdict] = field(default_factory=dict)
     by_value: Mapping[str, Mapping[str, ClaimStatus]] = field(default_factory=dict)
-    tuned: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class _NextRuns:
+    """The runs that would test or decide a claim.
+
+    to_run: what creates the missing runs.
+    more_seeds: the commands that train and test more seeds, if any.
+    unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
+    outlook: what more seeds would add to an undecided claim (`analysis.claims.outlook`).
+    needed: how many units a study needs to find the smallest relevant difference, by the observed spread and by its
+    upper bound. None if 10,000 are not enough or the spread is unknown. needed_if_reevaluated: the same with a more
+    precise evaluation, if that takes less time. Both are only for files: readers get `outlook`.
+    """
+
+    to_run: str
+    more_seeds: Commands | None
     unfinished: bool = False
-    doubt: Doubt | None = None
+    outlook: Outlook | None = None
+    needed: tuple[int, int] | None
+    needed_if_reevaluated: int | None = None
+
+
+# A dataclass takes the fields of its last base class first.
+@dataclass(frozen=True, kw_only=True)
+class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
+    """A claim with its result. The base classes describe the fields."""
 
     @property
     def marks(self) -> str:
@@ -272,8 +302,12 @@ def joint(test: Request, estimate: Estimate, several: int) -> Joint:
     for check in estimate.checks:
         lower, higher = map(as_float, check.estimate.interval(1 - missed))
         if check.is_for_sign:  # its values may have another unit, so it only decides whether 0 is excluded
-            lower, higher = low if lower > 0 else 0.0, high if higher < 0 else 0.0
-        low, high = min(low, lower) if check.above else low, max(high, higher) if check.below else high
+            lower = low if lower > 0 else 0.0
+            higher = high if higher < 0 else 0.0
+        if check.above:
+            low = min(low, lower)
+        if check.below:
+            high = max(high, higher)
     return Joint(low, high, decide([[(test, estimate)]], several).status(0))
 
 

@@ -153,12 +153,19 @@ def mark(accounts: Sequence[Account], variant: str, partners: bool = True, state
     """
     runs = [each for each in accounts if each.variant == variant and (partners or each.condition != Status.not_run)]
     complete = [each for each in runs if each.condition == Status.complete]
-    reasons = [
-        each.unused or each.flaw or "with gaps" * each.thin for each in complete if partners or each.thin or each.flaw
-    ]
+    reasons = [_reason_for_mark(run) for run in complete if partners or run.thin or run.flaw]
     others = (f"{reasons.count(reason)} {reason}" for reason in dict.fromkeys(reasons) if reason)
     statuses = counted(each.condition for each in runs if each.condition not in stated)
     return ", ".join(filter(None, (statuses, *others, collapse_count(runs, variant))))
+
+
+def _reason_for_mark(run: Account) -> str:
+    """What is special about a complete run; "" if nothing is."""
+    if run.unused:
+        return run.unused
+    if run.flaw:
+        return run.flaw
+    return "with gaps" if run.thin else ""
 
 
 def marks(accounts: Sequence[Account]) -> list[str]:

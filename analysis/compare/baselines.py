@@ -55,10 +55,13 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which final score is compared
     needed = {key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)}
     needed |= {key for key in runs.logged if sets_evaluation(key) or counts_training(key)}
-    needed |= {part for key in needed for part in parts_of(key, runs.logged)} if is_imported(runs) else set()
+    if is_imported(runs):
+        needed |= {part for key in needed for part in parts_of(key, runs.logged)}
     saved_keys = [key for key in runs.logged if key in needed and key != MEAN]
     content = {
-        **{"format": FORMAT, "version": VERSION, "from": f"{variant} of {runs.sweep}"},
+        "format": FORMAT,
+        "version": VERSION,
+        "from": f"{variant} of {runs.sweep}",
         **{name: next(iter(runs.runs[name].dropna()), None) for name in DESCRIBED if name in runs.runs},
         "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in saved_keys},
         "benchmarks": imported_plan(runs).get("benchmarks", {}),

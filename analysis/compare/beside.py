@@ -110,14 +110,19 @@ def shown_endpoints(runs: Runs, budget: XAxis = XAxis.step) -> Sequence[str]:
 def findings(columns: Sequence[Column], names: Mapping[str, str]) -> list[str]:
     """A sentence for each headline, or the advice to name one."""
     lines = sentences([column.ranked for column in columns if column.is_headline], names)
-    return lines or [NO_HEADLINE, *([f"{SINGLE}."] if are_single(columns[0].ranked) else [])]
+    if lines:
+        return lines
+    if are_single(columns[0].ranked):
+        return [NO_HEADLINE, f"{SINGLE}."]
+    return [NO_HEADLINE]
 
 
 def note(columns: Sequence[Column]) -> str:
     """The legend below the table of `beside`. It explains only the methods and symbols that occur."""
     differences = [each.difference for column in columns for each in column.ranked]
-    budget, is_tested = differences[0].budget, any(each.is_tested for each in differences)
-    first = "values" if are_single([each for it in columns for each in it.ranked]) else "means over its runs"
+    budget = differences[0].budget
+    is_tested = any(each.is_tested for each in differences)
+    first = "values" if are_single([each for column in columns for each in column.ranked]) else "means over its runs"
     text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
     text = "\n".join(
         [
@@ -129,8 +134,12 @@ def note(columns: Sequence[Column]) -> str:
     )
     if is_tested:
         family = columns[0].family
-        scope = f"the first {family} columns together, and for each other column" if family > 1 else "the whole column"
-        scope = "the whole table" if family == len(columns) > 1 else scope
+        if family <= 1:
+            scope = "the whole column"
+        elif family == len(columns):
+            scope = "the whole table"
+        else:
+            scope = f"the first {family} columns together, and for each other column"
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
     if budget is not XAxis.step:
         return f"{text}. {explained(budget)}"
@@ -142,15 +151,17 @@ def ratio_lines(columns: Sequence[Column]) -> list[str]:
     lines = []
     for column in columns:
         tested = [each.difference for each in column.ranked if each.difference.ratio and each.difference.is_tested]
-        ratios = "; ".join(" ".join((each.of, *ratio_text(each))) for each in tested)
-        lines += [f"Tested as a ratio, {column.words}: {ratios}."] if tested else []
+        if tested:
+            ratios = "; ".join(" ".join((each.of, *ratio_text(each))) for each in tested)
+            lines.append(f"Tested as a ratio, {column.words}: {ratios}.")
     return lines
 
 
 def run_notes(columns: Sequence[Column]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
     lines = run_notes_of([each.difference for column in columns for each in column.ranked])
-    return [*lines, *collapse_lines([each.difference for column in columns[:1] for each in column.ranked])]
+    first_column = columns[0].ranked if columns else ()
+    return [*lines, *collapse_lines([each.difference for each in first_column])]
 
 
 def run_notes_of(differences: Sequence[PairedDifference]) -> list[Note]:
@@ -163,7 +174,8 @@ def run_notes_of(differences: Sequence[PairedDifference]) -> list[Note]:
 
 def not_shown(comparisons: Comparisons, endpoints: Sequence[str], hint: str = "choose with --metric") -> str | None:
     """One line with the metrics that these endpoints do not measure, by the names that they were logged under."""
-    runs, logged_as = comparisons.runs, {ours: name for name, ours in comparisons.names.items()}
+    runs = comparisons.runs
+    logged_as = {ours: name for name, ours in comparisons.names.items()}
     shown = [*endpoints, MEAN]
     hidden = [logged_as.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_shown_by(key, shown)]
     if len(hidden) > _MOST_LISTED:
@@ -192,15 +204,26 @@ def beside_frame(columns: Sequence[Column]) -> pd.DataFrame:
 def _record(ranked: Ranked) -> dict[str, object]:
     difference = ranked.difference
     test = {"p": ranked.p} if difference.n else dict.fromkeys(("low", "high", "p"), nan)
-    problems, without, (n_of, n_against) = difference.over_problems, difference.without_collapsed, difference.counts
+    problems = difference.over_problems
+    without = difference.without_collapsed
+    n_of, n_against = difference.counts
+    ratio, ratio_low, ratio_high = difference.ratio or (nan, nan, nan)
     return {
         **vars(difference),
         **test,
-        **{"significant": ranked.is_clear, "runs": difference.mark, "notes": "; ".join(difference.notes)},
-        **{"method": str(difference.method) if difference.n else "", "n_of": n_of, "n_against": n_against},
-        **{"problems_low": problems.low if problems else nan, "problems_high": problems.high if problems else nan},
-        **{"without_collapsed": without.effect if without else nan, "verdict": ranked.verdict},
-        **dict(zip(("ratio", "ratio_low", "ratio_high"), difference.ratio or (nan, nan, nan), strict=True)),
+        "significant": ranked.is_clear,
+        "runs": difference.mark,
+        "notes": "; ".join(difference.notes),
+        "method": str(difference.method) if difference.n else "",
+        "n_of": n_of,
+        "n_against": n_against,
+        "problems_low": problems.low if problems else nan,
+        "problems_high": problems.high if problems else nan,
+        "without_collapsed": without.effect if without else nan,
+        "verdict": ranked.verdict,
+        "ratio": ratio,
+        "ratio_low": ratio_low,
+        "ratio_high": ratio_high,
     }
 
 
@@ -247,8 +270,11 @@ def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[li
     marked = marks(columns)
     if first.budget is not XAxis.step and first.against not in marked:  # the baseline's level differs by pair
         del rows[first.against]
-    last = {variant: [marked.get(variant, "")] if marked else [] for variant in rows}
-    return head + [MARKS] * bool(marked), [[names[variant], *row, *last[variant]] for variant, row in rows.items()]
+    if marked:
+        head.append(MARKS)
+        for variant, row in rows.items():
+            row.append(marked.get(variant, ""))
+    return head, [[names[variant], *row] for variant, row in rows.items()]
 
 
 def beside_tables(columns: Sequence[Column], names: Mapping[str, str], most: int) -> list[TextTable]:

@@ -41,8 +41,10 @@ class Brief:
     next_step: str | None
 
     def __repr__(self) -> str:
-        after = [*self.caveats, *([f"Next: {self.next_step}"] if self.next_step else [])]
-        return "\n".join([self.answer, "", *self.table, "", *after]).strip()
+        lines = [self.answer, "", *self.table, "", *self.caveats]
+        if self.next_step:
+            lines.append(f"Next: {self.next_step}")
+        return "\n".join(lines).strip()
 
 
 def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool = False) -> Brief:
@@ -83,10 +85,13 @@ def _draft_table(column: Column) -> list[str]:
     differences = [each.difference for each in column.ranked]
     first = next((each for each in differences if each.n), differences[0])
     level = _level(column, first)
-    shown = differences[:_DRAFTED]
-    rows = [[it.of, in_points(it, it.effect) if it.n else "-", plural(it.counts[0], "run")] for it in shown]
-    rows += [[f"({len(differences) - _DRAFTED} more)", "", ""]] * (len(differences) > _DRAFTED)
-    how = f"{unit_of(first)} above" if unit_of(first) else "minus"
+    rows = []
+    for difference in differences[:_DRAFTED]:
+        effect = in_points(difference, difference.effect) if difference.n else "-"
+        rows.append([difference.of, effect, plural(difference.counts[0], "run")])
+    if len(differences) > _DRAFTED:
+        rows.append([f"({len(differences) - _DRAFTED} more)", "", ""])
+    how = _subtraction_words(first)
     title = f"{_as_title(column.words, first)}, {how} {first.against}{level}, not tested"
     return [title, *aligned(rows, "lrl")]
 
@@ -110,7 +115,8 @@ def _obstacle(column: Column) -> PairedDifference | None:
 def _answer(main: Sequence[Column]) -> str:
     """One sentence. If there are several main results, it is about the first with a clear difference."""
     column = _deciding(main)
-    ranked, where = column.ranked, f" in {column.ranked[0].difference.endpoint}" * (len(main) > 1)
+    ranked = column.ranked
+    where = f" in {ranked[0].difference.endpoint}" if len(main) > 1 else ""
     compared = [each.difference for each in ranked if each.difference.n and not each.difference.failure]
     if (first := _obstacle(column)) is not None:
         return f"{_name(first, 0)} cannot be compared with {_name(first, 1)}, because {first.untested}."
@@ -125,7 +131,7 @@ def _answer(main: Sequence[Column]) -> str:
         which = _name(tested[0], 0) if len(ranked) == 1 else "any variant"
         widest = max(tested, key=lambda each: max(-each.low, each.high))
         reach = f"{in_points(widest, max(-widest.low, widest.high), '')}{_unit(widest)}"
-        allowed = f"; differences of up to {reach} remain possible" * (widest.low < 0 < widest.high)
+        allowed = f"; differences of up to {reach} remain possible" if widest.low < 0 < widest.high else ""
         return f"{_runs(tested)} cannot tell {which} from {against}{where}{allowed}."
     if are_single(ranked):
         which = "the difference" if len(ranked) == 1 else "any of these differences"
@@ -166,11 +172,17 @@ def _runs(differences: Sequence[PairedDifference]) -> str:
     """``10 seeds``, or ``3 to 5 runs`` without pairs, with the number of collapses if there are any."""
     counts = sorted({count for each in differences for count in each.counts})
     are_pairs = all(each.method is not Method.welch and len({*each.counts}) == 1 for each in differences)
-    text = f"{' to '.join(map(str, dict.fromkeys((counts[0], counts[-1]))))} {'seeds' if are_pairs else 'runs'}"
+    span = f"{counts[0]} to {counts[-1]}" if len(counts) > 1 else str(counts[0])
+    text = f"{span} seeds" if are_pairs else f"{span} runs"
     collapsed = len({run.run_id for each in differences for run in each.accounts if run.collapse})
-    text += f" with {plural(collapsed, 'collapse')}" if collapsed else ""
+    if collapsed:
+        text += f" with {plural(collapsed, 'collapse')}"
     ends = [each.until for each in differences if each.until is not None]
-    return text + (f"{', some' * (len(ends) < len(differences))} up to step {min(ends)}" if ends else "")
+    if not ends:
+        return text
+    if len(ends) < len(differences):
+        text += ", some"
+    return f"{text} up to step {min(ends)}"
 
 
 # --- the table --------------------------------------------------------------------------------------------------------
@@ -180,14 +192,7 @@ def _table(column: Column) -> list[str]:
     differences = [each.difference for each in column.ranked]
     first = next((each for each in differences if each.n), differences[0])
     is_ratio = all(each.ratio for each in differences if each.n and not each.failure) and first.ratio is not None
-    level = _level(column, first) if first.ratio is None else ""
-    how = "times that of" if is_ratio else f"{unit_of(first)} above" if unit_of(first) else "minus"
-    interval = (", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%") * any(each.is_tested for each in differences)
-    words = column.definition.timed_subject + first.budget.at_equal
-    if column.definition.key == AVERAGED:  # `AFTER_TRAINING` explains it below the table
-        words = "held-out accuracy after training"
-    title = f"{_as_title(words, first)}, {how} {_name(first, 1)}{level}{interval}"
-    title += "; lower is better" * (first.direction < 0)
+    title = _title(column, first, is_ratio)
     shown = column.ranked
     if len(shown) > _ROWS + 1:
         shown = [*shown[: _ROWS // 2], *shown[-_ROWS // 2 :]]
@@ -195,6 +200,27 @@ def _table(column: Column) -> list[str]:
     if len(shown) < len(column.ranked):
         rows.insert(_ROWS // 2, [f"({len(column.ranked) - _ROWS} more)", "", "", ""])
     return [title, *aligned(rows, "lrll")]
+
+
+def _title(column: Column, first: PairedDifference, is_ratio: bool) -> str:
+    words = column.definition.timed_subject + first.budget.at_equal
+    if column.definition.key == AVERAGED:  # `AFTER_TRAINING` explains it below the table
+        words = "held-out accuracy after training"
+    how = "times that of" if is_ratio else _subtraction_words(first)
+    title = f"{_as_title(words, first)}, {how} {_name(first, 1)}"
+    if first.ratio is None:
+        title += _level(column, first)
+    if any(each.difference.is_tested for each in column.ranked):
+        title += ", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%"
+    if first.direction < 0:
+        title += "; lower is better"
+    return title
+
+
+def _subtraction_words(difference: PairedDifference) -> str:
+    """``points above``, or ``minus`` for a metric without a unit."""
+    unit = unit_of(difference)
+    return f"{unit} above" if unit else "minus"
 
 
 def _level(column: Column, first: PairedDifference) -> str:
@@ -214,7 +240,9 @@ def _size(difference: PairedDifference, is_ratio: bool) -> tuple[str, str]:
         return "-", ""
     if is_ratio and difference.ratio is not None:
         return ratio_text(difference)
-    interval = f"{PLUS_MINUS} {in_points(difference, difference.half_width, '')}" * difference.is_tested
+    interval = ""
+    if difference.is_tested:
+        interval = f"{PLUS_MINUS} {in_points(difference, difference.half_width, '')}"
     return in_points(difference, difference.effect), interval
 
 

@@ -121,14 +121,19 @@ class Comparisons:
             chosen = [name for name in present if name in variants]
             runs = replace(runs.select(chosen or variants), known_missing=missing)
         runs = with_mean(runs)
-        self.runs, self._checks = runs, checks
+        self.runs = runs
+        self._checks = checks
         others = [*pooled.runs["variant"].unique(), *planned]
         self.variants = [name for name in dict.fromkeys(map(str, [*present, *others])) if name in (variants or [name])]
         self._warns = accept or warns
-        self.options = Options(unpaired, accept or any(it.accepts_differences for it in sources))
-        self.unpaired, self.histories = unpaired, Histories(runs)
-        self.budget, self.collapses = self._checked_budget(budget), Collapses(self.histories)
-        self.sources, self.looks, self.names = sources, looks_of(sources), imported_names(sources)
+        self.options = Options(unpaired, accept or any(source.accepts_differences for source in sources))
+        self.unpaired = unpaired
+        self.histories = Histories(runs)
+        self.budget = self._checked_budget(budget)
+        self.collapses = Collapses(self.histories)
+        self.sources = sources
+        self.looks = looks_of(sources)
+        self.names = imported_names(sources)
         self._varied = studied(sources)
         self._widths = Widths(sources)
         self._by_problem = ByProblem(sources, self.histories)
@@ -224,9 +229,14 @@ class Comparisons:
 
     def _common_end(self, name: str) -> str:
         ends = Ends(self.histories)
-        common, alone = ends.endpoint(name, self._ended_runs(None)), self.runs.variants
-        others = [it for it in alone if self._ended_runs(it) and ends.endpoint(name, self._ended_runs(it)) != common]
-        return name if len(others) > 1 and len(alone) > 2 else common
+        common = ends.endpoint(name, self._ended_runs(None))
+        variants = self.runs.variants
+        others = [
+            variant
+            for variant in variants
+            if self._ended_runs(variant) and ends.endpoint(name, self._ended_runs(variant)) != common
+        ]
+        return name if len(others) > 1 and len(variants) > 2 else common
 
     def _ended_runs(self, variant: str | None) -> list[str]:
         """The ids of the runs that have ended, of this variant or of all."""

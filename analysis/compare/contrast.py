@@ -27,18 +27,32 @@ from minrl.core.text_table import Cell, Styled, TextTable
 
 # The rows of the table for minrl's trainer. For other runs, their headlines come first.
 TABLE_ROWS = (
-    *("score_early", "end_score", "accuracy_early", "accuracy_late", "entropy_early", "entropy_late"),
-    *("kl_early", "kl_late", "pass_at_k_early", "pass_at_k"),
+    "score_early",
+    "end_score",
+    "accuracy_early",
+    "accuracy_late",
+    "entropy_early",
+    "entropy_late",
+    "kl_early",
+    "kl_late",
+    "pass_at_k_early",
+    "pass_at_k",
 )
 
 
 def note(differences: Sequence[PairedDifference]) -> str:
     """The legend below a table of this module."""
-    budget, is_tested = differences[0].budget, any(each.is_tested for each in differences)
-    windows = "Early, late: means over the first and last quarter of the steps."
-    lines = ["p is not corrected for the number of rows."] * is_tested
-    lines += ["For KL, it is that of the ratio."] * any(each.ratio and each.is_tested for each in differences)
-    legend = " ".join([*lines, windows if budget is XAxis.step else explained(budget)])
+    budget = differences[0].budget
+    parts = []
+    if any(each.is_tested for each in differences):
+        parts.append("p is not corrected for the number of rows.")
+    if any(each.ratio and each.is_tested for each in differences):
+        parts.append("For KL, it is that of the ratio.")
+    if budget is XAxis.step:
+        parts.append("Early, late: means over the first and last quarter of the steps.")
+    else:
+        parts.append(explained(budget))
+    legend = " ".join(parts)
     return "\n".join([*method_lines(differences), *condition_lines(differences[:1]), legend])
 
 
@@ -122,7 +136,8 @@ def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) ->
     else:
         text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
         text += f": {written(headline, headline.effect)} {evidence}" if sizes else units
-        text += f", because this depends on {headline.doubt}" if headline.is_in_doubt else ""
+        if headline.is_in_doubt:
+            text += f", because this depends on {headline.doubt}"
     if headline.method is Method.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [
@@ -133,7 +148,9 @@ def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) ->
     if others:
         changes = [f"{endpoint_words(each)} is {_side(each, 'higher', 'lower')}" for each in others]
         text += f"; with {of} {', '.join(changes)}"
-    return f"{'; '.join(filter(None, (text, collapsed_variants([headline], names))))}."
+    if collapsed := collapsed_variants([headline], names):
+        text += f"; {collapsed}"
+    return f"{text}."
 
 
 def settings_table(keys: Sequence[Difference], of: str, against: str) -> TextTable:
@@ -148,15 +165,20 @@ def in_order(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
 
 def endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
     """One row per endpoint: the difference, its interval, p and the number of pairs; dashes if there is no pair."""
-    first, marked = next(iter(by_endpoint.values())), _marks_heading(by_endpoint.values())
+    first = next(iter(by_endpoint.values()))
+    marked = _marks_heading(by_endpoint.values())
     rows: list[Sequence[Cell]] = []
     for name in in_order(by_endpoint):
-        if (each := by_endpoint.get(name)) is None:
-            rows.append([ENDPOINTS["score" if name == END else name].heading, *"----"])
+        difference = by_endpoint.get(name)
+        if difference is None:
+            rows.append([ENDPOINTS["score" if name == END else name].heading, "-", "-", "-", "-"])
             continue
-        words = endpoint_words(each)
-        heading = words if each.unit in ("", SHARE) else f"{words}, {each.unit}"
-        rows.append([heading, *_numbers(each), *[each.marks] * len(marked)])
+        words = endpoint_words(difference)
+        heading = words if difference.unit in ("", SHARE) else f"{words}, {difference.unit}"
+        row = [heading, *_numbers(difference)]
+        if marked:
+            row.append(difference.marks)
+        rows.append(row)
     return TextTable([f"{first.of} - {first.against}{first.budget.at_equal}", *_NUMBERS, *marked], rows, "lrrrrl")
 
 
@@ -164,18 +186,23 @@ def switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> Text
     """One row for each pair of `switched`, with its effect in standard deviations of the paired differences."""
     marked = _marks_heading(each for _, each in by_switch)
     rows = []
-    for pair, each in by_switch:
-        size = f"{each.standardised:+.2f}" if each.is_tested else "-"
-        rows.append([f"{pair.of} - {pair.against}", *_numbers(each), size, _change(pair), *[each.marks] * len(marked)])
+    for pair, difference in by_switch:
+        size = f"{difference.standardised:+.2f}" if difference.is_tested else "-"
+        row = [f"{pair.of} - {pair.against}", *_numbers(difference), size, _change(pair)]
+        if marked:
+            row.append(difference.marks)
+        rows.append(row)
     return TextTable(["variants", *_NUMBERS, "effect / sd", "setting", *marked], rows, "lrrrrrl")
 
 
 def narrow_switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
     """`switches_table` for 80 columns: with the setting below the variants, and no standardised effect."""
     rows: list[Sequence[Cell]] = []
-    for pair, each in by_switch:
-        rows += [[f"{pair.of} - {pair.against}", *_numbers(each)], [Styled(_change(pair), "dim")]]
-        rows += [[each.marks]] if each.marks else []
+    for pair, difference in by_switch:
+        rows.append([f"{pair.of} - {pair.against}", *_numbers(difference)])
+        rows.append([Styled(_change(pair), "dim")])
+        if difference.marks:
+            rows.append([difference.marks])
     return TextTable(["variants and setting", *_NUMBERS], rows, "lr")
 
 

@@ -58,14 +58,19 @@ def _changed(comparisons: Comparisons, against: str) -> list[tuple[Ranked, Ranke
     for late in ranking(comparisons, against, endpoint):
         other = others.get(late.difference.of)
         if other and late.difference.n and not other.difference.low <= late.difference.effect <= other.difference.high:
-            at_steps = (late, finals.get(late.difference.of, late))
-            changed += [(each, other) for each in at_steps if _side(each) != _side(other)][:1]
+            final = finals.get(late.difference.of, late)
+            if _side(late) != _side(other):
+                changed.append((late, other))
+            elif _side(final) != _side(other):
+                changed.append((final, other))
     return changed
 
 
 def _side(ranked: Ranked) -> int:
     """1 if significantly above the baseline, -1 if below, 0 if neither."""
-    return (1 if ranked.difference.effect > 0 else -1) if ranked.is_clear else 0
+    if not ranked.is_clear:
+        return 0
+    return 1 if ranked.difference.effect > 0 else -1
 
 
 def _size(ranked: Ranked) -> str:
@@ -88,18 +93,26 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
         words = next(each.difference.endpoint for at_one in ranked for each in at_one)
         head = [f"minus {against}", *(f"{axis.rsplit('.', 1)[-1]} = {as_written(value)}" for value in values)]
         has_stars = not all(map(are_single, ranked))
-        title = f"{words[:1].upper()}{words[1:]}, by {axis}{' (*: significant)' * has_stars}"
+        title = f"{words[:1].upper()}{words[1:]}, by {axis}"
+        if has_stars:
+            title += " (*: significant)"
+            head.append("significant")
         rows = []
         for variant in variants:
             cells = [at_one.get(variant) for at_one in by_variant]
-            count = _count([each for each in cells if each is not None])
-            rows.append([variant, *map(_cell, cells), *[count] * has_stars])
-        tables.append(TextTable(head + ["significant"] * has_stars, rows, f"l{'r' * len(values)}l", title))
+            row = [variant, *map(_cell, cells)]
+            if has_stars:
+                row.append(_count([cell for cell in cells if cell is not None]))
+            rows.append(row)
+        tables.append(TextTable(head, rows, f"l{'r' * len(values)}l", title))
     return tables
 
 
 def _cell(ranked: Ranked | None) -> str:
-    return "-" if ranked is None else written(ranked.difference, ranked.difference.effect, 3) + " *"[ranked.is_clear]
+    if ranked is None:
+        return "-"
+    star = "*" if ranked.is_clear else " "
+    return written(ranked.difference, ranked.difference.effect, 3) + star
 
 
 def _count(ranked: Sequence[Ranked]) -> str:

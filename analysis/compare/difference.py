@@ -36,113 +36,157 @@ class Ratio(NamedTuple):
     high: float
 
 
-@dataclass(frozen=True, repr=False)
-class PairedDifference:
-    """The mean of `of` minus `against` over units. A unit is a seed on a base model.
+@dataclass(frozen=True, kw_only=True)
+class _Subject:
+    """What is compared.
 
-    endpoint: a description of what was measured.
-    unit: the unit of `effect`, `low` and `high` ("share correct", "nats", "steps"; "" if the metric has none).
-    low, high: the two-sided 95% t interval.
-    p: two-sided, not corrected for other comparisons. If runs have failed, it is that of the test in which they count
-    against the difference, so it can be large although the interval excludes 0 (docs/reference/comparing.md).
-    method: paired, welch, repeats, problems or numbers (docs/reference/comparing.md). Only the first two are tests.
-    n: the number of pairs, or of units on the smaller side. counts: the units of `of`, and of `against`.
-    units: a data frame with the columns base (text), seed (int) and difference, and a row for each unit of `of`.
-    Without pairs, the difference is from the mean of `against`.
-    repeat_range: for the method repeats, the difference within which 95% of repeats of the variant `repeated` stay.
-    over_problems: for the method problems, low, high and the number of problems.
-    without_collapsed: the same comparison without the collapsed runs; None if there are none, or no others.
-    is_checked: whether the runs have a score in which minrl looks for collapses.
-    left_out: the runs that are not used or lack steps, with the reasons.
-    budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
-    notes: lines with everything that readers must know about the runs. Each also has `kind` and `variants`.
-    conditions: what must hold for a test, each with name, state and reason. Empty without runs.
-    untested: why there is no test although there may be enough units, such as a condition that fails; otherwise None.
-    doubt: what raises p, such as "failed runs" or "values between evaluations"; None if nothing does.
+    of, against: the names of the two sides.
     sides: the variants of `of`, and those of `against`. A contrast has several on a side.
-    metric: the name of the endpoint. direction: 1 if higher values are better, -1 if lower ones are, 0 if unknown.
-    ratio: for KL and for endpoints such as length_ratio: value, low and high. p is then that of the ratio.
-    worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
-    has_pairs: whether all used runs form pairs. until: the last compared step, if some runs are longer.
-    accounts, by_run, estimate, unchecked, scale: the records behind `runs`, the value of each run, the estimate, its p
-    without `doubt`, and the size of the compared values. These may change between releases.
-    definition: the endpoint as data. It may change, too.
-
-    With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
-    models only, or to all models trained the same way, depending on the design (`analysis.statistics.means`).
+    endpoint: a description of what was measured.
+    metric: the name of the endpoint.
+    unit: the unit of `effect`, `low` and `high` ("share correct", "nats", "steps"; "" if the metric has none).
+    direction: 1 if higher values are better, -1 if lower ones are, 0 if unknown.
+    budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
+    until: the last compared step, if some runs are longer.
+    definition, scale: the endpoint as data, and the size of the compared values. These may change between releases.
     """
 
     of: str
     against: str
+    sides: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
     endpoint: str
+    metric: str = ""
     unit: str
+    direction: int = 0
+    budget: XAxis
+    until: int | None = None
+    definition: Endpoint = field(default=ENDPOINTS["score"], compare=False)
+    scale: float = 1.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Effect:
+    """The estimate and its uncertainty.
+
+    effect: the mean difference.
+    low, high: the two-sided 95% t interval.
+    ratio: for KL and for endpoints such as length_ratio: value, low and high. p is then that of the ratio.
+    worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
+    repeat_range: for the method repeats, the difference within which 95% of repeats of the variant `repeated` stay.
+    over_problems: for the method problems, low, high and the number of problems.
+    estimate: the record behind `effect` and its interval. It may change between releases.
+    """
+
     effect: float
     low: float
     high: float
-    p: float
-    n: int
-    units: pd.DataFrame
-    left_out: tuple[str, ...]
-    budget: XAxis
-    notes: tuple[Note, ...] = ()
-    untested: str | None = None
-    doubt: Doubt | None = None
+    ratio: Ratio | None = None
     worst: float = nan
-    accounts: tuple[Account, ...] = ()
-    estimate: Estimate | None = field(default=None, compare=False)
-    scale: float = 1.0
-    method: Method = Method.paired
-    counts: tuple[int, int] = (0, 0)
     repeat_range: float = nan
     repeated: str | None = None
     over_problems: OverProblems | None = None
-    without_collapsed: PairedDifference | None = None
-    is_checked: bool = field(default=False, compare=False)
-    conditions: tuple[Condition, ...] = ()
-    metric: str = ""
-    direction: int = 0
-    ratio: Ratio | None = None
-    by_run: Mapping[str, float] = field(default_factory=dict, compare=False)
-    sides: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
+    estimate: Estimate | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Significance:
+    """The test.
+
+    method: paired, welch, repeats, problems or numbers (docs/reference/comparing.md). Only the first two are tests.
+    p: two-sided, not corrected for other comparisons. If runs have failed, it is that of the test in which they count
+    against the difference, so it can be large although the interval excludes 0 (docs/reference/comparing.md).
+    doubt: what raises p, such as "failed runs" or "values between evaluations"; None if nothing does.
+    unchecked: p without `doubt`. It may change between releases.
+    conditions: what must hold for a test, each with name, state and reason. Empty without runs.
+    untested: why there is no test although there may be enough units, such as a condition that fails; otherwise None.
+    """
+
+    method: Method = Method.paired
+    p: float
+    doubt: Doubt | None = None
     unchecked: float = field(default=1.0, compare=False)
+    conditions: tuple[Condition, ...] = ()
+    untested: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class _ComparedRuns:
+    """The runs behind the estimate.
+
+    n: the number of pairs, or of units on the smaller side.
+    counts: the units of `of`, and of `against`.
+    has_pairs: whether all used runs form pairs.
+    units: a data frame with the columns base (text), seed (int) and difference, and a row for each unit of `of`.
+    Without pairs, the difference is from the mean of `against`.
+    left_out: the runs that are not used or lack steps, with the reasons.
+    notes: lines with everything that readers must know about the runs. Each also has `kind` and `variants`.
+    is_checked: whether the runs have a score in which minrl looks for collapses.
+    without_collapsed: the same comparison without the collapsed runs; None if there are none, or no others.
+    accounts, by_run: the records behind `runs`, and the value of each run. These may change between releases.
+    """
+
+    n: int
+    counts: tuple[int, int] = (0, 0)
     has_pairs: bool = False
-    until: int | None = None
-    definition: Endpoint = field(default=ENDPOINTS["score"], compare=False)
+    units: pd.DataFrame
+    left_out: tuple[str, ...]
+    notes: tuple[Note, ...] = ()
+    is_checked: bool = field(default=False, compare=False)
+    without_collapsed: PairedDifference | None = None
+    accounts: tuple[Account, ...] = ()
+    by_run: Mapping[str, float] = field(default_factory=dict, compare=False)
+
+
+# A dataclass takes the fields of its last base class first.
+@dataclass(frozen=True, kw_only=True, repr=False)
+class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
+    """The mean difference of `of` minus `against` over units. A unit is a seed on a base model.
+
+    With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
+    models only, or to all models trained the same way, depending on the design (`analysis.statistics.means`).
+
+    The attributes form four groups, which docs/reference/python_names.md describes:
+
+    - What is compared: of, against, sides, endpoint, metric, unit, direction, budget, until, definition, scale.
+    - The estimate: effect, low, high, ratio, worst, repeat_range, repeated, over_problems, estimate.
+    - The test: method, p, doubt, unchecked, conditions, untested.
+    - The runs: n, counts, has_pairs, units, left_out, notes, is_checked, without_collapsed, accounts, by_run.
+    """
 
     @property
     def found(self) -> Estimate | None:
-        """The former name of `estimate`. Raises nothing."""
+        """The former name of `estimate`."""
         return self.estimate
 
     @property
     def failure(self) -> Condition | None:
-        """The first of `conditions` that fails; None if none does. Raises nothing."""
+        """The first of `conditions` that fails; None if none does."""
         return failing(self.conditions)
 
     @property
     def is_tested(self) -> bool:
-        """Whether there is an interval and a p-value: this needs enough units [n]. Raises nothing."""
+        """Whether there is an interval and a p-value: this needs enough units [n]."""
         return isfinite(self.low)
 
     @property
     def half_width(self) -> float:
-        """Half of the interval of the test, or else of that over problems, or else `repeat_range`. Raises nothing."""
+        """Half of the interval of the test, or else of that over problems, or else `repeat_range`."""
         interval = self if self.is_tested else self.over_problems
         return self.repeat_range if interval is None else (interval.high - interval.low) / 2
 
     @property
     def unchecked_p(self) -> float:
-        """The p-value of the mean and its interval. It differs from `p` only if there is a `doubt`. Raises nothing."""
+        """The p-value of the mean and its interval. It differs from `p` only if there is a `doubt`."""
         return self.p if self.doubt is None else self.unchecked
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether the interval of the mean excludes 0, but `doubt` takes the significance away. Raises nothing."""
+        """Whether the interval of the mean excludes 0, but `doubt` takes the significance away."""
         return self.unchecked_p < ALPHA <= self.p
 
     @property
     def runs(self) -> pd.DataFrame:
-        """One row for each run of both variants, and for each run that is missing. Raises nothing.
+        """One row for each run of both variants, and for each run that is missing.
 
         Columns: run_id (missing: NA), variant, point, base (text; NA if all have the same), seed (int), condition
         (complete, diverged, stopped, ended early, ...), step (the last one), used (bool), unused (the reason, or ""),
@@ -156,23 +200,28 @@ class PairedDifference:
 
     @property
     def mark(self) -> str:
-        """``2 diverged``: the runs of `of` that are not complete or not used, for its row. Raises nothing."""
+        """``2 diverged``: the runs of `of` that are not complete or not used, for its row."""
         return self.mark_without(())
 
     def mark_without(self, stated: Collection[str]) -> str:
         """`mark` for a row that already shows these statuses."""
         variants = dict.fromkeys(each.variant for each in self.accounts if each.variant in self.sides[0])
         marks = [accounts.mark(self.accounts, variant, stated=stated) for variant in variants]
-        return ", ".join(filter(None, (*marks, self.failure.mark if self.failure else None)))
+        if self.failure:
+            marks.append(self.failure.mark)
+        return ", ".join(filter(None, marks))
 
     @property
     def marks(self) -> str:
-        """``raft: 2 diverged; grpo: 1 missing``: the same for both sides, for a row of both. Raises nothing."""
-        return "; ".join([*accounts.marks(self.accounts), *([self.failure.mark] if self.failure else [])])
+        """``raft: 2 diverged; grpo: 1 missing``: the same for both sides, for a row of both."""
+        marks = accounts.marks(self.accounts)
+        if self.failure:
+            marks.append(self.failure.mark)
+        return "; ".join(marks)
 
     @property
     def by_base(self) -> dict[str, float]:
-        """The mean difference on each base model, in `unit`. Raises nothing."""
+        """The mean difference on each base model, in `unit`."""
         means = self.units.groupby("base", sort=False)["difference"].mean()
         return {str(base): float(mean) for base, mean in means.items()}
 
@@ -180,7 +229,7 @@ class PairedDifference:
     def standardised(self) -> float:
         """The mean difference divided by the standard deviation of the units' differences (Cohen's d_z).
 
-        NaN for one unit. If all differences are equal, it is infinite, or 0 if they are 0. Raises nothing.
+        NaN for one unit. If all differences are equal, it is infinite, or 0 if they are 0.
         """
         if self.n < 2:
             return nan
@@ -188,12 +237,15 @@ class PairedDifference:
             return self.effect / as_float(self.estimate.sd)
         bases = list(self.units["base"])
         spread = as_float(estimate(self.units["difference"], bases, subject(bases)).sd)
-        return self.effect / spread if spread else inf * self.effect if self.effect else 0.0
+        if spread:
+            return self.effect / spread
+        return inf * self.effect if self.effect else 0.0
 
     def __repr__(self) -> str:
         """One line for a terminal or a notebook."""
         unit = f" {self.unit}" if self.unit else ""
-        unit += f", {TIMES}{self.ratio.value:.2f}" if self.ratio else ""
+        if self.ratio:
+            unit += f", {TIMES}{self.ratio.value:.2f}"
         text = f"{self.of} - {self.against}, {self.endpoint}: {written(self, self.effect)}{unit}"
         if self.is_tested:
             doubt = f" (it depends on {self.doubt})" if self.is_in_doubt else ""
@@ -201,7 +253,12 @@ class PairedDifference:
         elif self.untested is None:
             text += f" ({spread(self, 4) or f'fewer than {LEAST} pairs have no interval'})"
         is_paired = self.method is not Method.welch and len({*self.counts}) == 1
-        n = str(self.n) if is_paired else " and ".join(map(str, self.counts)) + " (Welch)" * self.is_tested
+        if is_paired:
+            n = str(self.n)
+        else:
+            n = " and ".join(map(str, self.counts))
+            if self.is_tested:
+                n += " (Welch)"
         return "; ".join([f"{text}, n = {n}", *self.notes])
 
 
@@ -234,7 +291,8 @@ def ratio_text(difference: PairedDifference) -> tuple[str, str]:
     """The ratio and its interval, which is "" without a test."""
     assert difference.ratio is not None
     value, low, high = difference.ratio
-    return f"{TIMES}{value:.2f}", f"({low:.2f} to {high:.2f})" * difference.is_tested
+    interval = f"({low:.2f} to {high:.2f})" if difference.is_tested else ""
+    return f"{TIMES}{value:.2f}", interval
 
 
 def spread(difference: PairedDifference, digits: int = 3) -> str:
@@ -264,59 +322,132 @@ def paired_difference(
     scale: float = 1.0,
 ) -> PairedDifference:
     """The estimate from the units' differences. Without any, the effect is NaN, and `untested` has the reason."""
-    estimated, failure = values.estimate(looks) if len(values.values) else None, values.failure
-    of_logs = estimated if endpoint.unit == LOG_RATIO else values.ratio.estimate(looks) if values.ratio else None
-    low, high, p, unchecked, doubt = -inf, inf, 1.0, 1.0, None
-    if estimated is not None and estimated.is_shown and failure is None:
-        tested = of_logs if of_logs is not None and of_logs.mean * estimated.mean > 0 else estimated
-        (low, high), p, unchecked = map(as_float, estimated.interval()), two_sided(tested), two_sided(tested.unchecked)
-        doubt = doubt_of(tested, two_sided)
+    estimated = values.estimate(looks) if len(values.values) else None
+    of_logs = _estimate_of_logs(endpoint, values, estimated, looks)
+    failure = values.failure
+
+    test = _Test()
     ratio = None
-    if of_logs is not None and failure is None:
-        ratio = Ratio(*map(exp, map(as_float, (of_logs.mean, *(of_logs.interval() if isfinite(low) else (low, high))))))
-    names = side_name(of), side_name(against)
     repeat_range, repeated = nan, None
-    if estimated is not None and values.method is Method.repeats and values.samples is not None and failure is None:
-        repeat_range = as_float(estimated.interval()[1] - estimated.mean)
-        repeated = names[values.samples.sides[0].n <= values.samples.sides[1].n]
-    lowered = [each.estimate for each in (estimated.checks if estimated else ()) if each.above and not each.below]
-    notes = values.notes
-    if failure is not None:
-        notes = (Note(NoteKind.not_tested, [*of, *against], str(failure), "not tested"), *notes)
-    elif not notes and values.missing is not None:
-        notes = (Note(NoteKind.not_compared, [*of, *against], values.missing, "not compared"),)
-    without = None
+    if failure is None:
+        test = _test(estimated, of_logs)
+        ratio = _ratio(of_logs, test)
+        repeat_range, repeated = _repeats(of, against, values, estimated)
+
+    without_collapsed = None
     if values.without is not None:
-        without = paired_difference(of, against, endpoint, budget, values.without, looks, scale)
+        without_collapsed = paired_difference(of, against, endpoint, budget, values.without, looks, scale)
+
     return PairedDifference(
-        *(*names, endpoint.words + budget.at_equal, endpoint.unit),
-        *(nan if estimated is None else as_float(estimated.mean), low, high, p),
-        n=values.n,
-        units=pd.DataFrame({"base": list(values.bases), "seed": list(values.seeds), "difference": values.values}),
-        left_out=(*values.lost, *accounts.thin(values.accounts)),
-        budget=budget,
-        notes=notes,
-        untested=values.missing or (str(failure) if failure else None),
-        doubt=doubt,
-        worst=as_float(lowered[0].mean) if lowered and more_is_better(endpoint) else nan,
-        accounts=values.accounts,
-        estimate=estimated,
-        scale=scale,
-        method=values.method,
-        counts=values.counts,
-        repeat_range=repeat_range,
-        repeated=repeated,
-        without_collapsed=without,
-        conditions=values.conditions,
-        direction=direction(endpoint),
-        ratio=ratio,
-        by_run=values.by_run,
+        of=side_name(of),
+        against=side_name(against),
         sides=(tuple(of), tuple(against)),
-        unchecked=unchecked,
-        has_pairs=bool(values.weights),
+        endpoint=endpoint.words + budget.at_equal,
+        unit=endpoint.unit,
+        direction=direction(endpoint),
+        budget=budget,
         until=values.until,
         definition=endpoint,
+        scale=scale,
+        effect=nan if estimated is None else as_float(estimated.mean),
+        low=test.low,
+        high=test.high,
+        ratio=ratio,
+        worst=_worst(endpoint, estimated),
+        repeat_range=repeat_range,
+        repeated=repeated,
+        estimate=estimated,
+        method=values.method,
+        p=test.p,
+        doubt=test.doubt,
+        unchecked=test.unchecked,
+        conditions=values.conditions,
+        untested=values.missing or (str(failure) if failure else None),
+        n=values.n,
+        counts=values.counts,
+        has_pairs=bool(values.weights),
+        units=pd.DataFrame({"base": list(values.bases), "seed": list(values.seeds), "difference": values.values}),
+        left_out=(*values.lost, *accounts.thin(values.accounts)),
+        notes=_notes([*of, *against], values),
+        without_collapsed=without_collapsed,
+        accounts=values.accounts,
+        by_run=values.by_run,
     )
+
+
+def _estimate_of_logs(endpoint: Endpoint, values: Values, estimated: Estimate | None, looks: Looks) -> Estimate | None:
+    """The mean difference of the logarithms; None unless the endpoint is compared as a ratio."""
+    if endpoint.unit == LOG_RATIO:
+        return estimated
+    return values.ratio.estimate(looks) if values.ratio else None
+
+
+class _Test(NamedTuple):
+    """An interval with its p-values. The defaults stand for no test."""
+
+    low: float = -inf
+    high: float = inf
+    p: float = 1.0
+    unchecked: float = 1.0
+    doubt: Doubt | None = None
+
+
+def _test(estimated: Estimate | None, of_logs: Estimate | None) -> _Test:
+    """The interval of the difference. The p-values are those of the ratio, if it points in the same direction."""
+    if estimated is None or not estimated.is_shown:
+        return _Test()
+    tested = estimated
+    if of_logs is not None and of_logs.mean * estimated.mean > 0:
+        tested = of_logs
+    low, high = map(as_float, estimated.interval())
+    return _Test(
+        low=low,
+        high=high,
+        p=two_sided(tested),
+        unchecked=two_sided(tested.unchecked),
+        doubt=doubt_of(tested, two_sided),
+    )
+
+
+def _ratio(of_logs: Estimate | None, test: _Test) -> Ratio | None:
+    """The ratio has an interval only if the difference has one."""
+    if of_logs is None:
+        return None
+    low, high = test.low, test.high
+    if isfinite(test.low):
+        low, high = map(as_float, of_logs.interval())
+    return Ratio(exp(as_float(of_logs.mean)), exp(low), exp(high))
+
+
+def _repeats(
+    of: Sequence[str], against: Sequence[str], values: Values, estimated: Estimate | None
+) -> tuple[float, str | None]:
+    """`repeat_range` and `repeated`, which is the side with more runs. NaN and None for other methods."""
+    if estimated is None or values.method is not Method.repeats or values.samples is None:
+        return nan, None
+    repeat_range = as_float(estimated.interval()[1] - estimated.mean)
+    repeated = against if values.samples.sides[0].n <= values.samples.sides[1].n else of
+    return repeat_range, side_name(repeated)
+
+
+def _worst(endpoint: Endpoint, estimated: Estimate | None) -> float:
+    """The effect if failed runs count against `of`; NaN if there is no such check, or if more is not better."""
+    if estimated is None or not more_is_better(endpoint):
+        return nan
+    for check in estimated.checks:
+        if check.above and not check.below:
+            return as_float(check.estimate.mean)
+    return nan
+
+
+def _notes(variants: Sequence[str], values: Values) -> tuple[Note, ...]:
+    """The notes on the runs, and why there is no test or no comparison."""
+    notes = values.notes
+    if values.failure is not None:
+        return (Note(NoteKind.not_tested, variants, str(values.failure), "not tested"), *notes)
+    if not notes and values.missing is not None:
+        return (Note(NoteKind.not_compared, variants, values.missing, "not compared"),)
+    return notes
 
 
 def side_name(variants: Sequence[str]) -> str:

@@ -65,8 +65,11 @@ class Gate:
         notes = [line for each in self._tested if not each.flaws for line in _notes(each)]
         unknown = [each for difference in compared for each in difference.conditions if each.state is State.unknown]
         names = unchecked(dict.fromkeys(unknown)) if details else ", ".join(dict.fromkeys(map(_short_name, unknown)))
-        after = [*notes, names and f"Cannot be checked in these files: {names}.", *method_lines(compared * details)]
-        return "\n".join([*answers, *dict.fromkeys(filter(None, after))])
+        if names:
+            notes.append(f"Cannot be checked in these files: {names}.")
+        if details:
+            notes += method_lines(compared)
+        return "\n".join([*answers, *dict.fromkeys(filter(None, notes))])
 
 
 def _notes(tested: RequirementResult) -> list[str]:

@@ -48,8 +48,10 @@ def _method(method: Method, differences: Sequence[PairedDifference], names: Mapp
     of_runs, against_runs = (_span(each.counts[side] for each in differences) for side in (0, 1))
     if method is Method.paired:
         has_more = any(run.unused == NO_PARTNER for each in differences for run in each.accounts)
-        hint = " The flag --unpaired of compare also uses the runs without a partner." * has_more
-        return f"paired t test, over {of_runs} pairs of runs with the same seed and base model.{hint}"
+        text = f"paired t test, over {of_runs} pairs of runs with the same seed and base model."
+        if has_more:
+            text += " The flag --unpaired of compare also uses the runs without a partner."
+        return text
     if method is Method.welch:
         return f"Welch's t test, over all runs without pairing them ({of_runs}, and {against_runs} of {against})."
     if method is Method.repeats:
@@ -60,7 +62,7 @@ def _method(method: Method, differences: Sequence[PairedDifference], names: Mapp
         )
     if method is Method.problems:
         intervals = [each.over_problems for each in differences if each.over_problems]
-        order = ", matched by their order" * any(each.by_position for each in intervals)
+        order = ", matched by their order" if any(each.by_position for each in intervals) else ""
         return (
             f"95% t interval over {_span(each.problems for each in intervals)} problems{order}. It is about these two "
             "models, not about their methods: another seed can differ by more."
@@ -93,4 +95,7 @@ def collapsed_variants(differences: Sequence[PairedDifference], names: Mapping[s
         for name, (collapsed, runs) in counts.items()
         if collapsed
     ]
-    return f"{listed(named) if len(named) <= 3 else f'runs of {len(named)} variants'} collapsed" if named else ""
+    if not named:
+        return ""
+    subject = listed(named) if len(named) <= 3 else f"runs of {len(named)} variants"
+    return f"{subject} collapsed"

@@ -35,9 +35,11 @@ class ByProblem:
 
     def interval(self, of: str, against: str, endpoint: Endpoint) -> OverProblems | str | None:
         """The interval for two run_ids, or why they have none. None if results are missing, too few or constant."""
+        if endpoint.measure is not late:
+            return None
         parts: list[Estimate] = []
         keys = endpoint.parts or (endpoint.key,)
-        for key in keys if endpoint.measure is late else ():
+        for key in keys:
             measured = at_shared_steps(
                 self._histories.among([of, against]), Endpoint("", endpoint.unit, key, late), [[of, against]]
             )
@@ -49,7 +51,7 @@ class ByProblem:
             if len(first) != len(second) or not first.index.isin(second.index).all():
                 return "the runs were evaluated on different problems"
             parts.append(estimate(first - second))
-        if not parts or min(part.n for part in parts) < LEAST:
+        if min(part.n for part in parts) < LEAST:
             return None
         overall = mean_of(parts)
         if not overall.se:

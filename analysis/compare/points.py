@@ -19,7 +19,11 @@ def per_point(difference: PairedDifference) -> float | None:
     largest = max((abs(value) for value in difference.by_run.values() if isfinite(value)), default=0.0)
     if largest <= 1 and ("%" in difference.metric or words_of(difference.metric) & {"pct", "percent"}):
         return None  # small percentages, or shares such as ``accuracy_at_1pct``
-    return 0.01 if largest <= 1 else 1.0 if largest <= 100 else None
+    if largest <= 1:
+        return 0.01
+    if largest <= 100:
+        return 1.0
+    return None
 
 
 def unit_of(difference: PairedDifference) -> str:

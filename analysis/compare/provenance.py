@@ -48,7 +48,8 @@ def provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 
 def _of_source(source: Runs) -> dict[str, Provenance]:
-    plan, is_minrls = imported_plan(source), not is_imported(source) and not is_custom(source)
+    plan = imported_plan(source)
+    is_minrls = not is_imported(source) and not is_custom(source)
     names = [name for name in source.runs.columns if (_may_change_scores(name) if is_minrls else _is_described(name))]
     logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
     rows = zip(source.runs["run_id"], settings_as_written(source.runs[names]).to_numpy().tolist(), strict=True)
@@ -116,5 +117,6 @@ def problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]
 
 
 def _problems(pool: Runs) -> pd.DataFrame:
-    table, columns = recorded_table(PROBLEMS, pool), ["key", "problem_id", "step", "run_id"]
+    table = recorded_table(PROBLEMS, pool)
+    columns = ["key", "problem_id", "step", "run_id"]
     return pd.DataFrame(columns=columns) if table is None else table.select(columns).to_pandas()

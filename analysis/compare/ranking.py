@@ -41,9 +41,14 @@ class Ranked:
     @property
     def verdict(self) -> str:
         """better or worse; higher or lower if it is not known which is better; "" unless the difference is clear."""
-        difference = self.difference
-        words = ("better", "worse")[:: difference.direction] if difference.direction else ("higher", "lower")
-        return words[difference.effect < 0] if self.is_clear else ""
+        if not self.is_clear:
+            return ""
+        is_lower = self.difference.effect < 0
+        if self.difference.direction > 0:
+            return "worse" if is_lower else "better"
+        if self.difference.direction < 0:
+            return "better" if is_lower else "worse"
+        return "lower" if is_lower else "higher"
 
 
 def ranking(
@@ -132,45 +137,76 @@ def _sentence(
 ) -> tuple[str, str]:
     """The finding, and what its runs cannot show; "" if they allow a test."""
     first = ranked[0].difference
-    against, endpoint = names[first.against], first.endpoint
+    against = names[first.against]
+    endpoint = first.endpoint
     plain = [each for each in ranked if each.difference.untested is None and not each.is_in_doubt]
     tested = [each for each in plain if each.difference.is_tested]
     exceptions = _exceptions(ranked, names, with_size)
-    fallen = [*filter(None, [collapsed_variants([each.difference for each in ranked], names)])]
-    short = [each for each in plain if not each.difference.is_tested]
     if plain and not any(each.difference.is_tested for each in ranked):
-        parts = [_both_sides(plain, names, with_size), *_beyond_noise(plain, names), *exceptions, *fallen]
-        return f"In {endpoint}, {'; '.join(parts)}.", SINGLE if are_single(plain) else TOO_FEW
+        parts = [_both_sides(plain, names, with_size), *_beyond_noise(plain, names), *exceptions]
+        limit = SINGLE if are_single(plain) else TOO_FEW
+    else:
+        untested = [each for each in plain if not each.difference.is_tested]
+        parts = _test_results(tested, exceptions, against, names, with_size, intervals)
+        parts += _too_few_runs(untested, with_size)
+        limit = ""
+    if collapsed := collapsed_variants([each.difference for each in ranked], names):
+        parts.append(collapsed)
+    return f"In {endpoint}, {'; '.join(parts)}.", limit
+
+
+def _test_results(
+    tested: Sequence[Ranked],
+    exceptions: Sequence[str],
+    against: str,
+    names: Mapping[str, str],
+    with_size: WithSize,
+    intervals: bool,
+) -> list[str]:
+    """The clear differences, then the `exceptions`, then the differences that are not clear."""
     clear = [each for each in tested if each.is_clear]
     sides = {
         "above": [each for each in clear if each.difference.effect > 0],
         "below": [each for each in clear if each.difference.effect < 0],
     }
     shown = [f"{_named(of, with_size)} {_are(len(of))} {side} {against}" for side, of in sides.items() if of]
-    parts, rest = [", and ".join(shown)] if shown else [], len(tested) - len(clear)
+    parts = []
+    if shown:
+        parts.append(", and ".join(shown))
+    parts += exceptions
+    rest = len(tested) - len(clear)
     if rest and (clear or exceptions):
-        others = f"{rest} more {_are(rest)} not clearly different{'' if clear else f' from {against}'}"
-        parts = [*parts, *exceptions, others]
+        others = f"{rest} more {_are(rest)} not clearly different"
+        parts.append(others if clear else f"{others} from {against}")
     elif rest:
         one = _named(tested, with_size) if intervals else names[tested[0].difference.of]
         subject = f"none of {rest} variants is" if rest > 1 else f"{one} is not"
         parts.append(f"{subject} clearly different from {against}")
-    else:
-        parts += exceptions
-    sized = {each.difference.of: with_size(each.difference) for each in short}
-    untested = [f"{len(short)} more {'has' if len(short) == 1 else 'have'} too few runs for a test"] if short else []
-    return f"In {endpoint}, {'; '.join([*parts, *untested, *_beyond_noise(short, sized), *fallen])}.", ""
+    return parts
+
+
+def _too_few_runs(untested: Sequence[Ranked], with_size: WithSize) -> list[str]:
+    """How many variants have too few runs for a test, and which of them exceed the noise."""
+    if not untested:
+        return []
+    verb = "has" if len(untested) == 1 else "have"
+    sized = {each.difference.of: with_size(each.difference) for each in untested}
+    return [f"{len(untested)} more {verb} too few runs for a test", *_beyond_noise(untested, sized)]
 
 
 def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:
     """For differences without a test: which exceed the spread of repeats, or their interval over problems."""
-    differences, parts = [each.difference for each in ranked], []
+    differences = [each.difference for each in ranked]
     ranges = [(each.of, abs(each.effect) > each.repeat_range) for each in differences if each.repeated]
-    models = [(each.of, it.low > 0 or it.high < 0) for each in differences if (it := each.over_problems)]
+    models = [
+        (each.of, interval.low > 0 or interval.high < 0) for each in differences if (interval := each.over_problems)
+    ]
+    parts = []
     for members, than in ((ranges, "repeats do"), (models, "the choice of problems explains")):
         if far := [names[variant] for variant, is_far in members if is_far]:
             named = listed(far) if len(far) <= _NAMED + 1 else few(far, _NAMED)
-            parts.append(f"{named} differ{'s' * (len(far) == 1)} by more than {than}")
+            verb = "differs" if len(far) == 1 else "differ"
+            parts.append(f"{named} {verb} by more than {than}")
         elif members:
             subject = f"{names[members[0][0]]} does not differ" if len(members) == 1 else "none of them differs"
             parts.append(f"{subject} by more than {than}")
@@ -179,11 +215,15 @@ def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[st
 
 def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], with_size: WithSize) -> list[str]:
     """Names the differences in doubt, and the variants that have no test for another reason than few runs."""
-    against, parts = names[ranked[0].difference.against], []
+    against = names[ranked[0].difference.against]
+    parts = []
     for doubt in dict.fromkeys(each.difference.doubt for each in ranked if each.is_in_doubt):
-        of = [each for each in ranked if each.is_in_doubt and each.difference.doubt is doubt]
-        differences = f"difference{'s' * (len(of) > 1)} of {_named(of, with_size)}"
-        parts.append(f"the {differences} depend{'s' * (len(of) == 1)} on {doubt}")
+        doubted = [each for each in ranked if each.is_in_doubt and each.difference.doubt is doubt]
+        named = _named(doubted, with_size)
+        if len(doubted) == 1:
+            parts.append(f"the difference of {named} depends on {doubt}")
+        else:
+            parts.append(f"the differences of {named} depend on {doubt}")
     untested = [each.difference for each in ranked if each.difference.untested is not None]
     for mark in dict.fromkeys(each.failure.mark for each in untested if each.failure):
         failed = [names[each.of] for each in untested if each.failure and each.failure.mark == mark]

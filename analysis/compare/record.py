@@ -63,8 +63,14 @@ def _document(
     warnings: Sequence[str],
 ) -> Record:
     return {
-        **{"format": FORMAT, "version": VERSION, "verdict": verdict, "exit_code": exit_code, "against": against},
-        **{"budget": str(comparisons.budget), "next_step": _step(step), "warnings": [*dict.fromkeys(warnings)]},
+        "format": FORMAT,
+        "version": VERSION,
+        "verdict": verdict,
+        "exit_code": exit_code,
+        "against": against,
+        "budget": str(comparisons.budget),
+        "next_step": _step(step),
+        "warnings": [*dict.fromkeys(warnings)],
         "comparisons": list(entries),
         "draft": drafts.questions([comparisons.runs]),
         "choices": drafts.choices(comparisons.sources),
@@ -76,41 +82,57 @@ def _verdict(ranked: Ranked) -> str:
     difference = ranked.difference
     if ranked.is_clear:
         return "above" if difference.effect > 0 else "below"
-    return "undecided" if difference.is_tested else "untested" if difference.n else "not_compared"
+    if difference.is_tested:
+        return "undecided"
+    return "untested" if difference.n else "not_compared"
 
 
 def _answer(tested: RequirementResult) -> str:
     if tested.answer is not Answer.opposite:
         return tested.answer.name
-    if tested.flaws or tested.collapses:
-        return "incomplete" if tested.flaws else "collapsed"
-    return "not_comparable" if tested.difference.failure else "opposite" if tested.difference.is_tested else "alarm"
+    if tested.flaws:
+        return "incomplete"
+    if tested.collapses:
+        return "collapsed"
+    if tested.difference.failure:
+        return "not_comparable"
+    return "opposite" if tested.difference.is_tested else "alarm"
 
 
 def _requirement(comparisons: Comparisons, tested: RequirementResult) -> Record:
     requirement = tested.requirement
     return {
-        **{"verdict": _answer(tested), "metric": tested.difference.metric, "requirement": str(requirement)},
+        "verdict": _answer(tested),
+        "metric": tested.difference.metric,
+        "requirement": str(requirement),
         **_difference(comparisons, tested.difference),
-        **{"alarm_at": tested.alarm, "incomplete": list(tested.flaws)},
+        "alarm_at": tested.alarm,
+        "incomplete": list(tested.flaws),
         "unchanged_passes": tested.fit.passing if tested.fit and tested.difference.is_tested else None,
         "next_step": _step(require.next_step(tested)),
     }
 
 
 def _difference(comparisons: Comparisons, difference: PairedDifference) -> Record:
-    problems, without, made_up = difference.over_problems, difference.without_collapsed, without_seed(comparisons.runs)
+    problems = difference.over_problems
+    without = difference.without_collapsed
+    made_up = without_seed(comparisons.runs)
     ids = [each.run_id for each in difference.accounts if each.run_id]
     falls = Collapses(comparisons.histories.among(ids)).falls if ids else {}
     runs = [_run(each, falls.get(str(each.run_id)), each.run_id in made_up) for each in difference.accounts]
     of_runs = [each for each in difference.accounts if each.variant in difference.sides[0] and each.run_id]
-    collapsed, ratio = sum(each.collapse is not None for each in of_runs), difference.ratio
+    collapsed = sum(each.collapse is not None for each in of_runs)
+    ratio = difference.ratio
     return {
-        **{"of": difference.of, "against": difference.against},
-        **{"endpoint": difference.endpoint, "unit": difference.unit},
-        **{"method": str(difference.method) if difference.n else None, **_estimate(difference)},
+        "of": difference.of,
+        "against": difference.against,
+        "endpoint": difference.endpoint,
+        "unit": difference.unit,
+        "method": str(difference.method) if difference.n else None,
+        **_estimate(difference),
         "p": difference.p if difference.is_tested else None,
-        **{"n_of": difference.counts[0], "n_against": difference.counts[1]},
+        "n_of": difference.counts[0],
+        "n_against": difference.counts[1],
         "repeat_range": _number(difference.repeat_range),
         "over_problems": problems and {"interval": [problems.low, problems.high], "problems": problems.problems},
         "collapsed": collapsed,
@@ -121,7 +143,8 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
         "notes": [str(note) for note in difference.notes],
         "note_kinds": [{"kind": str(note.kind), "variants": [*note.variants]} for note in difference.notes],
         "conditions": [
-            {"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in difference.conditions
+            {"name": condition.name, "state": str(condition.state), "reason": str(condition) or None}
+            for condition in difference.conditions
         ],
         "direction": {1: "higher is better", -1: "lower is better"}.get(difference.direction),
         "ratio": ratio and {"value": ratio.value, "interval": [*ratio[1:]] if difference.is_tested else None},
@@ -135,9 +158,15 @@ def _estimate(difference: PairedDifference) -> Record:
 
 def _run(run: Account, fall: Fall | None, is_made_up: bool) -> Record:
     return {
-        **{"variant": run.variant, "point": run.point, "seed": None if is_made_up else run.seed, "base": run.base},
-        **{"condition": str(run.condition), "used": run.used, "reason": str(run.unused) or None},
-        **{"collapsed": run.collapse is not None, "peak_to_end": fall and fall.peak - fall.end},
+        "variant": run.variant,
+        "point": run.point,
+        "seed": None if is_made_up else run.seed,
+        "base": run.base,
+        "condition": str(run.condition),
+        "used": run.used,
+        "reason": str(run.unused) or None,
+        "collapsed": run.collapse is not None,
+        "peak_to_end": fall and fall.peak - fall.end,
     }
 
 

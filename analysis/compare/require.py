@@ -203,7 +203,8 @@ def _has_failed(difference: PairedDifference) -> bool:
 
 
 def _wrong_count(difference: PairedDifference, expected: int | None) -> list[str]:
-    of, count = difference.of, sum(run.run_id is not None for run in _new_runs(difference))
+    of = difference.of
+    count = sum(run.run_id is not None for run in _new_runs(difference))
     if expected is not None and count > expected:  # old runs could hide a missing one
         raise ConfigError(f"--expect-runs {expected}, but {of} has {count} runs: remove the runs of earlier jobs")
     return [] if expected in (None, count) else [f"{of} has {plural(count, 'run')} instead of {expected}"]
@@ -214,7 +215,8 @@ def _flaws(comparisons: Comparisons, difference: PairedDifference, metric: str) 
     baseline = [each for each in difference.accounts if each.variant == difference.against]
     length = min((each.length for each in baseline if each.used), default=0)
     usual = min((each.reported for each in baseline if each.run_id), default="")
-    unevaluated, lacking = _without_final(comparisons, difference, metric), _lacking(comparisons, difference)
+    unevaluated = _without_final(comparisons, difference, metric)
+    lacking = _lacking(comparisons, difference)
     for each in _new_runs(difference):
         if each.condition is Status.not_run:
             continue
@@ -235,12 +237,13 @@ def _flaws(comparisons: Comparisons, difference: PairedDifference, metric: str) 
 def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str | None, str]:
     """New runs of another trainer that lack a benchmark of the baseline, or whose loss or reward ends early."""
     old, new = (
-        [str(it.run_id) for it in difference.accounts if it.variant == name and it.run_id]
+        [str(run.run_id) for run in difference.accounts if run.variant == name and run.run_id]
         for name in (difference.against, difference.of)
     )
     if not new or any(each.is_planned for each in _new_runs(difference)):
         return {}
-    histories, endpoint = comparisons.histories.among([*old, *new]), comparisons.measured(difference.metric)
+    histories = comparisons.histories.among([*old, *new])
+    endpoint = comparisons.measured(difference.metric)
     reasons: dict[str | None, str] = {}
     parts = {full_key(part.key, comparisons.runs.logged) for part in endpoint.each_part}
     logged_as = {theirs for theirs, ours in comparisons.names.items() if ours in parts}
@@ -251,8 +254,9 @@ def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str
         )
         if is_benchmark or _TRAINING_METRIC.fullmatch(key):
             status = statuses(histories, endpoint_of(METRIC + key))
-            is_due = is_benchmark and all(status[run] is Status.complete for run in old)
-            broken = (Status.ended_early, Status.diverged, *[Status.no_value] * is_due)
+            broken = [Status.ended_early, Status.diverged]
+            if is_benchmark and all(status[run] is Status.complete for run in old):
+                broken.append(Status.no_value)
             reasons |= {run: f"{key} is missing or ends early" for run in new if status[run] in broken}
     return reasons
 
@@ -280,7 +284,8 @@ def decided(requirement: Requirement, difference: PairedDifference, several: int
     """The answer for complete runs. several: the number of requirements."""
     estimate = difference.estimate
     assert estimate is not None
-    tested, tests = RequirementResult(requirement, difference, Answer.undecided), _tests(requirement, several)
+    tested = RequirementResult(requirement, difference, Answer.undecided)
+    tests = _tests(requirement, several)
     if not (difference.is_tested or difference.method is Method.repeats):
         return tested
     if not difference.is_tested:
@@ -318,7 +323,8 @@ def _with_chances(tested: RequirementResult, several: int, seconds: float | None
 
 def fit_of(requirement: Requirement, difference: PairedDifference, sd: float) -> Fit | None:
     """None if the baseline's runs show no spread, or if the requirement asks for a gain."""
-    estimate, allowed = difference.estimate, -requirement.margin if requirement.at_least else requirement.margin
+    estimate = difference.estimate
+    allowed = -requirement.margin if requirement.at_least else requirement.margin
     if estimate is None or not estimate.df or not sd > 0 or allowed < 0:
         return None
     se = sd * np.sqrt(sum(1 / count for count in difference.counts))
@@ -335,25 +341,30 @@ def fit_for(allowed: float, sd: float, se: float, df: float) -> Fit:
 
 def lines(tested: RequirementResult) -> list[str]:
     """The answer, then its limits and what to do."""
-    difference, margin = tested.difference, tested.requirement.margin
-    of, against, heading = difference.of, difference.against, f"{tested.requirement}{difference.budget.at_equal}"
+    difference = tested.difference
+    margin = tested.requirement.margin
+    of = difference.of
+    against = difference.against
+    heading = f"{tested.requirement}{difference.budget.at_equal}"
     if tested.flaws:
-        texts = [f"{heading}: failed, because runs of {of} are not complete", *(f"  {it}" for it in tested.flaws)]
+        texts = [f"{heading}: failed, because runs of {of} are not complete", *(f"  {flaw}" for flaw in tested.flaws)]
         if any(run.condition is Status.not_run for run in _new_runs(difference)):
             texts.append(f"  If {of} is meant to have fewer runs than {against}, give --expect-runs.")
         return texts
     if tested.collapses:
-        return [f"{heading}: failed, because runs of {of} have collapsed", *(f"  {it}" for it in tested.collapses)]
+        return [f"{heading}: failed, because runs of {of} have collapsed", *(f"  {run}" for run in tested.collapses)]
     if difference.failure is not None:
         return [f"{heading}: failed, because {difference.failure}."]
     size = f"{of} - {against} = {written(difference, difference.effect)} {difference.unit}".rstrip()
     interval = f"95% interval {interval_text(difference)}" if difference.is_tested else spread(difference, 4)
     is_paired = difference.method is Method.paired
     runs = f"{difference.n} seeds" if is_paired else "{} and {} runs".format(*difference.counts)
-    runs += f", up to step {difference.until}" if difference.until is not None else ""
+    if difference.until is not None:
+        runs += f", up to step {difference.until}"
     texts = [f"{heading}: {_answer(tested)} ({', '.join(filter(None, (size, interval, runs)))})"]
     if tested.answer is Answer.undecided and tested.alarm is not None:
-        side, alarm = "below" if tested.requirement.at_least else "above", written(difference, tested.alarm)
+        side = "below" if tested.requirement.at_least else "above"
+        alarm = written(difference, tested.alarm)
         texts.append(f"  Fewer than {LEAST} runs cannot pass. The alarm is raised {side} {alarm}.")
     if step := next_step(tested):
         texts.append(f"  Next: {step.text}")

@@ -133,7 +133,9 @@ def _correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
     if settings.get(_REWARD, NOT_SET) == NOT_SET:
         return keys.BY_TASK
     named = settings.get(_CORRECT_BY, NOT_SET)
-    return named if named != NOT_SET else _BY_ACC if logs_acc else _BY_SCORE
+    if named != NOT_SET:
+        return named
+    return _BY_ACC if logs_acc else _BY_SCORE
 
 
 def _defining(correct_by: str) -> tuple[str, ...]:

@@ -126,7 +126,8 @@ class Selection:
 
     def gaps(self, pool: Runs) -> list[Account]:
         """The planned trials, and the other places at which only some of the variants have a run."""
-        missing, planned = list(self.planned), {(each.point, each.seed) for each in self.planned}
+        missing = list(self.planned)
+        planned = {(each.point, each.seed) for each in self.planned}
         for variant in sorted({run.variant for run in self.runs}):
             for place in (place for place, by_variant in self.grid.items() if variant not in by_variant):
                 point = planned_point(pool, variant, dict(zip(_axes(pool), place.axes, strict=True)))

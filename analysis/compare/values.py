@@ -201,14 +201,16 @@ class _Subtraction:
 
     def values(self) -> Values:
         """As pairs if the rule for pairs allows it, and otherwise as two samples if that is possible."""
-        selection, first = self.selection, len(self.selection.of)
+        selection = self.selection
+        first = len(self.selection.of)
         measured = self._measure(selection.pairs.values())
         differences = self._subtract(selection.pairs, measured)
         pairs = {at: selection.pairs[at] for at in differences}
-        by_unit, used = _by_unit(differences), {run for row in pairs.values() for run in row}
+        by_unit = _by_unit(differences)
+        used = {run for row in pairs.values() for run in row}
         is_paired = selection.is_paired(pairs, self.options.unpaired) and not self._has_doubtful_copies(measured)
         if not is_paired and (values := self._as_samples()) is not None:
-            all_paired = used == {it.run_id for it in values.accounts if it.used} and self.at_steps
+            all_paired = used == {run.run_id for run in values.accounts if run.used} and self.at_steps
             if all_paired and selection.may_pair(self.options.unpaired):
                 return replace(values, **vars(by_unit), weights=_weights(pairs, first))
             return values
@@ -222,7 +224,8 @@ class _Subtraction:
             by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
         artefact, sparse = self._interpolation_error(*([*side.values()] for side in sides))
         alternatives = [*self._failed_pairs(differences), *self._unpartnered(by_unit, used)]
-        alternatives += [Alternative(Doubt.interpolation, by_unit.values - artefact, by_unit.bases)] if artefact else []
+        if artefact:
+            alternatives.append(Alternative(Doubt.interpolation, by_unit.values - artefact, by_unit.bases))
         values = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
         values = replace(values, weights=_weights(pairs, first))
         return self._with_conditions(values, sides, [*pairs.values()], measured, sparse)
@@ -234,7 +237,7 @@ class _Subtraction:
         sides: list[Rows] = [self.selection.rows(side) for side in (self.selection.of, self.selection.against)]
         measured = self._measure([_ids(*sides)])
         numbers = self._numbers(measured)
-        sides = _on_common_axes([{at: row for at, row in it.items() if {*row} <= numbers.keys()} for it in sides])
+        sides = _on_common_axes([{at: row for at, row in side.items() if {*row} <= numbers.keys()} for side in sides])
         if not all(sides):
             return None
         levels = [_means(side, numbers) for side in sides]
@@ -242,11 +245,10 @@ class _Subtraction:
         if are_confounded(samples.of.bases, samples.against.bases):
             return None
         artefact, sparse = self._interpolation_error(*([_ids(side)] for side in sides))
-        shifted = replace(samples, of=replace(samples.of, values=samples.of.values - artefact))
-        alternatives = [
-            *self._failed_samples(levels, sides),
-            *[shifted.alternative(Doubt.interpolation)] * bool(artefact),
-        ]
+        alternatives = list(self._failed_samples(levels, sides))
+        if artefact:
+            shifted = replace(samples, of=replace(samples.of, values=samples.of.values - artefact))
+            alternatives.append(shifted.alternative(Doubt.interpolation))
         accounts = tuple(each for each in self.accounts({*_ids(*sides)}) if each.condition is not Status.not_run)
         values = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
         by_axes = [
@@ -271,7 +273,9 @@ class _Subtraction:
 
     def _subtract(self, pairs: Rows, measured: Mapping[str, Measurement]) -> dict[Place, float]:
         """The difference of each pair that has one."""
-        endpoint, first, numbers = self.request.measured, len(self.selection.of), self._numbers(measured)
+        endpoint = self.request.measured
+        first = len(self.selection.of)
+        numbers = self._numbers(measured)
         if isinstance(endpoint, PairEndpoint):
             values = endpoint.measure(self.histories, *([row[side] for row in pairs.values()] for side in (0, 1)))
             return {at: float(value) for at, value in zip(pairs, values, strict=True) if not np.isnan(value)}
@@ -288,7 +292,8 @@ class _Subtraction:
         self, of: Sequence[Sequence[str]], against: Sequence[Sequence[str]]
     ) -> tuple[float, Condition | None]:
         """The part of the difference that interpolation causes, and a failed condition if evaluations are too rare."""
-        x, window = self.request.compared_at, AT_THE_END if isinstance(self.request.measured, PairEndpoint) else None
+        x = self.request.compared_at
+        window = AT_THE_END if isinstance(self.request.measured, PairEndpoint) else None
         if x is XAxis.step:
             return 0.0, None
         budget = Budget(self.histories, x)
@@ -324,7 +329,9 @@ class _Subtraction:
 
     def _extremes(self, numbers: Iterable[float]) -> tuple[float, float]:
         """The values that replace a failed run: the lowest and the highest of 0 and the values of all runs."""
-        candidates = [*numbers, *([] if self.is_log else [0.0])]
+        candidates = list(numbers)
+        if not self.is_log:
+            candidates.append(0.0)
         return min(candidates), max(candidates)
 
     def _failed_pairs(self, differences: Mapping[Place, float]) -> Iterator[Alternative]:
@@ -340,38 +347,44 @@ class _Subtraction:
         by_run = self._numbers(at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids)))
         lowest, highest = self._extremes(by_run.values() or [0.0])
         for low, high, sign in ((selection.of, selection.against, 1), (selection.against, selection.of, -1)):
-            worst, is_changed = {at: sign * value for at, value in differences.items()}, False
+            worst = {at: sign * value for at, value in differences.items()}
+            is_changed = False
             for at, row in selection.grid.items():
                 lows, highs = ([row[name].run_id if name in row else "" for name in side] for side in (low, high))
                 changes = {run: self._late_ends.get(run, lowest) for run in self._failed.intersection(lows)}
-                changes |= dict.fromkeys(() if more_is_better(self.endpoint) else self._failed & {*highs}, highest)
+                if not more_is_better(self.endpoint):
+                    changes |= dict.fromkeys(self._failed & {*highs}, highest)
                 if changes:
-                    first, second = ([changes.get(run, by_run.get(run, np.nan)) for run in it] for it in (lows, highs))
+                    first = [changes.get(run, by_run.get(run, np.nan)) for run in lows]
+                    second = [changes.get(run, by_run.get(run, np.nan)) for run in highs]
                     lead = _mean(first) - _mean(second)
                     if self.request.measured.unit != self.endpoint.unit:  # a step at which curves cross has no sides
                         lead = min(0.0, *(sign * value for value in differences.values()))
-                    worst[at], is_changed = float(np.fmin(lead, worst.get(at, np.nan))), True
+                    worst[at] = float(np.fmin(lead, worst.get(at, np.nan)))
+                    is_changed = True
             if is_changed:
                 by_unit = _by_unit({at: sign * value for at, value in worst.items() if not np.isnan(value)})
                 yield Alternative(Doubt.failed_runs, by_unit.values, by_unit.bases, above=sign > 0, below=sign < 0)
 
     def _failed_samples(self, levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Iterator[Alternative]:
         """`_failed_pairs` for two samples."""
-        axes, variants = {at.axes for at in sides[0]}, (self.selection.of, self.selection.against)
+        axes = {at.axes for at in sides[0]}
+        variants = (self.selection.of, self.selection.against)
         runs = [run for run in self.selection.runs if run.run_id in self._failed and run.place.axes in axes]
         failed = [[run.place for run in runs if run.variant in side] for side in variants]
         lowest, highest = self._extremes(value for side in levels for value in side.values())
         for low, high in ((0, 1), (1, 0)):
-            changes = {low: lowest} | ({} if more_is_better(self.endpoint) else {high: highest})
+            changes = {low: lowest}
+            if not more_is_better(self.endpoint):
+                changes[high] = highest
             if any(failed[side] for side in changes):
-                worst = [
-                    {**levels[side], **(dict.fromkeys(failed[side], changes[side]) if side in changes else {})}
-                    for side in (0, 1)
-                ]
+                worst = [dict(levels[0]), dict(levels[1])]
+                for side, value in changes.items():
+                    worst[side].update(dict.fromkeys(failed[side], value))
                 for run in runs:
                     if run.variant in variants[low] and run.run_id in self._late_ends:
                         worst[low][run.place] = self._late_ends[run.run_id]
-                yield _samples(worst, sides).alternative(Doubt.failed_runs, above=not low, below=bool(low))
+                yield _samples(worst, sides).alternative(Doubt.failed_runs, above=low == 0, below=low == 1)
 
     def _unpartnered(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
         """If the runs without a partner reverse the sign: the pairs' differences, shifted to the mean of all runs."""
@@ -381,14 +394,17 @@ class _Subtraction:
         )
         if not any(is_extra) or (unpaired := self._as_samples()) is None or unpaired.samples is None:
             return
-        of_all, of_pairs = float(unpaired.samples.differences.mean()), float(pairs.values.mean())
+        of_all = float(unpaired.samples.differences.mean())
+        of_pairs = float(pairs.values.mean())
         if of_all * of_pairs < 0:
             yield Alternative(Doubt.unpartnered, pairs.values + of_all - of_pairs, pairs.bases, is_for_sign=True)
 
     def accounts(self, used: set[str]) -> tuple[Account, ...]:
         """Every selected run, and every place without one."""
-        histories, selection = self.histories, self.selection
-        ends, provenances = endings(histories, self.endpoint, not self.at_steps), provenance(histories.runs)
+        histories = self.histories
+        selection = self.selection
+        ends = endings(histories, self.endpoint, not self.at_steps)
+        provenances = provenance(histories.runs)
         thin = histories.thin(self.endpoint) if self.at_steps else frozenset()
         collapses = Collapses(histories).including(self.endpoint)
         complete = {run for run, each in ends.items() if each.status is Status.complete}
@@ -399,12 +415,31 @@ class _Subtraction:
         accounts = []
         for run, variant, point, at, *_ in selection.runs:
             status, step, _, gaps = ends[run]
-            why = (NOT_MEASURED if run in paired else NO_PARTNER) if run in complete else status
-            facts = "" if run in used else why, gaps, run in thin, lengths[run], run not in others, collapses.get(run)
-            reported = provenances[run].reported if run in provenances else ""
-            accounts.append(
-                Account(run, variant, point, selection.base_name(at.base), at.seed, status, step, *facts, reported)
+            if run in used:
+                unused = ""
+            elif run not in complete:
+                unused = status
+            elif run in paired:
+                unused = NOT_MEASURED
+            else:
+                unused = NO_PARTNER
+            account = Account(
+                run_id=run,
+                variant=variant,
+                point=point,
+                base=selection.base_name(at.base),
+                seed=at.seed,
+                condition=status,
+                step=step,
+                unused=unused,
+                gaps=gaps,
+                thin=run in thin,
+                length=lengths[run],
+                is_planned=run not in others,
+                collapse=collapses.get(run),
+                reported=provenances[run].reported if run in provenances else "",
             )
+            accounts.append(account)
         return (*accounts, *selection.gaps(histories.runs))
 
     def _with_conditions(
@@ -420,8 +455,10 @@ class _Subtraction:
         at_steps = {run: each for run, each in measured.items() if run in complete and self.at_steps}
         variants = self.selection.of, self.selection.against
         runs = Compared(self.histories, self.endpoint, variants, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
-        unshared, start = few_unshared(runs), before_training(runs)
-        measure, problems = same_measure(runs), same_problems(runs, unshared is not None)
+        unshared = few_unshared(runs)
+        start = before_training(runs)
+        measure = same_measure(runs)
+        problems = same_problems(runs, unshared is not None)
         if start.failure is not None and failing([measure, problems]) is None:  # those would name the cause
             measure = start.failure
         checked = (

@@ -78,7 +78,8 @@ class Budget:
         errors = np.zeros(len(of))
         for unit, (first, second) in enumerate(zip(of, against, strict=True)):
             runs = [*first, *second]
-            span, curves = self._span(endpoint, runs, window), [self._curve(endpoint, run) for run in runs]
+            span = self._span(endpoint, runs, window)
+            curves = [self._curve(endpoint, run) for run in runs]
             if span is None or any(run.endswith(MARK) or run in self._stopped for run in runs):
                 continue  # a constant value needs no interpolation
             longest, (cost, _) = max(zip(runs, curves, strict=True), key=lambda each: each[1][0][-1])

@@ -87,7 +87,8 @@ class Collapses:
 
     def _risen(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         """For a positive metric such as a loss: the complete runs that end at twice their lowest level, or above."""
-        logged, status = self._histories.logged(endpoint.key, whole=True), run_statuses(self._histories)
+        logged = self._histories.logged(endpoint.key, whole=True)
+        status = run_statuses(self._histories)
         rows = {
             run: (logged.steps[np.isfinite(row)], row[np.isfinite(row)])
             for run, row in zip(self._histories.run_ids, logged.values, strict=True)
@@ -96,7 +97,8 @@ class Collapses:
         best = [values.min() for _, values in rows.values()]
         inverses = [low / values for low, (_, values) in zip(best, rows.values(), strict=True)]
         for (run, (steps, _)), low, each in zip(rows.items(), best, shapes(inverses, Scale(0.0, 1.0)), strict=True):
-            start, end = float(low / each.peak), float(low / each.end)
+            start = float(low / each.peak)
+            end = float(low / each.end)
             if each.is_far and end >= max(2 * start, start + OF_SCALE):
                 yield run, Collapse(_name(endpoint), start, end, int(steps[each.at]), 1.0)
 

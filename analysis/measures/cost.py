@@ -33,7 +33,8 @@ def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collec
 
     variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
     """
-    runs, training = _chosen(source, variants, among), training_seconds(source, variants, among)
+    runs = _chosen(source, variants, among)
+    training = training_seconds(source, variants, among)
     spans, busy = source.cached(_training_times, lambda: _training_times(source))
     sequential = float(spans.sum())
     if not sequential:

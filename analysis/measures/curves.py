@@ -97,7 +97,9 @@ def _tables(runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, w
     """The work that does not depend on the group is done once for all runs."""
     wide = _smoothed(runs, key, window)
     spent = _spent(runs, x, wide)
-    steps, run_ids, values = wide.index.to_numpy(), wide.columns.to_numpy(), wide.to_numpy()
+    steps = wide.index.to_numpy()
+    run_ids = wide.columns.to_numpy()
+    values = wide.to_numpy()
     places = {run_id: place for place, run_id in enumerate(run_ids)}
     costs = None if spent is None else by_cost(wide, spent)
     for group in groups:
@@ -151,7 +153,9 @@ def by_cost(wide: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, A
 
     The cost is 0 at step 0, and linear between logged steps.
     """
-    by_run, at, cost_steps = {}, wide.index.to_numpy(float), spent.index.to_numpy(float)
+    by_run = {}
+    at = wide.index.to_numpy(float)
+    cost_steps = spent.index.to_numpy(float)
     for run_id, logged, costs in zip(wide.columns, wide.to_numpy(float).T, spent.to_numpy(float).T, strict=True):
         has_cost = ~np.isnan(costs) & (cost_steps > 0)
         steps = np.concatenate([[0.0], cost_steps[has_cost]])

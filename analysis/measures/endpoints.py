@@ -32,16 +32,30 @@ WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
 WHOLE_SHARE = 0.8  # a run with less than this share of a window's steps gets a note
 SMOOTHING = 5  # length of the centred running mean for comparing two single curves step by step
 
-HELD_OUT, PASS = keys.val(keys.VAL_ALL, "average_at_"), keys.val(keys.VAL_ALL, "pass_at_")
-FINAL, FINAL_PASS = keys.final(keys.VAL_ALL, "average_at_"), keys.final(keys.VAL_ALL, "pass_at_")
-AVERAGED, AVERAGED_PASS = keys.averaged(keys.VAL_ALL, "average_at_"), keys.averaged(keys.VAL_ALL, "pass_at_")
+HELD_OUT = keys.val(keys.VAL_ALL, "average_at_")
+PASS = keys.val(keys.VAL_ALL, "pass_at_")
+FINAL = keys.final(keys.VAL_ALL, "average_at_")
+FINAL_PASS = keys.final(keys.VAL_ALL, "pass_at_")
+AVERAGED = keys.averaged(keys.VAL_ALL, "average_at_")
+AVERAGED_PASS = keys.averaged(keys.VAL_ALL, "pass_at_")
 SET_ACCURACY = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
 METRIC = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
 KEY_PATTERNS = (
-    *(keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1, WRONG_LENGTH, keys.PERF_GENERATED_TOKENS),
-    *(f"{HELD_OUT}*", f"{PASS}*", f"{FINAL}*", f"{FINAL_PASS}*", keys.final(keys.VAL_ALL, keys.PROBLEMS)),
-    *(f"{AVERAGED}*", f"{AVERAGED_PASS}*", keys.averaged(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER),
+    keys.REWARD_ACCURACY,
+    keys.ROLLOUT_ENTROPY,
+    keys.ROLLOUT_KL_K1,
+    WRONG_LENGTH,
+    keys.PERF_GENERATED_TOKENS,
+    f"{HELD_OUT}*",
+    f"{PASS}*",
+    f"{FINAL}*",
+    f"{FINAL_PASS}*",
+    keys.final(keys.VAL_ALL, keys.PROBLEMS),
+    f"{AVERAGED}*",
+    f"{AVERAGED_PASS}*",
+    keys.averaged(keys.VAL_ALL, keys.PROBLEMS),
+    keys.AVERAGE_POWER,
     keys.RESPONSE_LENGTH_MEAN,
 )
 
@@ -308,7 +322,8 @@ def _fit(cost: Array, values: Array) -> tuple[float, float]:
         start, ceiling, middle, exponent = params
         return np.asarray(start + (ceiling - start) / (1 + (middle / cost) ** exponent) - values)
 
-    low, high = np.array([0.0, 0.0, cost[0] / 2, EXPONENT[0]]), np.array([1.0, 1.0, cost[-1], EXPONENT[1]])
+    low = np.array([0.0, 0.0, cost[0] / 2, EXPONENT[0]])
+    high = np.array([1.0, 1.0, cost[-1], EXPONENT[1]])
     quarter = -(-len(cost) // 4)
     guess = [values[0], values[-quarter:].mean(), cost[quarter - 1], 1.5]
     best = least_squares(residuals, np.clip(guess, low + 1e-6, high - 1e-6), bounds=(low, high), x_scale=high - low).x

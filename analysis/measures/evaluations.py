@@ -64,8 +64,10 @@ class Evaluations:
     def read(self, run_ids: Collection[str]) -> None:
         """Reads the evaluations of those runs that have not been read yet, in one pass over all metrics."""
         unread = set(run_ids) - self._requested
+        if not unread:
+            return
         self._requested |= unread
-        for source in self._sources if unread else ():
+        for source in self._sources:
             self._by_run |= _read(source, unread, RECORDED[self._endpoint], ENDPOINTS[self._endpoint].key)
 
     def drawn(self, run_ids: Collection[str]) -> dict[str, RecordedEvaluations]:
@@ -132,11 +134,13 @@ def _from_rows(rows: pd.DataFrame, logged: int) -> RecordedEvaluations | None:
     steps = rows["step"].to_numpy()
     evaluations = [np.flatnonzero(steps == step) for step in np.unique(steps)]
     ids = rows["problem_id"].to_numpy(dtype=object)
-    problems, sizes = {tuple(ids[part]) for part in evaluations}, set(rows["responses"].tolist())
+    problems = {tuple(ids[part]) for part in evaluations}
+    sizes = set(rows["responses"].tolist())
     if len(problems) != 1 or len(sizes) != 1 or (k := int(sizes.pop())) < 2:
         return None
     places = np.array(evaluations)
-    counts, outcomes = rows["correct"].to_numpy(dtype=np.float64)[places], None
+    counts = rows["correct"].to_numpy(dtype=np.float64)[places]
+    outcomes = None
     if "outcomes" in rows and rows["outcomes"].notna().all():
         text = "".join(rows["outcomes"].to_numpy(dtype=object)[places.ravel()])
         outcomes = (np.frombuffer(text.encode(), np.uint8) == ord("1")).astype(np.float64).reshape(*counts.shape, k)

@@ -22,8 +22,19 @@ MOST = 8  # a study with more metrics shows those with a known meaning
 MOST_HEADLINES = 3
 
 _ACCURACY = {
-    *("acc", "accuracy", "pass", "passed", "em", "exact", "match", "matched"),
-    *("success", "solved", "solve", "correct", "correctness"),
+    "acc",
+    "accuracy",
+    "pass",
+    "passed",
+    "em",
+    "exact",
+    "match",
+    "matched",
+    "success",
+    "solved",
+    "solve",
+    "correct",
+    "correctness",
 }
 _AT_K = re.compile(r"(pass|avg|average|mean)(@|_at_)\d+")
 _REWARD = {"reward", "rewards", "score", "scores", "return", "returns"}
@@ -32,14 +43,73 @@ _HELD_OUT = {"val", "valid", "validation", "eval", "test", "heldout", "held", "d
 _TRAINING = {"train", "training", "rollout", "critic", "rewards", "group", "batch"}
 # Words that make it a statistic of an accuracy or a reward, or something else altogether.
 _OTHER = {
-    *("std", "stdev", "stddev", "sd", "se", "sem", "stderr", "var", "variance", "ci", "min", "max", "worst", "count"),
-    *("len", "length", "token", "tokens", "loss", "error", "false", "format", "penalty", "kl", "entropy", "steps"),
-    *("parse", "timing", "nonzero", "agreement", "filtering"),
+    "std",
+    "stdev",
+    "stddev",
+    "sd",
+    "se",
+    "sem",
+    "stderr",
+    "var",
+    "variance",
+    "ci",
+    "min",
+    "max",
+    "worst",
+    "count",
+    "len",
+    "length",
+    "token",
+    "tokens",
+    "loss",
+    "error",
+    "false",
+    "format",
+    "penalty",
+    "kl",
+    "entropy",
+    "steps",
+    "parse",
+    "timing",
+    "nonzero",
+    "agreement",
+    "filtering",
 }
 _HARMFUL = {
-    *("loss", "error", "errors", "err", "wer", "cer", "perplexity", "ppl", "nll", "bpb", "mse", "mae", "rmse", "ece"),
-    *("brier", "regret", "latency", "cost", "fail", "failure", "failures", "wrong", "incorrect", "invalid"),
-    *("toxicity", "toxic", "harm", "harmful", "unsafe", "hallucination", "violation", "violations", "attack", "hack"),
+    "loss",
+    "error",
+    "errors",
+    "err",
+    "wer",
+    "cer",
+    "perplexity",
+    "ppl",
+    "nll",
+    "bpb",
+    "mse",
+    "mae",
+    "rmse",
+    "ece",
+    "brier",
+    "regret",
+    "latency",
+    "cost",
+    "fail",
+    "failure",
+    "failures",
+    "wrong",
+    "incorrect",
+    "invalid",
+    "toxicity",
+    "toxic",
+    "harm",
+    "harmful",
+    "unsafe",
+    "hallucination",
+    "violation",
+    "violations",
+    "attack",
+    "hack",
 }
 _HARMFUL_STEMS = (
     "hack",
@@ -60,8 +130,25 @@ _SHARE = {"rate", "ratio", "frac", "fraction", "share", "pct", "percent", "perce
 # Words of values that are selected or calculated from the result, or that belong to another model.
 _SELECTED = {"best", "peak"}
 _DERIVED = {
-    *("baseline", "base", "initial", "init", "before", "pre", "start", "ref", "reference"),
-    *("delta", "diff", "change", "gain", "gap", "drop", "improvement", "only", "not", "first"),
+    "baseline",
+    "base",
+    "initial",
+    "init",
+    "before",
+    "pre",
+    "start",
+    "ref",
+    "reference",
+    "delta",
+    "diff",
+    "change",
+    "gain",
+    "gap",
+    "drop",
+    "improvement",
+    "only",
+    "not",
+    "first",
 }
 _OF_ALL = {"overall", "all", "macro"}
 _OVERALL = {*_OF_ALL, "total", "avg", "average"}
@@ -72,7 +159,17 @@ _PLAIN = {  # words that name no part of the problems
     *_TRAINING,
     *_OVERALL,
     *_SHARE,
-    *("mean", "combined", "final", "after", "post", "out", "metric", "metrics", "result", "results", "summary"),
+    "mean",
+    "combined",
+    "final",
+    "after",
+    "post",
+    "out",
+    "metric",
+    "metrics",
+    "result",
+    "results",
+    "summary",
 }
 _K = re.compile(r"(pass|avg|average|mean|maj|best)_?(?:@|at)?_?(\d+)")
 _ID_OR_SETTING = re.compile(
@@ -171,7 +268,9 @@ def leading(runs: Runs) -> list[str]:
     if runs.main_metrics:
         return [runs.main_metrics[0]]
     if (main := imported_plan(runs).get("main")) in runs.logged:
-        return [main_end(runs.logged) if is_logged(END, [main]) else METRIC * (main in ENDPOINTS) + main]
+        if is_logged(END, [main]):
+            return [main_end(runs.logged)]
+        return [METRIC + main if main in ENDPOINTS else main]
     if (is_imported(runs) or not {*ENDS} & {*_built_in_columns(runs)}) and (sets := benchmarks(runs)):
         return [MEAN, *sets.values()]
     minor = minor_metrics(runs)
@@ -302,7 +401,8 @@ def _possible(runs: Runs) -> list[str]:
     logged = [key for key in runs.logged if key != MEAN and not is_shown_by(key, built_in)]
     others = [METRIC + key if key in ENDPOINTS else key for key in logged]
     timeless = [key for key in others if not keys.is_machine_metric(key) and not is_time(key)]
-    meanings, filtered = _meanings(runs, [*built_in, *timeless]), filtered_metrics(runs)
+    meanings = _meanings(runs, [*built_in, *timeless])
+    filtered = filtered_metrics(runs)
     has_accuracy = any(map(is_accuracy, meanings.values()))
     no_results = {key for key in timeless if meanings[key] is Meaning.unknown and _is_no_result(key, has_accuracy)}
     results = [key for key in timeless if key not in no_results and key not in filtered]

@@ -71,10 +71,13 @@ class Histories:
         self._rows = np.arange(len(index)) if self._only is None else np.sort([*map(index.get_loc, self._only)])
         self._rows = self._rows.astype(np.intp)
         facts = {name: column[self._rows] for name, column in all_facts.items()}
-        self._index, self.states, self.points = index[self._rows], facts["state"], facts["point"]
+        self._index = index[self._rows]
+        self.states = facts["state"]
+        self.points = facts["point"]
         self.run_ids: list[str] = self._index.tolist()
         self._cache: dict[Hashable, Any] = {}
-        last, is_done = facts["last"], self.states == "done"
+        last = facts["last"]
+        is_done = self.states == "done"
         length = np.nan_to_num(np.where(facts["planned"] > 0, facts["planned"], np.nanmax(facts["max"], initial=0)))
         self._is_base = facts["is_imported"] & facts["is_untrained"]  # it has no length: its values apply to every step
         is_complete = is_done & ~np.isnan(facts["max"]) & ~self._is_base
@@ -92,8 +95,10 @@ class Histories:
         self.ended_early, self.on_target, self.stopped = map(
             self._series, (self._ended_early, on_target, self._stopped)
         )
-        self.is_custom, self.is_imported = self._series(facts["is_custom"]), self._series(facts["is_imported"])
-        self._are_imported, self._is_untrained = facts["is_imported"], facts["is_untrained"]
+        self.is_custom = self._series(facts["is_custom"])
+        self.is_imported = self._series(facts["is_imported"])
+        self._are_imported = facts["is_imported"]
+        self._is_untrained = facts["is_untrained"]
         return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
 
     def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
@@ -161,10 +166,12 @@ class Histories:
 
         If imported runs have all stopped logging it long before their end, this is the last step that all of them have.
         """
-        horizon, ends = self._cut_at(key), self.logged(key).ends
+        horizon = self._cut_at(key)
+        ends = self.logged(key).ends
         if not self._are_imported.all():
             return horizon
-        complete, window = (ends > 0) & (self._last >= horizon), (1 - WINDOW_SHARE) * horizon
+        complete = (ends > 0) & (self._last >= horizon)
+        window = (1 - WINDOW_SHARE) * horizon
         if complete.any() and not (ends > window)[~self._is_untrained].any():
             horizon = np.minimum(horizon, int(ends[complete].min()))
         is_before = self._is_untrained & (ends > 0) & (ends <= (1 - WINDOW_SHARE) * horizon)
@@ -196,7 +203,9 @@ class Histories:
         """The ids of runs with far fewer values in the endpoint's window than the other runs of their point."""
         thin_runs: set[str] = set()
         for rows, curves in self.curves(endpoint):
-            for point in {*self.points[rows]} if np.isnan(curves.values).any() else ():
+            if not np.isnan(curves.values).any():
+                continue
+            for point in set(self.points[rows]):
                 in_point = self.points[rows] == point
                 thin_rows = rows[in_point][thin(endpoint.measure, curves.of(in_point))]
                 thin_runs.update(self.run_ids[row] for row in thin_rows)
@@ -213,10 +222,13 @@ class Histories:
         return [(rows, self._continued(endpoint, rows, horizon)) for horizon, rows in groups.items()]
 
     def _continued(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
-        (steps, values, _), last, stopped = self.logged(endpoint.key).of(rows), self._last[rows], self._stopped[rows]
+        steps, values, _ = self.logged(endpoint.key).of(rows)
+        last = self._last[rows]
+        stopped = self._stopped[rows]
         if endpoint.is_share and stopped.any():
             if horizon not in steps:  # all runs have stopped, so the last step has no column yet
-                steps, values = np.append(steps, horizon), np.pad(values, ((0, 0), (0, 1)), constant_values=np.nan)
+                steps = np.append(steps, horizon)
+                values = np.pad(values, ((0, 0), (0, 1)), constant_values=np.nan)
             carried = pd.DataFrame(values).ffill(axis=1).to_numpy()
             if self.after_stop == "zero":  # `done` runs that ended early had reached their target, and keep their value
                 carried = np.where(self._ended_early[rows, None], 0.0, carried)
@@ -228,10 +240,12 @@ class Histories:
 def _read(runs: Runs, key: str) -> Logged:
     """The values of one metric, for all rows of the run table."""
     run, step, value = runs.values_of(key)
-    finite, run_ids = np.isfinite(value), runs.logged_runs
+    finite = np.isfinite(value)
+    run_ids = runs.logged_runs
     steps, column = np.unique(step[finite], return_inverse=True)
     # The last row is for the runs that have logged nothing, whose place is -1.
-    wide, broken = np.full((len(run_ids) + 1, len(steps)), np.nan), np.full(len(run_ids) + 1, np.nan)
+    wide = np.full((len(run_ids) + 1, len(steps)), np.nan)
+    broken = np.full(len(run_ids) + 1, np.nan)
     wide[run[finite], column] = value[finite]
     np.fmax.at(broken, run[~finite], step[~finite])
     places = run_ids.get_indexer(pd.Index(runs.runs["run_id"]))
@@ -244,16 +258,23 @@ def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
     table = runs.runs.filter(["run_id", *names]).set_index("run_id")
     is_imported = table["trial_id"].isna() if "trial_id" in table else pd.Series(False, table.index)
     table = table.reindex(columns=names)
-    is_custom, last = table["program.command"].notna() & ~is_imported, runs.last_steps.reindex(table.index)
-    state, planned = table["state"].astype(object).fillna(""), table["trainer.steps"].astype(float)
+    is_custom = table["program.command"].notna() & ~is_imported
+    last = runs.last_steps.reindex(table.index)
+    state = table["state"].astype(object).fillna("")
+    planned = table["trainer.steps"].astype(float)
     if is_custom.any():  # a custom trainer's variants may differ in length, so finished runs define it
         has_done = (state == "done").groupby(table["point"]).transform("any")
         longest = last.groupby(table["point"]).transform("max")
         planned = planned.mask(is_custom & has_done & longest.notna(), longest)
     facts = {
-        **{"state": state, "point": table["point"].astype(object), "last": last, "planned": planned},
+        "state": state,
+        "point": table["point"].astype(object),
+        "last": last,
+        "planned": planned,
         **{str(name): ends for name, ends in runs.step_ranges.reindex(table.index).astype(float).items()},
-        **{"is_custom": is_custom, "is_imported": is_imported, "is_untrained": is_untrained(table.index)},
+        "is_custom": is_custom,
+        "is_imported": is_imported,
+        "is_untrained": is_untrained(table.index),
         "has_reason": table["finish_reason"].notna() & ~table["finish_reason"].isin(["done"]),
     }
     return table.index, {name: np.asarray(column) for name, column in facts.items()}

@@ -25,5 +25,12 @@ def number(value: float, scale: float, digits: int = 4, sign: str = "") -> str:
         return "-"
     if 0 < scale < TINY:
         return f"{value:{sign}.2e}" if value else f"{0:{sign}}"
-    decimals = 1 if scale >= 1000 else 2 if scale >= LARGE else digits + 2 if 0 < scale < 0.01 else digits
+    if scale >= 1000:
+        decimals = 1
+    elif scale >= LARGE:
+        decimals = 2
+    elif 0 < scale < 0.01:
+        decimals = digits + 2
+    else:
+        decimals = digits
     return f"{value:{sign}.{decimals}f}"

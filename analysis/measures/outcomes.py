@@ -64,7 +64,7 @@ def is_averaged(key: str) -> bool:
 
 def evaluation_of(key: str) -> str:
     """The evaluation after training that logs this metric, in words."""
-    return "the final evaluation" + " of averaged weights" * is_averaged(key)
+    return "the final evaluation of averaged weights" if is_averaged(key) else "the final evaluation"
 
 
 def at_end(key: str, what: str) -> tuple[str, str]:

@@ -74,9 +74,12 @@ def _measured_separately(
     histories: Histories, endpoint: Endpoint
 ) -> tuple[dict[str, Measurement], dict[str, tuple[Curves, int]]]:
     """The measurement of each run at all of its steps, and its curves with its row in them."""
-    values, whole = histories.values(endpoint), histories.logged(endpoint.key, whole=True)
-    is_single, ends = ((~np.isnan(whole.values)).sum(axis=1) == 1) & ~histories.stopped.to_numpy(), whole.ends
-    measured, places = {}, {}
+    values = histories.values(endpoint)
+    whole = histories.logged(endpoint.key, whole=True)
+    is_single = ((~np.isnan(whole.values)).sum(axis=1) == 1) & ~histories.stopped.to_numpy()
+    ends = whole.ends
+    measured = {}
+    places = {}
     for rows, curves in histories.curves(endpoint):
         used = ~np.isnan(curves.values) & (WINDOWS[endpoint.measure](curves) if endpoint.measure in WINDOWS else True)
         for at, row in enumerate(rows):
@@ -84,7 +87,8 @@ def _measured_separately(
                 steps = ends[[row]] if is_single[row] else curves.steps[used[at]]  # `Histories` moves final results
                 run = histories.run_ids[row]
                 last = float(curves.values[at, used[at]][-1]) if used[at].any() else np.nan
-                measured[run], places[run] = Measurement(float(values[row]), steps, 0, last), (curves, at)
+                measured[run] = Measurement(float(values[row]), steps, 0, last)
+                places[run] = (curves, at)
     return measured, places
 
 

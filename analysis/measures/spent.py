@@ -11,8 +11,11 @@ from minrl.core import keys
 
 # The metrics behind all budgets.
 SPENT = (
-    *(keys.PERF_GENERATED_TOKENS, keys.PERF_TRAINED_TOKENS, keys.PERF_WALL_TIME),
-    *(keys.BATCH_FURTHER_PROMPTS, keys.BATCH_EXTRA_RESPONSES),
+    keys.PERF_GENERATED_TOKENS,
+    keys.PERF_TRAINED_TOKENS,
+    keys.PERF_WALL_TIME,
+    keys.BATCH_FURTHER_PROMPTS,
+    keys.BATCH_EXTRA_RESPONSES,
 )
 _SETTINGS = ("rollout.prompts_per_step", "rollout.n")
 

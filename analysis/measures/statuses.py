@@ -84,12 +84,15 @@ def endings(histories: Histories, endpoint: Endpoint, everywhere: bool = False) 
 
 def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict[str, Ending]:
     status = np.array([*run_statuses(histories).values()], dtype=object)
-    metric, horizon = histories.logged(endpoint.key), histories.horizon_of(endpoint.key)
-    steps, last = metric.steps.astype(float), metric.ends
+    metric = histories.logged(endpoint.key)
+    horizon = histories.horizon_of(endpoint.key)
+    steps = metric.steps.astype(float)
+    last = metric.ends
     lacking = _lacking(histories, horizon, steps, ~np.isnan(metric.values))
     window = _windows(endpoint, steps, horizon, everywhere)
     is_imported = histories.is_imported.to_numpy()
-    complete, is_minrl = status == Status.complete, ~(histories.is_custom.to_numpy() | is_imported)
+    complete = status == Status.complete
+    is_minrl = ~(histories.is_custom.to_numpy() | is_imported)
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
     is_cut = (lacking & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_minrl)
     if is_imported.any() and len({*histories.length}) > 1:

@@ -66,10 +66,13 @@ def write_archive(
     for name in names:
         if names.count(name) > 1:
             raise ConfigError(f"two of the sweeps are called {name!r}: names in an archive must be unique")
+    folders = [SOLVED, FINAL, AVERAGED, PROBLEMS]
+    if samples:
+        folders.append(SAMPLES)
     members: dict[str, bytes] = {}
     entries = []
     for runs in sources:
-        entry, files = _entry_and_files(runs, metric_keys, (SOLVED, FINAL, AVERAGED, PROBLEMS, *[SAMPLES] * samples))
+        entry, files = _entry_and_files(runs, metric_keys, folders)
         members |= files
         entries.append(entry)
     return _write_all(path, entries, members, replace)

@@ -29,9 +29,17 @@ log = logging.getLogger(__name__)
 
 # Settings that cannot change a result, or by which runs are paired.
 IGNORED = (
-    *("seed", "scale", "resources.*", "model.base_seed", keys.PARAM_BASE_WEIGHTS),
-    *("trainer.checkpoint_every", "evaluation.record_problems", "model.lora_merge"),
-    *("task.data.*", "task.clean"),  # runs of earlier releases lack them, and mostly have the same data
+    "seed",
+    "scale",
+    "resources.*",
+    "model.base_seed",
+    keys.PARAM_BASE_WEIGHTS,
+    "trainer.checkpoint_every",
+    "evaluation.record_problems",
+    "model.lora_merge",
+    # Runs of earlier releases lack the next two, and mostly have the same data.
+    "task.data.*",
+    "task.clean",
     "trainer.trunks",  # it follows from trainer.start_from and model.others
     "evaluation.average_power",  # runs that differ in it are compared by their last policies (`analysis.measures.ends`)
 )

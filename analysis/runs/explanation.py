@@ -109,11 +109,16 @@ class Explanation:
         return "\n".join([self.sentence, "", *aligned(rows, "llrrrrr"), "", *units, *self._notes()])
 
     def _row(self, name: str) -> list[str]:
-        (cosine, _), (size, _), (signal, _) = (self.value(name, each) for each in (COSINE, SIZE, SIGNAL))
+        cosine, _ = self.value(name, COSINE)
+        size, _ = self.value(name, SIZE)
+        signal, _ = self.value(name, SIGNAL)
         numbers = [(cosine, f"{cosine:.3f}"), (size, f"{size:.2f}"), (signal, f"{min(1, max(0, signal)):.0%}")]
-        for value, half_width in (self.value(name, it + GAP * (name != self.baseline)) for it in (LENGTH, ENTROPY)):
+        suffix = "" if name == self.baseline else GAP
+        for quantity in (LENGTH, ENTROPY):
+            value, half_width = self.value(name, quantity + suffix)
             numbers.append((value, f"{100 * value:+.1f} ± {100 * half_width:.1f}"))
-        return [name, self.variants[name]["likeness"], *(text if math.isfinite(it) else "-" for it, text in numbers)]
+        cells = [text if math.isfinite(number) else "-" for number, text in numbers]
+        return [name, self.variants[name]["likeness"], *cells]
 
     def _clearest_push(self) -> Iterator[str]:
         """The clearest difference in the push on length, and the kind of response that it mainly comes from."""
@@ -129,10 +134,11 @@ class Explanation:
         if alike := self._with(Likeness.alike):
             yield f"Seeds are better spent on other variants than {few(alike, 3)}."
         hidden: dict[str, list[str]] = {}
-        for name, each in self.variants.items():
-            hidden.setdefault(", ".join(each["not_shown"]), []).append(name)
+        for name, variant in self.variants.items():
+            hidden.setdefault(", ".join(variant["not_shown"]), []).append(name)
         for what, names in hidden.items():
-            yield from [f"One batch cannot show {what}, in {few(names, 8)}."] * bool(what)
+            if what:
+                yield f"One batch cannot show {what}, in {few(names, 8)}."
         for name, reason in self.left_out.items():
             yield f"{name} is left out, because {reason}."
 

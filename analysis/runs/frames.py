@@ -20,8 +20,17 @@ from minrl.trainer.config import defaults
 
 _MISSING = ("", "null", "None")  # how MLflow stores a parameter that is not set
 TEXT = (
-    *("run_id", "trial_id", "sweep", "variant", "point", "scale", "state", "finish_reason"),
-    *("git_commit", "code_hash", "hardware"),
+    "run_id",
+    "trial_id",
+    "sweep",
+    "variant",
+    "point",
+    "scale",
+    "state",
+    "finish_reason",
+    "git_commit",
+    "code_hash",
+    "hardware",
 )
 SYSTEM_TEXT = "system_text"  # only in trials that recorded it
 NOT_CONFIGURATION = (*TEXT, "seed", "git_dirty", "started", *NAMES, SYSTEM_TEXT)
@@ -121,7 +130,9 @@ def as_recorded(column: pd.Series[Any], value: Any) -> Any:
 
 def plain_value(value: Any) -> Any:
     """Converts values of pandas and numpy to plain Python."""
-    return None if pd.isna(value) else value.item() if isinstance(value, np.generic) else value
+    if pd.isna(value):
+        return None
+    return value.item() if isinstance(value, np.generic) else value
 
 
 def point_names(table: pd.DataFrame, axes: Sequence[str]) -> pd.Series[Any]:

@@ -64,7 +64,10 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
     table = _concatenate(tables)
     _check_unique(table)
     order = [axis for axis in axes if pd.api.types.is_numeric_dtype(table[axis])]
-    by = ["variant", *order, "point", *[name for name in (BASE_SEED,) if name in table], "seed"]
+    by = ["variant", *order, "point"]
+    if BASE_SEED in table:
+        by.append(BASE_SEED)
+    by.append("seed")
     table = table.sort_values(by, ignore_index=True, kind="stable")
     points = dict.fromkeys([*table["point"], *(point for source in sources for point in source.points)])
     name = " + ".join(dict.fromkeys(source.sweep for source in sources))
@@ -243,7 +246,9 @@ def _concatenate(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
 
 
 def _check_unique(table: pd.DataFrame) -> None:
-    cell = ["point", "seed", *[name for name in (BASE_SEED,) if name in table]]
+    cell = ["point", "seed"]
+    if BASE_SEED in table:
+        cell.append(BASE_SEED)
     twice = table[table.duplicated(cell, keep=False)]
     if twice.empty:
         return

@@ -43,7 +43,11 @@ def position_ids(rows: int) -> list[str]:
 def matched_by(ids: Iterable[str]) -> MatchedBy:
     """The least reliable source of these ids: an id in the file, the problem's text, or the position of its row."""
     ids = list(ids)
-    return "position" if any(map(_POSITION.fullmatch, ids)) else "text" if any(map(_TEXT.fullmatch, ids)) else "id"
+    if any(map(_POSITION.fullmatch, ids)):
+        return "position"
+    if any(map(_TEXT.fullmatch, ids)):
+        return "text"
+    return "id"
 
 
 def reproduces(mean: float, logged: float) -> bool:

@@ -199,7 +199,11 @@ def _indexed(table: pa.Table | None) -> tuple[pa.Table | None, Places]:
 
 
 def _selected_steps(steps: list[int], step: Step) -> list[int]:
-    return steps if step == "all" else steps[-1:] if step == "last" else [each for each in steps if each == step]
+    if step == "all":
+        return steps
+    if step == "last":
+        return steps[-1:]
+    return [recorded for recorded in steps if recorded == step]
 
 
 def _read(store: Store, run: StoredRun, path: str) -> pa.Table:

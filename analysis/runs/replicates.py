@@ -97,7 +97,9 @@ def _warn_of_renumbering(seeds: str, weights: str, numbers: str) -> None:
     """Cached so that the warning appears once, although a page pools the same runs for each of its views."""
     log.warning(
         "for model.base_seed %s there are base models of several weights (%s): they are treated as separate bases, %s",
-        *(seeds, weights, numbers),
+        seeds,
+        weights,
+        numbers,
     )
 
 

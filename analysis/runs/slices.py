@@ -73,7 +73,8 @@ def varying(runs: Runs, values: Mapping[str, Any]) -> dict[str, Any]:
 
 def would_be_at(trial: Mapping[str, Any], values: Mapping[str, Any], table: pd.DataFrame) -> bool:
     """Whether a missing trial has these settings. Settings other than axes come from its variant's runs in `table`."""
-    planned, others = {"seed": trial["seed"], **trial["axes"]}, table[table["variant"] == trial["variant"]]
+    planned = {"seed": trial["seed"], **trial["axes"]}
+    others = table[table["variant"] == trial["variant"]]
     return all(
         as_written(planned[key]) == as_written(value)
         if key in planned

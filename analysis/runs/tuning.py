@@ -55,7 +55,9 @@ def _chosen(runs: Runs, key: str) -> str:
     for variant, value in runs.runs.groupby("variant", observed=True, sort=False)[key].first(skipna=False).items():
         by_value.setdefault(as_written(value), []).append(str(variant))
     *rare, (common, others) = sorted(by_value.items(), key=lambda each: len(each[1]))
-    rest = "all" if not rare else "the others" if len(others) > 1 else others[0]
+    if not rare:
+        return f"{common} for all"
+    rest = "the others" if len(others) > 1 else others[0]
     return "; ".join([*(f"{value} for {', '.join(variants)}" for value, variants in rare), f"{common} for {rest}"])
 
 

@@ -104,7 +104,8 @@ def far_below(values: Array, scale: Scale) -> dict[int, float]:
     if not is_low.any():
         return {}
     rest = values[~is_low]
-    usual, noise = float(np.median(rest)), float(rest.std(ddof=1)) if len(rest) > 2 else None
+    usual = float(np.median(rest))
+    noise = float(rest.std(ddof=1)) if len(rest) > 2 else None
     of_level = OF_LEVEL if len(rest) > is_low.sum() else OF_LEVEL_FOR_MOST
     return {int(at): usual for at in np.flatnonzero(is_low) if scale.is_far(usual, values[at], noise, of_level)}
 

@@ -135,9 +135,12 @@ def estimate(
     d, place, counts = _by_base(differences, bases)
     means = _means(d, place, counts)
     if about is About.recipe:
-        d, place, counts = means, np.zeros(len(counts), dtype=int), np.array([len(counts)])
+        d = means
+        place = np.zeros(len(counts), dtype=int)
+        counts = np.array([len(counts)])
         means = _means(d, place, counts)
-    n, df = d.shape[-1], d.shape[-1] - len(counts)
+    n = d.shape[-1]
+    df = d.shape[-1] - len(counts)
     mean = means.mean(axis=-1)
     if not df:
         return Estimate(mean, np.zeros_like(mean), 0, n, looks)

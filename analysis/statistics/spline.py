@@ -20,7 +20,8 @@ class Spline:
 
     def __call__(self, at: Array) -> Array:
         piece = np.searchsorted(self._x[1:-1], at, side="right")
-        (cubic, square, linear, constant), offset = self._pieces[:, piece], at - self._x[piece]
+        cubic, square, linear, constant = self._pieces[:, piece]
+        offset = at - self._x[piece]
         return np.asarray(((cubic * offset + square) * offset + linear) * offset + constant)
 
 

@@ -32,6 +32,7 @@ def _described(name: str, value: Any) -> Iterator[str]:
     if issubclass(value, Enum):
         yield f"Values: {', '.join(f'`{member.name}`' for member in value)}."
         return
+    yield from map(_text, _field_groups(value))
     if is_dataclass(value) and (public := [field.name for field in fields(value) if not field.name.startswith("_")]):
         yield f"Attributes: {', '.join(f'`{field}`' for field in public)}."
     for member_name, member in _members(value):
@@ -39,6 +40,11 @@ def _described(name: str, value: Any) -> Iterator[str]:
         if inspect.isfunction(member):
             yield _signature(member_name, member, is_method=True)
         yield _text(member)
+
+
+def _field_groups(kind: type) -> list[type]:
+    """The private dataclasses from which a class inherits fields, in the order of these fields."""
+    return [base for base in reversed(kind.__mro__[1:]) if is_dataclass(base) and base.__name__.startswith("_")]
 
 
 def _members(kind: type) -> Iterator[tuple[str, Any]]:

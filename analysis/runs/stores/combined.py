@@ -99,17 +99,20 @@ class CombinedStore:
 
     def _remote(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
         """The runs to read from MLflow. The plan in the runs folder decides which trials belong to the sweep."""
-        by_trial, copies = {_trial(run): run for run in local}, {run.run_id: run for run in stored}
+        by_trial = {_trial(run): run for run in local}
+        copies = {run.run_id: run for run in stored}
         plan = self._folders.plan(self._sweep)
         planned = None if plan is None else {trial["trial_id"] for trial in plan["trials"]}
         # MLflow does not know which trials were trained again, or planned again, with --offline.
         replaced = {read_mark(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED}/*/")}
         current = [run for run in stored if run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.run_id not in replaced]
-        remote, unplanned = [], []
+        remote = []
+        unplanned = []
         for run in current:
             trial = _trial(run)
             if planned is not None and trial not in planned:
-                unplanned += [run] if run.counts else []
+                if run.counts:
+                    unplanned.append(run)
             elif trial not in by_trial or _is_outdated(by_trial[trial], copies.get(by_trial[trial].run_id)):
                 remote.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))
         # A trial whose folder is still here was removed from the sweep file.

@@ -132,7 +132,9 @@ def _run(record: TrialRecord) -> StoredRun | None:
     if end is not None and end.state is not State.done and (lost := record.broken_lines()):
         warn_once(f"{record.path / _METRICS} has lines that are cut off or corrupted: {lost} left out")
     identity = replace(record.identity(), sweep=record.path.parent.name)  # the folder may have been renamed
-    environment, mark, settings = record.environment(), read_mark(record.path), _settings(record)
+    environment = record.environment()
+    mark = read_mark(record.path)
+    settings = _settings(record)
     tags = tags_from(settings, environment, identity)
     tags |= {keys.TAG_STATE: str(State.running)} if end is None else end_tags(end.state, end.reason)
     tags |= {SENT_TO: str(mark["uri"])} if mark.get("run_id") and mark.get("uri") else {}

@@ -81,7 +81,8 @@ class SqliteStore:
         execute("BEGIN")  # so that everything read about a run is consistent
         try:
             rows = execute(_RUNS, arguments).fetchall()
-            tags, params = _by_run(execute(_TAGS, arguments)), _by_run(execute(_PARAMS, arguments))
+            tags = _by_run(execute(_TAGS, arguments))
+            params = _by_run(execute(_PARAMS, arguments))
             stamps = {run_id: execute(_STAMP, (run_id,)).fetchone() for run_id, *_ in rows}
         finally:
             execute("COMMIT")

@@ -21,9 +21,21 @@ NAMES = {"a": "RAFT", "b": "RAFT++", "c": "PPO", "grpo": "GRPO"}
 
 def ranked(of: str, effect: float, p: float) -> Ranked:
     units = pd.DataFrame({"base": ["0"], "seed": [0], "difference": [effect]})
-    return Ranked(
-        PairedDifference(of, "grpo", "late accuracy", "share", effect, effect, effect, p, 5, units, (), XAxis.step), p
+    difference = PairedDifference(
+        of=of,
+        against="grpo",
+        endpoint="late accuracy",
+        unit="share",
+        budget=XAxis.step,
+        effect=effect,
+        low=effect,
+        high=effect,
+        p=p,
+        n=5,
+        units=units,
+        left_out=(),
     )
+    return Ranked(difference, p)
 
 
 @pytest.mark.parametrize(
