@@ -125,8 +125,6 @@ def pytest_configure() -> None:
     for number, usual in ((signal.SIGINT, signal.default_int_handler), (signal.SIGHUP, signal.SIG_DFL)):
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, usual)
-    # Ray gives its processes a low priority. Trials would wait for as long as another process of pytest is busy.
-    os.environ.setdefault("RAY_worker_niceness", "0")
     # Half of what DeepSpeed's operators take to compile is optimization. No user gets those of this folder.
     os.environ["TORCH_EXTENSIONS_DIR"] = str(ROOT / ".pytest_cache" / "operators")
     os.environ["CXX"] = str(ROOT / "tests" / "quick_compiler.py")

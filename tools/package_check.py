@@ -39,10 +39,20 @@ SOURCES_ONLY = ("antlr4-python3-runtime", "cellpylib", "deepspeed", "pycosat", "
 TOGETHER = ("data", "models", "environments", "verifiers", "notebooks", "cluster", "wandb", "s3", "dev")
 
 SECONDS_LONG = [  # a base model and a trial that take seconds
-    *("model.hidden_size=16", "model.intermediate_size=32", "model.num_layers=1", "model.num_heads=2"),
-    *("model.base.skill_steps=5", "model.base.habit_steps=2", "rollout.prompts_per_step=8", "trainer.steps=2"),
-    *("evaluation.every=1", "evaluation.problems=8", "evaluation.record_problems=2", "evaluation.final_k=4"),
-    *("task.params.train_problems=64", "task.params.heldout_problems=32"),
+    "model.hidden_size=16",
+    "model.intermediate_size=32",
+    "model.num_layers=1",
+    "model.num_heads=2",
+    "model.base.skill_steps=5",
+    "model.base.habit_steps=2",
+    "rollout.prompts_per_step=8",
+    "trainer.steps=2",
+    "evaluation.every=1",
+    "evaluation.problems=8",
+    "evaluation.record_problems=2",
+    "evaluation.final_k=4",
+    "task.params.train_problems=64",
+    "task.params.heldout_problems=32",
 ]
 SWEEP = {
     "name": "small",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import logging
 import math
 import os
@@ -21,6 +22,7 @@ import ray
 from ray.job_config import JobConfig
 
 from minrl.core.errors import ConfigError, MachineError
+from minrl.core.installation import install_command
 from minrl.core.signals import signals_blocked
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
@@ -41,6 +43,7 @@ START_ATTEMPTS = 3  # Ray gives its agents a fixed 15 s to load, too little on a
 END_PATIENCE_S = 5.0  # for workers, which check every second whether their daemon still runs
 OBJECT_STORE_BYTES = 128 * 2**20  # only the jobs' configurations are stored there
 CONSTANTS = "ray._private.ray_constants"
+TESTED_RAY = "ray==2.60.0"
 
 _daemons: list[psutil.Process] = []  # Ray's server and its daemon, if this process started them
 
@@ -59,17 +62,26 @@ def connected(
     """
     os.environ.update(ENVIRONMENT)
     try:
-        for left in reversed(range(0 if ray.is_initialized() else START_ATTEMPTS)):
-            try:
-                _begin(address, stop, trials, concurrency)
-                break
-            except _SlowStartError:
-                if not left or stop.requested():
-                    raise
-                _end()
+        if not ray.is_initialized():
+            _begin_patiently(address, stop, trials, concurrency)
+            if address is None:
+                _check_loopback()
         yield
     finally:
         _end()
+
+
+def _begin_patiently(
+    address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None
+) -> None:
+    for attempt in range(1, START_ATTEMPTS + 1):
+        try:
+            _begin(address, stop, trials, concurrency)
+            return
+        except _SlowStartError:
+            if attempt == START_ATTEMPTS or stop.requested():
+                raise
+            _end()
 
 
 def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None) -> None:
@@ -80,7 +92,10 @@ def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig]
     with stop.put_off(), signals_blocked():
         _forget_token()
         try:
-            _start(trials, concurrency) if address is None else _join(address)
+            if address is None:
+                _start(trials, concurrency)
+            else:
+                _join(address)
         finally:
             _daemons.extend(each for each in psutil.Process().children() if each not in others)
             stop.install()
@@ -148,6 +163,8 @@ def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
     os.environ.setdefault("RAY_AUTH_TOKEN", secrets.token_hex(32))
     os.environ.setdefault("RAY_gcs_server_port_wait_time_s", str(START_PATIENCE_S))
     os.environ.update(RAY_prestart_worker_first_driver="0")  # Tune starts new processes for its trials in any case
+    # Ray lowers the priority of its workers. On a busy machine, trials would then take several times as long.
+    os.environ.setdefault("RAY_worker_niceness", "0")
     try:
         # With the first, anyone in the network could read Ray's metrics. With the second, `uv run` would make Ray pack
         # the current folder for workers that can already read it.
@@ -168,6 +185,35 @@ def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
                 "sockets. Set a shorter one, e.g. TMPDIR=/tmp"
             ) from error
         raise _SlowStartError(f"Ray did not start ({reason}): run the same command again") from error
+
+
+def _check_loopback() -> None:
+    """Raises `MachineError` if other machines could reach the Ray that was started here.
+
+    Only a private constant keeps Ray on loopback, and another version of Ray could ignore it without an error.
+    """
+    processes = [process for daemon in _daemons for process in _family(daemon)]
+    exposed = exposed_addresses(processes)
+    if exposed:
+        raise MachineError(
+            f"Ray {ray.__version__} listens on {exposed[0]}, where other machines could run code in it, so minrl has "
+            f"stopped it. Run {install_command(TESTED_RAY)}, or start Ray yourself and give its --address"
+        )
+
+
+def exposed_addresses(processes: Iterable[psutil.Process]) -> list[str]:
+    """The addresses other than loopback on which these processes listen, such as ``0.0.0.0:6379``."""
+    exposed = []
+    for process in processes:
+        try:
+            connections = process.net_connections("tcp")
+        except psutil.NoSuchProcess:
+            continue
+        for connection in connections:
+            host = connection.laddr.ip.removeprefix("::ffff:")  # an IPv4 address of an IPv6 socket
+            if connection.status == psutil.CONN_LISTEN and not ipaddress.ip_address(host).is_loopback:
+                exposed.append(f"{host}:{connection.laddr.port}")
+    return exposed
 
 
 @contextmanager

@@ -22,7 +22,7 @@ from minrl.sweeps.running.job import Job
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED, can_continue, set_aside
 from minrl.sweeps.storage.bases import missing_bases
 from minrl.sweeps.storage.objects import Storage
-from minrl.trainer.config.machine import available_cores, check_gpus
+from minrl.trainer.config.machine import available_cores, check_bfloat16, check_gpus
 from minrl.trainer.custom_code import looked_beside
 from minrl.trainer.record.continuing import why_outdated
 from minrl.trainer.record.directory import TrialRecord
@@ -126,6 +126,7 @@ def check_machine(submission: Submission, trials: Sequence[Trial]) -> None:
             )
         if submission.address is None:
             check_gpus(trial.config)
+            check_bfloat16(trial.config)
         cpus, ranks = trial.config.resources.cpus, trial.config.engine.ranks
         if submission.address is None and cpus * ranks > cores:
             each = f" for each of {ranks} ranks" if ranks > 1 else ""

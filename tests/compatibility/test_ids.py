@@ -41,7 +41,6 @@ def test_presets(group: str) -> None:
     assert {settings: of_settings(settings) for settings in recorded} == recorded
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_built_in_sweeps() -> None:
     pytest.importorskip("reasoning_gym")

@@ -23,6 +23,7 @@ AGENTS = ("dashboard-agent-listen", "dashboard-agent-grpc", "metrics-export", "r
 ATTEMPTS = 3
 PATIENT = {
     "RAY_gcs_server_port_wait_time_s": "120",
+    "RAY_worker_niceness": "0",  # these nodes share their cores with other tests
     "RAY_DASHBOARD_STARTUP_TIMEOUT_S": "180",
     "RAY_DASHBOARD_SUBPROCESS_MODULE_WAIT_READY_TIMEOUT": "180",
 }

@@ -40,7 +40,6 @@ Minrl = Callable[..., tuple[int, str]]
 Start = Callable[..., Started]
 
 
-@pytest.mark.thorough
 def test_a_sweep_that_was_stopped_and_killed_ends_like_an_undisturbed_one(
     tmp_path: Path,
     initialised_database: Path,

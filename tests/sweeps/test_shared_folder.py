@@ -70,7 +70,6 @@ def numbers(sweep: Path) -> Numbers:
     }
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_twelve_trials_on_three_nodes_end_as_on_one_machine(
     tmp_path: Path,

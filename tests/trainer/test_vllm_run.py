@@ -89,7 +89,6 @@ def test_a_run_learns_as_with_the_reference_generator(learned: Mapping[str, Tria
     assert late["vllm"] == pytest.approx(late["transformers"], abs=SPREAD)
 
 
-@pytest.mark.thorough
 @pytest.mark.deepspeed
 def test_a_run_with_vllm_and_deepspeed_begins_as_with_the_reference_engine(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
@@ -115,7 +114,6 @@ def test_every_step_says_how_far_the_two_sides_are_apart(learned: Mapping[str, T
     assert all(keys.SYNC_LOGPROB_DIFF_MEAN not in metrics for _, metrics in numbers(learned["transformers"]))
 
 
-@pytest.mark.thorough
 def test_an_interrupted_trial_goes_on_to_the_same_numbers(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:

@@ -38,6 +38,11 @@ ACCELERATORS = {
     "h200-141gb": Accelerator(139.8, 989, 4.80),
     "b200-180gb": Accelerator(178.3, 2250, 7.70),
 }
+OLDER_GPUS = ("t4", "v100", "p100")  # they have no bfloat16
+WITHOUT_BFLOAT16 = (
+    "set engine.dtype=float32. This needs more memory, so use a small model, or add model.lora_rank=16 to train an "
+    "adapter"
+)
 MACHINE = re.compile(r"(?:(\d{1,6})\s*x\s*)?(?:(\d{1,6})\s*x\s*)?(.+)", re.IGNORECASE)
 
 
@@ -50,7 +55,8 @@ class Machine:
     nodes: int = 1
 
     def __str__(self) -> str:
-        return f"{f'{self.nodes} x ' if self.nodes > 1 else ''}{self.gpus} x {self.accelerator}"
+        one_node = f"{self.gpus} x {self.accelerator}"
+        return f"{self.nodes} x {one_node}" if self.nodes > 1 else one_node
 
 
 def machine_of(text: str) -> Machine:
@@ -73,6 +79,10 @@ def _named(text: str) -> str:
     name = re.sub(r"[\s_-]+", "-", text.strip().lower()).replace("rtx-", "rtx")
     pattern = re.compile(rf"(rtx)?{re.escape(name)}(gb|-.*)?")
     fitting = [key for key in ACCELERATORS if pattern.fullmatch(key)]
+    if name.split("-")[0] in OLDER_GPUS:
+        raise ConfigError(
+            f"minrl has no forecast for a {text}, which has no bfloat16. To train on it, {WITHOUT_BFLOAT16}"
+        )
     if not fitting:
         raise ConfigError(f"unknown GPU {text!r}: use one of {', '.join(ACCELERATORS)}")
     if len(fitting) > 1:

@@ -18,6 +18,7 @@ from shutil import which
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
 from minrl.core.installation import install_command, install_extra
+from minrl.trainer.config.accelerators import WITHOUT_BFLOAT16
 from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend
 from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
 from minrl.trainer.config.model import at_step
@@ -25,7 +26,9 @@ from minrl.trainer.config.pretrained import has_copy
 from minrl.trainer.config.schema import TrialConfig
 
 ADAPTER = "adapter"  # folder of a LoRA adapter in peft's format, inside the folder of a trained policy
-OWN_GROUPS, GROUPS = Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
+FIRST_WITH_BFLOAT16 = (8, 0)  # CUDA's compute capability of the A100
+OWN_GROUPS = Path("/proc/self/cgroup")
+GROUPS = Path("/sys/fs/cgroup")
 
 
 def available_cores() -> int:
@@ -136,6 +139,19 @@ def check_gpus(config: TrialConfig) -> None:
             f"the trial needs resources.gpus={config.resources.gpus:g}{each}, and this machine has {there or 'none'}: "
             "use a machine with enough GPUs, or set resources.gpus=0 to train on the CPU"
         )
+
+
+def check_bfloat16(config: TrialConfig) -> None:
+    """Raises `MissingError` if the trial would compute in bfloat16 on a GPU that lacks it, such as a T4 or V100."""
+    if config.resources.gpus <= 0 or config.engine.dtype is Dtype.float32:
+        return
+    import torch  # here, because most commands do not need it and it takes seconds
+
+    if not torch.cuda.is_available():
+        return
+    # torch.cuda.is_bf16_supported also counts a slow emulation, which vLLM rejects.
+    if torch.cuda.get_device_capability(0) < FIRST_WITH_BFLOAT16:
+        raise MissingError(f"the GPU {torch.cuda.get_device_name(0)} has no bfloat16: {WITHOUT_BFLOAT16}")
 
 
 def slow_arithmetic(config: TrialConfig) -> str | None:

@@ -6,6 +6,8 @@ import contextlib
 import ctypes
 import gc
 import re
+import resource
+import sys
 from pathlib import Path
 
 import psutil
@@ -51,7 +53,7 @@ def spare_if_tight(config: TrialConfig) -> None:
     Otherwise the pieces that `give_back` describes add up within one update: to 0.1 GiB for each layer of a model with
     1.7 B parameters. Giving them back makes an update about a quarter slower.
     """
-    if on_gpu(config) or psutil.Process().memory_info().rss < TIGHT * total_memory():
+    if on_gpu(config) or _resident() < TIGHT * total_memory():
         return
     with contextlib.suppress(OSError, AttributeError):  # only GNU's C library has this function
         ctypes.CDLL(None).mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK)
@@ -85,6 +87,26 @@ def peak(config: TrialConfig) -> dict[str, float]:
         free, total = torch.cuda.mem_get_info()
         _used[:] = [max([total - free, *_used])]
         return {keys.PERF_PEAK_MEMORY: _used[0] / 2**30}
-    # getrusage would include the memory of the process that started this one, and never resets.
-    [kibibytes] = re.findall(r"^VmHWM:\s+(\d+) kB$", Path("/proc/self/status").read_text(), re.MULTILINE)
-    return {keys.PERF_PEAK_MEMORY: int(kibibytes) / 2**20}
+    return {keys.PERF_PEAK_MEMORY: _peak_of_process() / 2**30}
+
+
+def _resident() -> int:
+    """The bytes that this process holds now. On a Linux without /proc, its peak stands in for them."""
+    try:
+        return int(psutil.Process().memory_info().rss)
+    except (psutil.Error, OSError):
+        return _peak_of_process()
+
+
+def _peak_of_process() -> int:
+    """In bytes. Without Linux's /proc, as on a Mac, it is the peak of the process's whole life."""
+    try:
+        status = Path("/proc/self/status").read_text()
+    except OSError:
+        status = ""
+    found = re.search(r"^VmHWM:\s+(\d+) kB$", status, re.MULTILINE)
+    if found:
+        return int(found[1]) * 1024
+    # On Linux, this would include the memory of the process that started this one, and it never resets.
+    largest = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    return largest if sys.platform == "darwin" else largest * 1024

@@ -19,7 +19,15 @@ from minrl.trainer.config import ModelConfig, TrialConfig, is_given
 from minrl.trainer.config.choices import GeneratorBackend, Reward
 from minrl.trainer.config.compose import flatten
 from minrl.trainer.config.hub import cached_folder
-from minrl.trainer.config.machine import check_gpus, check_installed, check_model, check_peft, check_wandb, model_folder
+from minrl.trainer.config.machine import (
+    check_bfloat16,
+    check_gpus,
+    check_installed,
+    check_model,
+    check_peft,
+    check_wandb,
+    model_folder,
+)
 from minrl.trainer.config.names import Names, names_of
 from minrl.trainer.config.schema import custom_functions
 from minrl.trainer.custom_code import custom_errors
@@ -236,7 +244,7 @@ def checks(runs_dir: Path | None) -> Checks:
 
 def checks_here(runs_dir: Path) -> Checks:
     """The checks of a trial that starts on this machine. Call `check_prompts` next, with its final settings."""
-    return check_gpus, *checks(runs_dir)
+    return check_gpus, check_bfloat16, *checks(runs_dir)
 
 
 def names_before(config: TrialConfig) -> Names:

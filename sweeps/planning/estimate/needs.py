@@ -16,7 +16,7 @@ from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import Machine
 from minrl.trainer.config.cautions import cautions
-from minrl.trainer.config.machine import check_gpus
+from minrl.trainer.config.machine import check_bfloat16, check_gpus
 from minrl.trainer.config.model import at_step
 from minrl.trainer.display.tables import count, estimate_table, size
 from minrl.trainer.forecast.estimate import Disk, TrialEstimate, estimate, share_of_gpu
@@ -229,9 +229,10 @@ def _problems(config: TrialConfig, known: dict[str, tuple[int | None, int | None
 
 
 def no_gpus(trials: Sequence[Trial]) -> list[str]:
-    """A message if this machine lacks GPUs that the trials need, otherwise an empty list."""
+    """A message if this machine lacks GPUs that the trials need, or theirs lack bfloat16; otherwise an empty list."""
     try:
         check_gpus(trials[0].config)
+        check_bfloat16(trials[0].config)
     except MissingError as error:
         return [str(error)]
     return []

@@ -29,7 +29,7 @@ from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
 from minrl.sweeps.studies.rehearsal.totals import measured_totals
 from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import total_memory
+from minrl.trainer.config.machine import check_bfloat16, total_memory
 from minrl.trainer.display.tables import size
 from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.fitting import with_settings
@@ -99,6 +99,7 @@ def _job(
 ) -> RehearsalJob:
     label, real = next(iter(variants.items()))
     config = shortener.short(real)
+    check_bfloat16(config)
     for check in checks(submission.runs_dir):
         check(config)
     return RehearsalJob(

@@ -6,15 +6,17 @@ import inspect
 import math
 import os
 import re
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import psutil
 import pytest
 
-from minrl.sweeps.ray_tune.connection import _wait_for
+from minrl.sweeps.ray_tune.connection import _wait_for, exposed_addresses
 from minrl.trainer.record.owner import is_alive
 
 pytestmark = pytest.mark.long
@@ -27,7 +29,7 @@ assert ctypes.CDLL(None).prctl(36, 1, 0, 0, 0) == 0
 sys.exit(subprocess.run([sys.executable, "-c", sys.argv[1]]).returncode)
 """
 RAY = """
-import ipaddress, psutil, time
+import ipaddress, os, psutil, ray, time
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.ray_tune.connection import connected
 from minrl.trainer.record.owner import is_alive
@@ -36,6 +38,7 @@ with connected(None, StopRequest(Path("stop"), None), [], None):
     started = psutil.Process().children(recursive=True)
     sockets = [each for process in (psutil.Process(), *started) for each in process.net_connections()]
     hosts = {each.laddr.ip.removeprefix("::ffff:") for each in sockets if each.status == "LISTEN"}
+    assert ray.get(ray.remote(lambda: os.nice(0)).remote()) == os.nice(0), "Ray has lowered its worker's priority"
     begun = time.monotonic()
 assert hosts and all(ipaddress.ip_address(host).is_loopback for host in hosts), hosts
 assert started and not [process for process in started if is_alive(process.pid)]
@@ -80,6 +83,40 @@ def test_ray_starts_and_ends_in_a_bare_container() -> None:
     )
     assert done.returncode == 0, done.stderr
     assert float(done.stdout.split()[-1]) < 60
+
+
+def test_only_addresses_that_other_machines_can_reach_count_as_exposed():
+    def listening(host, status=psutil.CONN_LISTEN):
+        return SimpleNamespace(laddr=SimpleNamespace(ip=host, port=6379), status=status)
+
+    sockets = [listening(host) for host in ("127.0.0.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::", "10.0.0.7")]
+    sockets.append(listening("10.0.0.8", psutil.CONN_ESTABLISHED))
+    process = SimpleNamespace(net_connections=lambda kind: sockets)
+    assert exposed_addresses([process]) == ["0.0.0.0:6379", ":::6379", "10.0.0.7:6379"]
+    with socket.create_server(("127.0.0.1", 0)):
+        assert exposed_addresses([psutil.Process()]) == []
+
+
+def test_a_ray_that_others_can_reach_is_ended():
+    script = """
+import psutil
+from pathlib import Path
+from minrl.core.errors import MachineError
+from minrl.sweeps.ray_tune import connection
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.trainer.record.owner import is_alive
+seen = []
+connection.exposed_addresses = lambda processes: seen.extend(processes) or ["0.0.0.0:6379"]
+try:
+    with connection.connected(None, StopRequest(Path("stop"), None), [], None):
+        print("trials would run")
+except MachineError as error:
+    print(error)
+assert seen and not [process for process in seen if is_alive(process.pid)]
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=240)
+    assert done.returncode == 0, done.stderr
+    assert "0.0.0.0:6379" in done.stdout
 
 
 @pytest.mark.thorough

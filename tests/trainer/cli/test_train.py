@@ -8,6 +8,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -142,3 +143,28 @@ def test_a_name_that_is_no_folder_is_refused(name: str, minrl: Minrl, tmp_path: 
     assert done.returncode == 2
     assert done.stderr.startswith("error: --name ")
     assert not list(tmp_path.iterdir())
+
+
+WITHOUT_PROC = """
+import errno, sys
+
+def hide(event, arguments):
+    if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).lstrip("b'").startswith("/proc"):
+        raise FileNotFoundError(errno.ENOENT, "hidden", arguments[0])
+
+sys.addaudithook(hide)
+from minrl.cli.main import main
+main()
+"""
+
+
+@pytest.mark.long
+def test_the_toy_trains_without_proc(quick, tmp_path, environment):
+    """A Mac has no /proc."""
+    command = [sys.executable, "-c", WITHOUT_PROC, "train", *quick]
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    record = only_trial(tmp_path)
+    assert record.status().state is State.done
+    peaks = [line.metrics[keys.PERF_PEAK_MEMORY] for line in record.metrics() if keys.PERF_PEAK_MEMORY in line.metrics]
+    assert 0.1 < max(peaks) < 20

@@ -9,10 +9,13 @@ from pathlib import Path
 import pytest
 import torch
 
-from minrl.core.errors import MissingError
+from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config import TrialConfig, device
+from minrl.trainer.config.accelerators import machine_of
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.device import ask_for_same_bits, pick_device, same_bits_backward
+from minrl.trainer.config.machine import check_bfloat16
+from minrl.trainer.policy.attention import compute_dtype
 
 ON_GPU = ["resources.gpus=1"]
 Gpus = Callable[[int, bool], None]
@@ -78,3 +81,37 @@ def test_a_deterministic_trial_is_strict_in_the_backward_pass_alone(
         torch.use_deterministic_algorithms(False)
     assert seen == [2, 0]  # 2: other kernels are an error
     assert os.environ["FLASH_ATTENTION_DETERMINISTIC"] == "1"
+
+
+@pytest.fixture
+def t4(gpus: Gpus, monkeypatch: pytest.MonkeyPatch) -> None:
+    gpus(1, True)
+    monkeypatch.setattr(torch.cuda, "get_device_capability", lambda _: (7, 5))
+    monkeypatch.setattr(torch.cuda, "get_device_name", lambda _: "Tesla T4")
+
+
+@pytest.mark.usefixtures("t4")
+def test_a_gpu_without_bfloat16_gets_advice_before_the_model_is_looked_for(minrl, tmp_path):
+    done = minrl("train", *ON_GPU, "model.path=nobody/no-such-model")
+    assert done.returncode == 2
+    assert "Tesla T4" in done.stderr
+    assert "engine.dtype=float32" in done.stderr
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.usefixtures("t4")
+def test_the_advice_for_a_gpu_without_bfloat16_works():
+    config = trial("scale=smollm2_135m", "rollout=vllm", "engine.dtype=float32", "model.lora_rank=16")
+    check_bfloat16(config)
+    assert compute_dtype(config.engine, torch.device("cuda")) is torch.float32
+
+
+def test_a_gpu_with_bfloat16_is_accepted(gpus, monkeypatch):
+    gpus(1, True)
+    monkeypatch.setattr(torch.cuda, "get_device_capability", lambda _: (8, 9))
+    check_bfloat16(trial())
+
+
+def test_a_forecast_for_an_older_gpu_says_how_to_train_on_it():
+    with pytest.raises(ConfigError, match=r"engine\.dtype=float32"):
+        machine_of("1xT4")

@@ -79,7 +79,6 @@ def odd_values(number: int) -> list[str]:
     return ["", *PIECES, *("".join(draw.choices(PIECES, k=draw.randint(2, 6))) for _ in range(number))]
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.parametrize("shell", ["dash", "bash"])
 @pytest.mark.parametrize("command", ARRIVES)

@@ -326,7 +326,6 @@ def updates_with_all_samples(
     return sparing, scores, updates, weights(expected)
 
 
-@pytest.mark.thorough
 def test_a_run_goes_on_with_other_ranks_and_another_stage(base: Path, tmp_path: Path) -> None:
     """From every stage, to every stage, with more ranks and with fewer. Scores are new in every third update."""
     expected = plain(base)
@@ -441,7 +440,6 @@ def test_a_rank_that_cannot_start_is_not_waited_for(base: Path) -> None:
         deepspeed(base, 0, 2, launcher=Stillborn())
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("stage", [1, 2, 3])
 def test_bfloat16_weights_have_float32_masters(base: Path, stage: int) -> None:
     """A rate too small for bfloat16 to show in one update adds up in the masters."""

@@ -95,7 +95,6 @@ def test_a_resumed_trial_has_the_same_bytes(settings, module, tiny_config, bases
     assert policy(whole) != policy(run(tiny_config(*LONGER), tmp_path / "plain", bases_dir))
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.deepspeed
 def test_a_stateful_method_with_a_teacher_runs_on_two_ranks_and_resumes(

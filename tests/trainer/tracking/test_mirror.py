@@ -397,7 +397,6 @@ def _server(backend: str, artifacts: Path, port: int) -> Iterator[str]:
         server.wait()
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_a_server_that_goes_away_and_comes_back_misses_nothing_and_doubles_nothing(
     initialised_database: Path,
